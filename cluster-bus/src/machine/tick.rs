@@ -36,10 +36,12 @@ impl Machine {
             self.advance_handover(cx);
             self.advance_manual_failover(cx);
             self.advance_election(cx);
-            let counts = self.count_replicas();
-            let may_move = self.config.allow_replica_migration && counts.most >= 2;
-            if counts.orphaned_masters > 0 && may_move && counts.mine == counts.most {
-                self.migrate_if_needed(cx, counts.most);
+            let has_sibling = self.me().master.is_some_and(|master| self.nodes[master].replicas.len() >= 2);
+            if self.config.allow_replica_migration && has_sibling {
+                let counts = self.count_replicas();
+                if counts.orphaned_masters > 0 && counts.most >= 2 && counts.mine == counts.most {
+                    self.migrate_if_needed(cx, counts.most);
+                }
             }
         } else {
             self.advance_election(cx);
@@ -101,14 +103,21 @@ impl Machine {
         let timeout_ms = self.config.node_timeout_ms;
         let ping_delay_ms = cx.now_ms - node.ping_sent_ms;
         let data_delay_ms = cx.now_ms - node.data_received_ms;
+        // The node timeout counts from the ping, so it begins as soon as a master falls silent.
+        let exchanges_leases = self.exchanges_leases_with(node);
+        let is_late = exchanges_leases && data_delay_ms > self.lease_interval_ms() + LEASE_LATE_MS;
+        let overdue = is_late || cx.now_ms - node.pong_received_ms > self.config.ping_interval_ms();
         let silent =
             node.ping_sent_ms != 0 && ping_delay_ms > timeout_ms / 2 && data_delay_ms > timeout_ms / 2;
-        if let Some(link) = node.link.filter(|link| self.is_stuck(cx, *link, silent)) {
+        // Most nodes need nothing, and looking up all their links would be the largest part of a tick.
+        let awaits_messages = node.ping_sent_ms != 0 || exchanges_leases;
+        if let Some(link) = node.link.filter(|link| awaits_messages && self.is_stuck(cx, *link, silent)) {
             self.replace_link(cx, link);
         }
         self.repeat_meet(cx, idx);
         let node = &self.nodes[idx];
-        if let Some(link) = self.link_to(idx) {
+        let may_ping = node.ping_sent_ms != 0 || overdue || self.failover_replica() == Some(idx);
+        if may_ping && let Some(link) = self.link_to(idx) {
             let is_unanswered =
                 node.ping_sent_ms != 0 && ping_delay_ms.min(cx.now_ms - node.ping_repeated_ms) > timeout_ms;
             if is_unanswered && data_delay_ms <= timeout_ms / 2 {
@@ -116,10 +125,6 @@ impl Machine {
                 // epoch.
                 return self.ping_again(cx, link, idx, Heartbeat::Ping);
             }
-            // The node timeout counts from the ping, so it begins as soon as a master falls silent.
-            let is_late =
-                data_delay_ms > self.lease_interval_ms() + LEASE_LATE_MS && self.exchanges_leases_with(node);
-            let overdue = is_late || cx.now_ms - node.pong_received_ms > self.config.ping_interval_ms();
             if node.ping_sent_ms == 0 && overdue {
                 return self.send_heartbeat(cx, link, Heartbeat::Ping);
             }

@@ -68,8 +68,6 @@ struct Link {
     task: JoinHandle<()>,
     /// The addresses of an accepted link, until it is open.
     opening: Option<(NodeIp, NodeIp)>,
-    /// The ID that the other node has proved.
-    peer: Option<NodeId>,
 }
 
 impl Drop for Link {
@@ -84,17 +82,24 @@ pub fn bind(cluster: &Cluster, settings: &Settings) -> io::Result<Vec<TcpListene
 }
 
 /// Runs the bus thread. `hold` blocks it while the node cannot serve, and returns whether it has.
-pub fn run(cluster: &Arc<Cluster>, listeners: Vec<TcpListener>, hold: impl Fn() -> bool) -> io::Result<()> {
+pub fn run(
+    cluster: Arc<Cluster>,
+    listeners: Vec<TcpListener>,
+    hold: impl Fn() -> bool + Send + 'static,
+) -> io::Result<()> {
     // The bus thread never waits for the gate. With this, an attempt counts as a second entry.
     let _no_gate = Held::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Bus::new(cluster)?.serve(listeners, hold))
+    // A task, because tokio polls the sockets each time before it resumes the future of `block_on`.
+    runtime.block_on(runtime.spawn(async move { Bus::new(&cluster)?.serve(listeners, hold).await }))?
 }
 
 struct Bus<'s> {
     cluster: &'s Arc<Cluster>,
     tasks: mpsc::UnboundedReceiver<Task>,
     links: HashMap<LinkId, Link>,
+    /// The authenticated links, each with the ID that the other node has proved.
+    proved_links: HashMap<LinkId, NodeId>,
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
@@ -115,6 +120,7 @@ impl<'s> Bus<'s> {
             cluster,
             tasks,
             links: HashMap::new(),
+            proved_links: HashMap::new(),
             from_links,
             to_thread,
             accepted: 0,
@@ -163,7 +169,7 @@ impl<'s> Bus<'s> {
                 },
                 Some((link, message)) = self.from_links.recv() => self.handle_message(link, message),
                 Some(stream) = accepted.recv() => self.accept(stream),
-                _ = tokio::time::sleep(POLL), if wants_polling => {}
+                () = async { tokio::time::sleep(POLL).await }, if wants_polling => {}
             }
             wants_polling = self.cluster.decide_polling();
             if wants_polling {
@@ -232,11 +238,11 @@ impl<'s> Bus<'s> {
         let Some(open) = self.links.get_mut(&link) else { return };
         match message {
             LinkMessage::Open { peer, proof, ends } => {
-                open.peer = peer;
                 let opening = open.opening.take();
                 let address = opening.is_none().then_some(ends.peer);
                 self.cluster.renewal.lock().add(link, peer, proof, address, clock::steady_ms());
                 if let Some(peer) = peer {
+                    self.proved_links.insert(link, peer);
                     self.close_outdated(peer, proof);
                 }
                 self.cluster.event(match opening {
@@ -265,10 +271,10 @@ impl<'s> Bus<'s> {
     /// except if they name a node that has an authenticated link.
     fn is_from_its_sender(&self, link: LinkId, frame: &[u8]) -> bool {
         let Some(sender) = raw_sender(frame) else { return true };
-        let proved = self.links.get(&link).and_then(|link| link.peer);
+        let proved = self.proved_links.get(&link).copied();
         let is_proved = match proved {
             Some(peer) => peer == sender,
-            None => !self.links.values().any(|other| other.peer == Some(sender)),
+            None => !self.proved_links.values().any(|peer| *peer == sender),
         };
         if !is_proved {
             let who = proved
@@ -280,6 +286,7 @@ impl<'s> Bus<'s> {
 
     fn remove(&mut self, link: LinkId) {
         self.links.remove(&link);
+        self.proved_links.remove(&link);
         self.cluster.links.forget(link);
         self.cluster.renewal.lock().remove(link);
     }
@@ -408,7 +415,7 @@ impl<'s> Bus<'s> {
                 _ => Event::LinkAborted { link },
             });
         });
-        self.links.insert(link, Link { frames, unsent, task, opening, peer: None });
+        self.links.insert(link, Link { frames, unsent, task, opening });
     }
 }
 

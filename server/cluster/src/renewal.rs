@@ -105,12 +105,14 @@ pub struct Renewal {
     /// Links that the policy forbids are kept until this time.
     grace_until_ms: i64,
     links: HashMap<LinkId, OpenLink>,
+    /// No link is outdated, so a tick need not look at them.
+    is_settled: bool,
 }
 
 impl Renewal {
     pub fn new(settings: &Settings) -> Renewal {
         let (policy, auth) = (Policy::new(settings), settings.cluster_auth);
-        Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new() }
+        Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 
     /// Applies the settings after CONFIG SET. A new secret begins the grace period, and another change ends it.
@@ -124,6 +126,7 @@ impl Renewal {
             return;
         }
         (self.policy, self.auth) = (policy, settings.cluster_auth);
+        self.is_settled = false;
         for probes in self.links.values_mut().filter_map(|link| link.probes.as_mut()) {
             (probes.next_ms, probes.pause_ms) = (now_ms, PROBE_PAUSE_MS.0);
         }
@@ -140,6 +143,7 @@ impl Renewal {
     ) {
         let pause_ms = PROBE_PAUSE_MS.0;
         let probes = address.map(|address| Probes { address, next_ms: now_ms + pause_ms, pause_ms });
+        self.is_settled = false;
         self.links.insert(link, OpenLink { node, proof, probes });
     }
 
@@ -175,6 +179,10 @@ impl Renewal {
 
     pub fn tick(&mut self, now_ms: i64) -> Due {
         let best = self.policy.best();
+        self.is_settled = self.is_settled || self.links.values().all(|link| link.proof == best);
+        if self.is_settled {
+            return Due::default();
+        }
         let ended = self.links.iter().filter(|(_, link)| link.proof != best && self.must_end(link, now_ms));
         let mut due = Due { close: ended.map(|(id, _)| *id).collect(), probe: Vec::new() };
         for (id, link) in &mut self.links {

@@ -258,7 +258,7 @@ fn start_helpers(server: &Arc<Server>) -> io::Result<()> {
         let listeners = cluster::bind_bus(cluster, &server.settings())?;
         let (cluster, server) = (cluster.clone(), server.clone());
         spawn("bus", move || {
-            if let Err(error) = cluster::run_bus(&cluster, listeners, || server.stalls.hold_bus()) {
+            if let Err(error) = cluster::run_bus(cluster, listeners, move || server.stalls.hold_bus()) {
                 // A cluster node without a bus is useless.
                 log::warning(&format!("{error}"));
                 std::process::exit(1);
