@@ -34,6 +34,7 @@ use crate::saves::Saves;
 use crate::snapshot::Snapshots;
 use config::Settings;
 use os::clock;
+use parking_lot::{Condvar, Mutex};
 use persistence::aof::AofNames;
 use persistence::storage::{self, Storage};
 use rewrite_state::{Phase, RewriteState};
@@ -58,6 +59,8 @@ pub struct Aof {
     write_bell: Bell,
     /// Wakes the `aof-sync` thread.
     sync_bell: Bell,
+    /// Wakes the IO threads that [pause](Aof::pause_for_sync).
+    sync_ended: (Mutex<()>, Condvar),
     /// The offset up to which the log is synced, plus 1. 0 if no file is open.
     durable: AtomicU64,
     /// When the `aof` thread has last finished a step that lets replies leave, by the steady clock.
@@ -108,6 +111,7 @@ impl Aof {
             syncing: Default::default(),
             write_bell: Default::default(),
             sync_bell: Default::default(),
+            sync_ended: Default::default(),
             durable: Default::default(),
             progress_ms: AtomicI64::new(clock::steady_ms()),
             is_switching: Default::default(),

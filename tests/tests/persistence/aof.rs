@@ -132,6 +132,22 @@ fn with_always_clients_read_only_what_is_on_the_disk() {
 
 /// The cron adds PINGs for the replicas to the log.
 #[test]
+fn with_always_a_thread_that_holds_several_replies_does_not_hang_with_the_disk() {
+    let directives = ["appendonly yes", "appendfsync always", "io-threads 1", "enable-debug-command yes"];
+    let server = Server::start(Kind::Balas, &directives);
+    let mut admin = server.client();
+    assert_eq!(admin.ask(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]), "OK");
+    let counts = ["a", "b", "c"].map(|key| start_writing(&server, key));
+    wait_until("all writes have run", SOON, || {
+        admin.ask(&["INFO", "commandstats"]).contains("cmdstat_set:calls=3,")
+    });
+    assert_eq!(admin.ask(&["PING"]), "PONG");
+    assert!(counts.iter().all(|count| count.load(Relaxed) == 0));
+    assert_eq!(admin.ask(&["DEBUG", "AOF-FLUSH-SLEEP", "0"]), "OK");
+    wait_until("the writers continue", SOON, || counts.iter().all(|count| count.load(Relaxed) > 1));
+}
+
+#[test]
 fn with_always_clients_can_read_when_nobody_writes() {
     let directives = ["appendonly yes", "appendfsync always", "repl-diskless-sync-delay 0"];
     let server = Server::start(Kind::Balas, &[&directives[..], &["repl-ping-replica-period 1"]].concat());

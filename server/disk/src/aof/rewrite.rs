@@ -297,6 +297,9 @@ impl Aof {
         if !self.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
             log::warning("AOF reopen, just ignore the last error.");
         }
+        // The `aof` thread has slept while the AOF was off, which is no stall.
+        self.note_progress();
+        self.write_bell.ring();
         self.cancel_single_rewrite();
         // If another snapshot is running, the rewrite opens the files when it starts.
         if !self.is_open() && !self.must_wait() {

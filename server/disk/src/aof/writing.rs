@@ -26,13 +26,15 @@ const SEAL_BYTES: usize = 128;
 const SLOW_WRITE: Duration = Duration::from_millis(10);
 const AVOID_FILE: Duration = Duration::from_secs(1);
 
-/// The maximum sleep of the `aof` thread. Threads other than IO threads write to the log without waking it.
+/// The maximum sleep of the `aof` thread with `appendonly`. Threads other than IO threads write to the log without waking it.
 const IDLE: Duration = Duration::from_millis(100);
 /// The pause between writes while the file is being synced and replies do not wait.
 const PACE: Duration = Duration::from_millis(1);
 /// The delay after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// The longest time for which an IO thread lets requests gather during a sync. A fast disk needs about as long.
+const SYNC_PAUSE: Duration = Duration::from_micros(250);
 /// The minimum interval between the starts of two syncs with `appendfsync everysec`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// How long replies may be ahead of a busy file. Redis postpones its writes for this time during a sync.
@@ -131,9 +133,11 @@ impl Aof {
         self.data.set_aof_offset(Some(end));
         self.mark.advance(&core.writer);
         self.set_synced(end);
+        self.note_progress();
         let mut present = self.core.lock();
         self.release_replies(&self.data.settings(), Some(&core));
         *present = Some(core);
+        self.write_bell.ring();
         Ok(())
     }
 
@@ -150,15 +154,18 @@ impl Aof {
                 Step::More => {}
                 Step::Busy => std::thread::sleep(PACE),
                 Step::Failed => std::thread::sleep(RETRY),
+                Step::Nothing if !self.data.config.settings().appendonly => {
+                    self.write_bell.wait(Duration::MAX)
+                }
                 Step::Done | Step::Nothing => self.write_bell.wait(IDLE),
             }
         }
     }
 
-    /// Runs the `aof-sync` thread.
+    /// Runs the `aof-sync` thread. The `aof` thread wakes it when a sync is due.
     pub fn run_sync(&self) {
         loop {
-            self.sync_bell.wait(SYNC_INTERVAL);
+            self.sync_bell.wait(Duration::MAX);
             // The `aof` thread reports errors.
             let _ = self.sync_beside(true);
         }
@@ -189,6 +196,16 @@ impl Aof {
             }
         }
         self.write_bell.ring();
+    }
+
+    /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, but only for a moment.
+    /// Otherwise, each request would wake it, although the reply has to wait for the disk.
+    pub fn pause_for_sync(&self, offset: u64) {
+        let settings = self.data.settings();
+        if settings.syncs_each_write() && !self.avoids_syncs(&settings) {
+            let (lock, ended) = &self.sync_ended;
+            ended.wait_while_for(&mut lock.lock(), |()| self.replies.is_shut(offset), SYNC_PAUSE);
+        }
     }
 
     /// Waits until the file has the log up to its present end, and optionally syncs it. Does nothing without an AOF.
@@ -487,6 +504,10 @@ impl Core {
         // Even if no reply waits, clients may wait for the sync with WAITAOF.
         let _is_awaited = aof.open_reply_gate(&aof.data.settings(), Some(self));
         aof.data.mailboxes.post_all(|| Mail::LogMoved);
+        let (lock, ended) = &aof.sync_ended;
+        // A thread that has found the gate shut is waiting after this.
+        drop(lock.lock());
+        ended.notify_all();
     }
 
     /// Lets replies leave before the writes are in the file, which will be busy. Their size is limited because

@@ -95,6 +95,11 @@ impl IoThread {
             true => self.waits.next_check_ms().map(Duration::from_millis),
             false => Some(Duration::ZERO),
         };
+        if let Some(offset) = self.worker.outbox.first_of_several_held()
+            && timeout != Some(Duration::ZERO)
+        {
+            self.worker.executor.server.disk.aof.pause_for_sync(offset);
+        }
         self.mailbox.wait(|may_sleep| {
             self.poll.poll(events, if may_sleep { timeout } else { Some(Duration::ZERO) })?;
             Ok(events.iter().any(|event| event.token() == WAKER))

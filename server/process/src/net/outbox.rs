@@ -94,8 +94,9 @@ pub struct Outbox {
     deferred: Vec<usize>,
     /// Tokens of connections that wait for [`Until::NextBatch`]. Their sockets get no event.
     unwritten: BTreeSet<usize>,
-    /// Tokens of connections that wait for [`Until::OnDisk`], and the highest offset that they wait for.
+    /// Tokens of connections that wait for [`Until::OnDisk`], and the lowest and highest offset that they wait for.
     held: Vec<usize>,
+    held_from: u64,
     held_until: u64,
     /// A held reply shows what other threads have written to the log. The cron does not write its entries, such as the
     /// PINGs to replicas, to the AOF by itself.
@@ -116,6 +117,7 @@ impl Outbox {
             deferred: Vec::new(),
             unwritten: BTreeSet::new(),
             held: Vec::new(),
+            held_from: u64::MAX,
             held_until: 0,
             awaits_log: false,
             awaits_mail: false,
@@ -292,6 +294,7 @@ impl Outbox {
             Until::EndOfBatch => self.deferred.push(conn.token),
             Until::OnDisk if !conn.output.is_empty() || conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) => {
                 self.held.push(conn.token);
+                self.held_from = self.held_from.min(conn.held_until);
                 self.held_until = self.held_until.max(conn.held_until);
             }
             Until::OnDisk | Until::Committed | Until::Confirmed | Until::NextBatch | Until::EndOfDelay => {}
@@ -428,13 +431,19 @@ impl Outbox {
 
     /// Returns the connections that wait for the AOF. The caller must flush them, and then call [`Outbox::await_disk`].
     pub fn take_held(&mut self) -> Vec<usize> {
-        self.held_until = 0;
+        (self.held_from, self.held_until) = (u64::MAX, 0);
         mem::take(&mut self.held)
     }
 
     #[inline]
     pub fn has_held(&self) -> bool {
         !self.held.is_empty()
+    }
+
+    /// If several connections wait for the AOF, returns the offset that releases the first one.
+    #[inline]
+    pub fn first_of_several_held(&self) -> Option<u64> {
+        (self.held.len() > 1).then_some(self.held_from)
     }
 
     /// Asks for a message when more held output can be sent. Returns false if that is the case already.
