@@ -24,16 +24,19 @@ WRITE = b"*3\r\n$3\r\nSET\r\n$12\r\nkey:%08x\r\n%b"
 class Cache:
     """A server, and a client that writes each key that it does not find."""
 
-    def __init__(self, stack: ExitStack, program: str, policy: str, maxmemory: str, value_bytes: int) -> None:
+    def __init__(
+        self, stack: ExitStack, program: str, policy: str, maxmemory: str, value_bytes: int, databases: int = 16
+    ) -> None:
         self.program, self.misses = program, 0
         self.value = b"$%d\r\n%b\r\n" % (value_bytes, b"x" * value_bytes)
         # The commands that fill the misses of a batch. They leave with the next one.
         self.fills: list[bytes] = []
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         options = ["--port", "0", "--unixsocket", f"{folder}/socket", "--dir", folder, "--save", ""]
-        options += ["--maxmemory", maxmemory, "--maxmemory-policy", policy]
+        options += ["--maxmemory", maxmemory, "--maxmemory-policy", policy, "--databases", str(databases)]
         server = stack.enter_context(subprocess.Popen([program, *options], stdout=subprocess.DEVNULL))
         stack.callback(server.kill)
+        self.pid = server.pid
         self.socket = stack.enter_context(socket.socket(socket.AF_UNIX))
         while self.socket.connect_ex(f"{folder}/socket") != 0 or self.ask(b"PING") != b"+PONG":
             if server.poll() is not None:
