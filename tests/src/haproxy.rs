@@ -17,7 +17,7 @@ pub const USUAL: &str = "tests/compare/usual-haproxy.cfg";
 /// A process of HAProxy. It is killed when this value is dropped.
 pub struct Haproxy {
     pub port: u16,
-    _process: Process,
+    pub process: Process,
     _folder: TempFolder,
     _reserved: [ReservedPort; 2],
 }
@@ -53,6 +53,6 @@ impl Haproxy {
         if process.status().is_some() {
             return Err(io::Error::other(std::fs::read_to_string(log)?));
         }
-        Ok(Haproxy { port, _process: process, _folder: folder, _reserved: reserved })
+        Ok(Haproxy { port, process, _folder: folder, _reserved: reserved })
     }
 }

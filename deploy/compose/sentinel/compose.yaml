@@ -85,8 +85,8 @@ services:
       USE_DNS: "yes"
     volumes: ["../../../configs/sentinel/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]
     restart: unless-stopped
-    # With the image's own signal, HAProxy would wait for all clients to leave.
-    stop_signal: SIGTERM
+    # A server whose name appears later counts as a master until its first check.
+    depends_on: [server-1, server-2, server-3]
 
 volumes:
   server-1:

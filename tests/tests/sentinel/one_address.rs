@@ -4,11 +4,12 @@ use balas_tests::certificates::Authority;
 use balas_tests::haproxy::{Haproxy, SHIPPED};
 use balas_tests::http::{get, open_port};
 use balas_tests::missing::tool;
-use balas_tests::process::Process;
+use balas_tests::process::{Process, signal};
 use balas_tests::resp::Client;
 use balas_tests::sentinel::{Group, MASTER};
 use balas_tests::server::{Kind, Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
+use std::net::TcpListener;
 use std::process::Command;
 
 /// Returns a new client, and the port of the server that answers it.
@@ -81,6 +82,30 @@ fn clients_are_served_only_while_there_is_exactly_one_master() {
     require_replicas(2, "0");
     wait_until("new clients are refused", SOON, || connect(&proxy).is_none());
     assert_eq!(waiting.ask(&["INCR", "k"]), "2");
+}
+
+#[test]
+fn a_server_has_no_clients_before_its_first_check_or_after_its_last() {
+    tool("haproxy");
+    let servers = Server::start_all(&[Kind::Balas; 2], &["min-replicas-to-write 1"]);
+    let (master, silent_port, absent) = (&servers[0], free_port(), free_port());
+    let silent = TcpListener::bind(("127.0.0.1", silent_port)).unwrap();
+    silent.set_nonblocking(true).unwrap();
+    let ports = [(servers[1].port, silent_port), (master.port, open_port(master)), (absent, absent)];
+    let proxy = Haproxy::start(SHIPPED, ports).unwrap();
+    let mut client = Client::connect(proxy.port).unwrap();
+    client.send(&["INCR", "k"]);
+    let mut checks = Vec::new();
+    wait_until("the first check has timed out", SOON, || {
+        checks.extend(silent.accept());
+        checks.len() == 2
+    });
+    master.ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    assert_eq!(client.receive().to_string(), "1");
+
+    // A reload sends this to the old process.
+    signal(proxy.process.pid(), "USR1");
+    wait_until("the client is disconnected", SOON, || client.try_call(&["PING"]).is_err());
 }
 
 #[test]
