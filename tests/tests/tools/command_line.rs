@@ -133,6 +133,8 @@ fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
         assert_eq!(shell.stdout("cli --dir balas-cluster get b"), "1\n");
     }
     assert_eq!(shell.json("check-move --dir balas-cluster")["can_move"], true);
+    let test = shell.json("cluster failover-test --master-of b");
+    assert_eq!(json!([test["passed"], test["new_master"]]), json!([true, format!("127.0.0.1:{}", port + 3)]));
     // The check of the latency can fail.
     assert!(shell.run("cluster test --json").1.contains(r#"{"name":"GET","passed":true,"#));
 }
@@ -140,7 +142,7 @@ fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
 #[test]
 fn clients_reach_the_present_master_of_local_sentinels() {
     let (shell, port) = (Shell(TempFolder::new()), free_ports(5));
-    shell.stdout(&format!(
+    shell.json(&format!(
         "sentinel up --detach -a secret --replicas 1 --port {port} --sentinel-port {}",
         port + 2
     ));

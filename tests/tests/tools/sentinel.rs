@@ -73,11 +73,9 @@ fn fail_over_and_restart(kind: Kind) {
     assert_output(folder.run(&["check", &local(sentinel + 2)]), 0, "a failover is possible");
     assert_output(folder.run(&["failover-test", &seed]), 1, "give --yes");
     assert_output(folder.run(&["failover-test", &seed, "--yes", "--master", "other"]), 1, "mymaster");
-    assert_output(
-        folder.run(&["failover-test", &seed, "--yes"]),
-        0,
-        &format!("has replaced {}", local(master)),
-    );
+    let test = folder.run(&["failover-test", &seed, "--yes", "--json"]);
+    assert_output(test.clone(), 0, r#""passed":true"#);
+    assert_output(test, 0, &format!("has replaced {}", local(master)));
     assert_output(folder.run(&["check", &seed]), 0, "a failover is possible");
 
     let (_, status) = folder.run(&["status", &seed]);

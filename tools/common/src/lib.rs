@@ -2,14 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-/// Prints a line to stdout. Unlike `println!`, does not panic if stdout is closed, so that the command can still stop
-/// the nodes that it has started.
+/// Prints a line to stdout, unless that is [reserved](output::reserve_for_json). Unlike `println!`, does not panic if
+/// stdout is closed, so that the command can still stop the nodes that it has started.
 #[macro_export]
 macro_rules! print_line {
-    ($($words:tt)*) => {{
-        use std::io::Write;
-        let _ = writeln!(std::io::stdout(), $($words)*);
-    }};
+    ($($words:tt)*) => {
+        $crate::output::print_text(format_args!($($words)*))
+    };
 }
 
 /// Like [`print_line!`], for stderr.
@@ -23,6 +22,7 @@ macro_rules! print_error {
 
 pub mod approval;
 pub mod connection;
+pub mod output;
 pub mod parallel;
 pub mod problems;
 pub mod progress;

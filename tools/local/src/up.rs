@@ -12,7 +12,7 @@ use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, Started};
 use client::{Access, Auth, Client, Info};
 use common::approval::{Consent, Permit, Plan};
-use common::{print_error, print_line};
+use common::{output, print_error, print_line};
 use config::bytes_of;
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -27,8 +27,6 @@ const WATCH_PERIOD_MS: u64 = 1000;
 pub struct LocalDeployment<'a> {
     pub folder: DeploymentFolder,
     pub auth: Auth,
-    /// The standard output is for JSON, so messages go to stderr.
-    pub is_json: bool,
     words: Words,
     started: Vec<Started>,
     pub options: &'a Options,
@@ -90,27 +88,14 @@ impl<'a> LocalDeployment<'a> {
         let renewed = if folder.has_tls() { Certificates::of(&folder.path).renew() } else { Ok(()) };
         let auth = renewed.and_then(|()| folder.auth()).inspect_err(|_| folder.remove_created())?;
         let (words, started) = (folder.words(), Vec::new());
-        Ok(LocalDeployment {
-            folder,
-            auth,
-            is_json: false,
-            words,
-            started,
-            options,
-            interrupt,
-            _ports: ports,
-        })
-    }
-
-    pub fn tell(&self, message: impl std::fmt::Display) {
-        if self.is_json { print_error!("{message}") } else { print_line!("{message}") }
+        Ok(LocalDeployment { folder, auth, words, started, options, interrupt, _ports: ports })
     }
 
     /// Calls `start`, which starts the nodes and waits until they are ready, and cleans up if it fails.
     pub fn bring_up<T>(&mut self, start: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let running = self.folder.nodes.iter().filter_map(process::pid_of).count();
         if running > 0 {
-            self.tell(format_args!("{running} {} were running already.", self.words.nodes));
+            print_line!("{running} {} were running already.", self.words.nodes);
         }
         start(self).map_err(|error| {
             if self.folder.is_new() {
@@ -125,10 +110,8 @@ impl<'a> LocalDeployment<'a> {
                 self.started.iter_mut().for_each(Started::kill);
             } else {
                 let subject = self.words.subject;
-                self.tell(format_args!(
-                    "The nodes that have started keep running, so that {subject} can be repaired."
-                ));
-                self.tell(format_args!("Stop them: {}", self.down_command()));
+                print_line!("The nodes that have started keep running, so that {subject} can be repaired.");
+                print_line!("Stop them: {}", self.down_command());
             }
             error
         })
@@ -246,15 +229,15 @@ impl<'a> LocalDeployment<'a> {
     ) -> Result<(), Error> {
         let Words { nodes, object, pronoun, it_keeps, .. } = self.words;
         if detaches {
-            self.tell(format_args!("{it_keeps} running. Stop {pronoun}: {}", self.down_command()));
+            print_line!("{it_keeps} running. Stop {pronoun}: {}", self.down_command());
             return Ok(());
         }
-        self.tell(format_args!("Stop {pronoun}: Ctrl-C"));
+        print_line!("Stop {pronoun}: Ctrl-C");
         let mut out = std::io::stdout();
-        let (is_terminal, mut last_state) = (out.is_terminal() && !self.is_json, String::new());
+        let (is_terminal, mut last_state) = (out.is_terminal() && !output::is_json(), String::new());
         while pause(WATCH_PERIOD_MS, self.interrupt).is_ok() {
             self.remove_zombies();
-            if self.is_json {
+            if output::is_json() {
                 continue;
             }
             let (mut clients, load) = self.ask_nodes();
@@ -273,7 +256,7 @@ impl<'a> LocalDeployment<'a> {
         }
         let stopped =
             process::stop_all(&self.folder.nodes, self.interrupt)? + down::kill_orphans(&self.folder.path)?;
-        self.tell(format_args!("Stopped {stopped} {nodes}. The same command starts {object} again."));
+        print_line!("Stopped {stopped} {nodes}. The same command starts {object} again.");
         Ok(())
     }
 

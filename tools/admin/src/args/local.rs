@@ -166,6 +166,9 @@ pub struct FailoverTest {
     /// Kill the master of this key [default: the first master]
     #[arg(long, value_name = "KEY")]
     pub master_of: Option<String>,
+    /// Print the measurements as one line of JSON, and all other messages to stderr
+    #[arg(long, conflicts_with = "dry_run")]
+    pub json: bool,
     /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -201,6 +204,9 @@ pub struct SentinelUp {
     /// Return once everything is ready, and leave it running
     #[arg(short, long)]
     pub detach: bool,
+    /// Print the nodes as one line of JSON, and all other messages to stderr
+    #[arg(long, conflicts_with = "dry_run")]
+    pub json: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]

@@ -63,6 +63,9 @@ pub struct SentinelFailoverTest {
     /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
     #[arg(long)]
     pub no_pause: bool,
+    /// Print the measurements as one line of JSON, and all other messages to stderr
+    #[arg(long, conflicts_with = "dry_run")]
+    pub json: bool,
     #[command(flatten)]
     pub failover: SentinelFailover,
 }

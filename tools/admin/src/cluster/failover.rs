@@ -11,10 +11,11 @@ use crate::args::FailoverTest;
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, Router, Value};
 use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
-use common::print_line;
+use common::{output, print_line};
 use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
+use serde_json::json;
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
 use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
@@ -54,7 +55,14 @@ struct Outage {
     writable_ms: Option<u64>,
 }
 
+/// The writes of the client until the kill.
+struct Writes {
+    acknowledged: u64,
+    lost: u64,
+}
+
 pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+    output::reserve_for_json(args.json);
     let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
     let auth = Auth::new(args.password.or(folder.password()), folder.tls()?);
@@ -73,7 +81,7 @@ pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
         .and_then(|mut started| started.wait_ready(&auth, &Interrupt::default()).map(|()| started));
     // The test does not depend on the dashboard.
     let _ = super::dashboard::open(test.victim, &auth);
-    let outage = outage?;
+    let (outage, Writes { acknowledged, lost }) = outage?;
     restarted?;
     test.verify_return()?;
     test.clean_up();
@@ -82,6 +90,22 @@ pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
         test.node.address,
         outage.promoted
     );
+    let has_passed = lost == 0 || !test.promises_no_loss;
+    if args.json {
+        output::print_json(json!({
+            "passed": has_passed,
+            "old_master": test.node.address.to_string(),
+            "new_master": outage.promoted.to_string(),
+            "detected_ms": outage.detected_ms,
+            "promoted_ms": outage.promoted_ms,
+            "writable_ms": outage.writable_ms,
+            "acknowledged_writes": acknowledged,
+            "lost_writes": lost,
+        }));
+    }
+    if !has_passed {
+        return Err(Error::Unhealthy(format!("synchronous replication has lost {lost} writes")));
+    }
     let duration = match outage.writable_ms {
         Some(ms) => format!("for {ms} ms"),
         None => "until the restart, because the new master had too few replicas (NOREPLICAS)".to_owned(),
@@ -180,7 +204,7 @@ impl<'a> Test<'a> {
         replicas::wait_caught_up(master, &self.replicas, self.auth, STEP_TIMEOUT_MS, self.interrupt)
     }
 
-    fn kill_and_verify(&self, approval: &Approval) -> Result<Outage, Error> {
+    fn kill_and_verify(&self, approval: &Approval) -> Result<(Outage, Writes), Error> {
         approval.require(self.loss().as_slice())?;
         let master = Client::open(&self.node.address, self.auth)?;
         let (outage, acknowledged) =
@@ -205,20 +229,16 @@ impl<'a> Test<'a> {
         })?;
         self.verify_keys()?;
         print_line!("State ok, all {KEYS} keys are there.");
-        self.report_losses(acknowledged)?;
-        Ok(outage)
+        Ok((outage, self.report_losses(acknowledged)?))
     }
 
     /// Compares the counter with the highest value that the victim has replied.
-    fn report_losses(&self, acknowledged: u64) -> Result<(), Error> {
+    fn report_losses(&self, acknowledged: u64) -> Result<Writes, Error> {
         let key = self.counter_key();
         let kept = self.router().call(&key, &["GET", &key])?.text().parse().unwrap_or(0);
         let lost = acknowledged.saturating_sub(kept);
         print_line!("A client wrote until the kill: {lost} of {acknowledged} acknowledged writes were lost.");
-        if lost > 0 && self.promises_no_loss {
-            return Err(Error::Unhealthy(format!("synchronous replication has lost {lost} writes")));
-        }
-        Ok(())
+        Ok(Writes { acknowledged, lost })
     }
 
     /// Kills the victim. Then repeats a write on its replicas until one of them answers as the master.

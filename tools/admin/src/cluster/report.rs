@@ -1,7 +1,7 @@
 //! The state of a cluster as JSON, for `--json`. Programs read it, so fields are only added, never changed.
 
 use client::topology::Node;
-use common::print_line;
+use common::output::print_json;
 use common::problems;
 use serde::Serialize;
 use survey::{Error, InSync, Migration, Role, Survey, rules};
@@ -54,7 +54,7 @@ impl Report {
 
     /// Prints the report on one line. Returns an error if the cluster is not healthy.
     pub fn print(&self) -> Result<(), Error> {
-        print_line!("{}", serde_json::to_string(self).expect("a report has no maps"));
+        print_json(serde_json::to_string(self).expect("a report has no maps"));
         problems::verdict("the cluster", &self.problems)
     }
 }

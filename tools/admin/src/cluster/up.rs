@@ -13,7 +13,7 @@ use super::{dashboard, status};
 use crate::args::Up;
 use client::{Address, Auth, Client};
 use common::approval::Approval;
-use common::print_line;
+use common::{output, print_line};
 use local::folder::Role;
 use local::options::Shape;
 use local::up::LocalDeployment;
@@ -25,11 +25,11 @@ use survey::{Error, Interrupt, Survey};
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
 pub fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
+    output::reserve_for_json(args.json);
     let options = args.cluster.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
         return Ok(());
     };
-    local.is_json = args.json;
     if Shape::of(&local.folder) == Shape::Server {
         return run_server(args, local);
     }
@@ -44,7 +44,7 @@ pub fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
         check::print_warnings(&survey);
         print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
     }
-    dashboard.inspect(|line| local.tell(line));
+    dashboard.inspect(|line| print_line!("{line}"));
     local.keep_running(args.detach, |nodes| {
         let is_ok =
             |client: &mut Client| client.cluster_info().is_ok_and(|info| info.text("cluster_state") == "ok");
@@ -59,12 +59,12 @@ fn run_server(args: &Up, mut local: LocalDeployment<'_>) -> Result<(), Error> {
     let Address { host, port } = folder.nodes[0].address();
     let dashboard = dashboard::open_all(&folder.nodes, auth);
     if args.json {
-        print_line!("{}", json!({ "healthy": true, "nodes": [{ "host": host, "port": port }] }));
+        output::print_json(json!({ "healthy": true, "nodes": [{ "host": host, "port": port }] }));
     } else {
         print_line!("A server is ready in {}.", folder.path.display());
         print_line!("Connect: {}", folder.cli_command(&folder.nodes[0], auth));
     }
-    dashboard.inspect(|line| local.tell(line));
+    dashboard.inspect(|line| print_line!("{line}"));
     local.keep_running(args.detach, |_| format!("port {port}"))
 }
 

@@ -10,8 +10,8 @@ use super::writer::{Asks, Target, Writer};
 use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
 use common::approval::{Approval, Data, Keys, Loss, Permit, Plan};
-use common::print_line;
-use common::problems;
+use common::{output, print_line, problems};
+use serde_json::json;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
@@ -35,6 +35,7 @@ pub fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> 
 }
 
 pub fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+    output::reserve_for_json(args.json);
     let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
     let (name, group) = healthy_group(&args.failover, &logins)?;
     let old = group.first.views[0].master_address();
@@ -80,7 +81,7 @@ fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<
         "This replaces the master of {name}, {master}, by a replica. Clients cannot write for a moment."
     );
     let consent = args.failover.consent;
-    if !consent.yes && !consent.dry_run && !std::io::stdin().is_terminal() {
+    if !consent.yes && !consent.dry_run && (args.json || !std::io::stdin().is_terminal()) {
         print_line!("{step}");
         return Err(Error::Usage("give --yes to confirm this".into()));
     }
@@ -108,10 +109,17 @@ fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) 
         ("longest pause", Align::Right),
         ("lost writes", Align::Right),
     ]);
-    let mut lost = 0;
+    let (mut lost, mut clients) = (0, Vec::new());
     for mut writer in writers {
         let lost_here = writer.count_lost()?;
         lost += lost_here;
+        clients.push(json!({
+            "asks": writer.asks.to_string(),
+            "acknowledged_writes": writer.result.confirmed.len(),
+            "errors": writer.result.refused,
+            "longest_pause_ms": writer.result.longest_pause_ms,
+            "lost_writes": lost_here,
+        }));
         table.row([
             writer.asks.to_string(),
             writer.result.confirmed.len().to_string(),
@@ -121,6 +129,17 @@ fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) 
         ]);
     }
     print_line!("{table}");
+    if output::is_json() {
+        output::print_json(json!({
+            "passed": lost == 0,
+            "old_master": old.to_string(),
+            "new_master": failover.master.to_string(),
+            "promoted_ms": failover.announced_ms,
+            "complete_ms": failover.complete_ms,
+            "lost_writes": lost,
+            "clients": clients,
+        }));
+    }
     if lost > 0 {
         return Err(Error::Unhealthy(format!("{lost} confirmed writes are lost")));
     }

@@ -2,7 +2,7 @@
 
 use super::check::SUBJECT;
 use client::{Address, Info};
-use common::{print_line, problems};
+use common::{output, problems};
 use serde_json::{Value, json};
 use survey::sentinel::{View, address_of, is_down};
 use survey::{Error, SentinelGroup, table};
@@ -25,7 +25,7 @@ pub fn print(
         "warnings": warnings,
         "notes": notes,
     });
-    print_line!("{report}");
+    output::print_json(report);
     problems::verdict(SUBJECT, problems)
 }
 

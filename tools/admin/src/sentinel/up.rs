@@ -7,10 +7,10 @@
 //! 5. Print the state until Ctrl-C, and then stop the Sentinels and the servers.
 
 use super::writer::master_address;
-use super::{check, status};
+use super::{check, report, status};
 use crate::args::local::SentinelUp;
 use client::{Auth, Client};
-use common::print_line;
+use common::{output, print_line};
 use local::folder::{DeploymentFolder, Role};
 use local::up::LocalDeployment;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
@@ -26,12 +26,17 @@ const USUAL_HELLOS_MS: u64 = 2000;
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
 pub fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
+    output::reserve_for_json(args.json);
     let options = args.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
         return Ok(());
     };
     let group = local.bring_up(start)?;
-    print_ready(&group, &local.folder, &local.auth);
+    if args.json {
+        report::print(&group, &[], &[], &[])?;
+    } else {
+        print_ready(&group, &local.folder, &local.auth);
+    }
     let name = group.first.views.first().map_or("", View::name);
     local.keep_running(args.detach, |nodes| {
         let mut sentinels = nodes.iter_mut().filter(|(role, _)| *role == Role::Sentinel);
