@@ -12,8 +12,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 /// What `balas cli` needs for its help if no server answers.
-const BUILTIN: cli::Builtin =
-    cli::Builtin { redis_version: os::REDIS_VERSION, command_docs: commands::admin::introspection::all_docs };
+const BUILTIN: cli::Builtin = cli::Builtin {
+    redis_version: os::REDIS_VERSION,
+    command_docs: commands::admin::introspection::all_docs,
+    read_script: |path| std::fs::read(path),
+};
 
 /// What `balas check-move` must know about the server.
 const ABILITIES: admin::Abilities = admin::Abilities {

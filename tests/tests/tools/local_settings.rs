@@ -152,3 +152,17 @@ fn down_stops_nodes_whose_folder_is_deleted_and_removes_only_their_files() {
         ["mine"]
     );
 }
+
+#[test]
+fn tools_log_in_with_a_password_in_latin_1_and_find_temporary_sentinels() {
+    let project = Project(TempFolder::new());
+    project.write("redis.conf", b"requirepass gr\xf6\xdfe\n");
+    project.write("a.lua", "\u{feff}return 'decoded'");
+    let run = |options: &str, script: &str| {
+        let mut run = project.command(&format!("cluster run {options} -- sh -ec"));
+        text(run.arg(script).arg(Kind::Balas.program()).output().unwrap())
+    };
+    let script = r#""$0" check-move --dir "$BALAS_DIR"; "$0" cli --dir "$BALAS_DIR" --eval a.lua"#;
+    assert_output(run("--standalone --config redis.conf", script), 0, "decoded");
+    assert_output(run("--sentinels 3 --replicas 1 -a secret", r#""$0" sentinel status"#), 0, "the master is");
+}

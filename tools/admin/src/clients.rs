@@ -13,7 +13,8 @@ use std::process::ExitCode;
 use survey::Error;
 
 pub fn run_cli(args: Vec<OsString>, builtin: cli::Builtin) -> ExitCode {
-    run(&stock::cli(), args, |args| cli::run(args, builtin))
+    let read_script = |path: &Path| Ok(config::text_file::content(&std::fs::read(path)?)?);
+    run(&stock::cli(), args, |args| cli::run(args, cli::Builtin { read_script, ..builtin }))
 }
 
 pub fn run_benchmark(args: Vec<OsString>) -> ExitCode {
@@ -36,7 +37,9 @@ fn run(command: &Command, args: Vec<OsString>, client: impl FnOnce(Vec<OsString>
     if line.dir.is_none() && !line.has_address {
         locate::mention_default_folders();
     }
-    let code = client(first.into_iter().map(OsString::from).chain(line.args).collect());
+    // A password need not be UTF-8.
+    let code =
+        client(first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect());
     if let Some(name) = line.similar.filter(|_| code != ExitCode::SUCCESS) {
         print_error!("Did you mean --{name}?");
     }

@@ -141,7 +141,7 @@ fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<(), Error> {
     Ok(())
 }
 
-/// The address in the environment is that of a server, so it is not used.
+/// The usual address in the environment is that of a server, so only the Sentinels of `cluster run` count.
 fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
@@ -151,9 +151,16 @@ fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
             login.defaults.port.get_or_insert(SENTINEL_PORT);
             login.defaults.address()
         }
-        None => by_default(&[DEFAULT_SENTINEL_DIR], SENTINEL_PORT, login, effect)?,
+        None => match sentinel_of_run() {
+            Some(address) => address,
+            None => by_default(&[DEFAULT_SENTINEL_DIR], SENTINEL_PORT, login, effect)?,
+        },
     };
     Ok(())
+}
+
+fn sentinel_of_run() -> Option<Address> {
+    std::env::var("BALAS_SENTINELS").ok()?.split(',').next()?.parse().ok()
 }
 
 /// Returns the node of a command that works with any deployment.
@@ -227,9 +234,10 @@ pub fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
 
 /// Returns the first node of a folder, and makes its login the default.
 fn in_folder(folder: &DeploymentFolder, login: &mut Login) -> Result<Address, Error> {
-    login.defaults.password = folder.password().map(String::into_bytes);
+    let Auth { password, socket, .. } = folder.auth()?;
+    login.defaults.password = password;
     login.defaults.has_tls = Some(folder.has_tls());
-    login.folder_tls = folder.tls()?;
+    login.folder_tls = socket.tls;
     Ok(first_in(folder).address())
 }
 
@@ -251,8 +259,7 @@ pub fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
     if first.role != Role::Sentinel {
         return Ok(first.address());
     }
-    let auth = Auth::new(folder.password(), folder.tls()?);
-    let logins = Logins { servers: auth.clone(), sentinels: auth };
+    let logins = Logins::same(&folder.auth()?);
     let group = Survey::of_sentinels(&first.address(), &logins, Scope::FirstSentinel)?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),

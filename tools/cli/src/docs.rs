@@ -18,6 +18,8 @@ pub struct Builtin {
     pub redis_version: &'static str,
     /// Returns the reply to COMMAND DOCS. It is used if no server gives one.
     pub command_docs: fn() -> Vec<u8>,
+    /// Reads the file of `--eval`.
+    pub read_script: fn(&std::path::Path) -> std::io::Result<Vec<u8>>,
 }
 
 impl Builtin {

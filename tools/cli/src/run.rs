@@ -166,7 +166,7 @@ fn read_stdin() -> Result<Vec<u8>> {
 
 fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Result {
     let start = |session: &mut Session<'_>| {
-        let command = eval_command(path, &options.words)?;
+        let command = eval_command(path, &options.words, session.builtin)?;
         if let Some(mode) = options.debugging {
             session.arm_debugger(mode)?;
             session.console.println(DEBUGGER_INTRODUCTION)?;
@@ -187,9 +187,9 @@ fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Resu
 }
 
 /// Reads a script. In `words`, a comma separates its keys from its arguments.
-fn eval_command(path: &Path, words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>> {
+fn eval_command(path: &Path, words: &[Vec<u8>], builtin: Builtin) -> Result<Vec<Vec<u8>>> {
     let script =
-        std::fs::read(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
+        (builtin.read_script)(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let mut parts = words.splitn(2, |word| word == b",");
     let (keys, args) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     Ok([&["EVAL".into(), script, keys.len().to_string().into()], keys, args].concat())

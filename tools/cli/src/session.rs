@@ -35,7 +35,7 @@ pub struct Session<'a> {
     pub console: &'a mut Console,
     pub link: Link,
     options: &'a Options,
-    builtin: Builtin,
+    pub builtin: Builtin,
     style: Style,
     docs: Option<Rc<Docs>>,
     debugger: Debugger,

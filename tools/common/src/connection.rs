@@ -132,9 +132,8 @@ impl Password {
     }
 
     /// Returns the password for connections: the argument, or else `from_config`, or else that of the environment.
-    pub fn or(&self, from_config: Option<String>) -> Option<String> {
-        let from_environment = || String::from_utf8(Access::password_of_environment()?).ok();
-        self.given.clone().or(from_config).or_else(from_environment)
+    pub fn or(&self, from_config: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        self.given.clone().map(String::into_bytes).or(from_config).or_else(Access::password_of_environment)
     }
 }
 

@@ -65,7 +65,8 @@ pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
-    let auth = Auth::new(args.password.or(folder.password()), folder.tls()?);
+    let mut auth = folder.auth()?;
+    auth.password = args.password.or(auth.password);
     let survey = check::survey(&folder.nodes[0].address(), &auth)?;
     check::report(&rules::cluster::problems(&survey))?;
     check::print_warnings(&survey);
