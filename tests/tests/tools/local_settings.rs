@@ -83,8 +83,8 @@ fn the_files_of_typical_deployments_start_and_resume() {
     let in_container = format!("{passwords}cluster-enabled yes\ndir /data\ncluster-announce-port 6379\n");
     for file in [example("documented/redis-6379"), example("developers/redis-7000"), in_container] {
         let (project, port) = (Project(TempFolder::new()), free_ports(2));
-        project.write("redis.conf", format!("{file}port {port}\n"));
-        let up = "cluster up -d --shards 1 --config redis.conf";
+        project.write("redis.conf", file);
+        let up = &format!("cluster up -d --shards 1 --config redis.conf -p {port}");
         assert_output(project.run(up), 0, &format!("replica of 127.0.0.1:{port}"));
         assert_output(project.run(up), 0, "were running already");
         assert_output(project.run(&format!("{up} --set hz=11")), 1, "has its settings already");
@@ -96,7 +96,8 @@ fn the_files_of_typical_deployments_start_and_resume() {
     let more =
         "requirepass secret\nhash-max-ziplist-entries 64\nsentinel down-after-milliseconds mymaster 7777\n";
     project.write("redis.conf", example("sentinel/master") + &tls + more);
-    let up = format!("sentinel up -d --replicas 1 --config redis.conf --sentinel-port {}", port + 4);
+    let up =
+        format!("sentinel up -d --replicas 1 --config redis.conf -p {port} --sentinel-port {}", port + 4);
     assert_output(project.run(&up), 0, "are ready");
     let role = format!("cli -a secret -p {} {} role", port + 3, authority.cli_options("node").join(" "));
     assert_output(project.run(&role), 0, "slave");
@@ -165,4 +166,30 @@ fn tools_log_in_with_a_password_in_latin_1_and_find_temporary_sentinels() {
     let script = r#""$0" check-move --dir "$BALAS_DIR"; "$0" cli --dir "$BALAS_DIR" --eval a.lua"#;
     assert_output(run("--standalone --config redis.conf", script), 0, "decoded");
     assert_output(run("--sentinels 3 --replicas 1 -a secret", r#""$0" sentinel status"#), 0, "the master is");
+}
+
+#[test]
+fn a_file_for_another_machine_neither_takes_its_port_nor_opens_the_sentinels() {
+    let (project, port) = (Project(TempFolder::new()), free_ports(1));
+    let _real_server = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
+    project.write("redis.conf", format!("port {port}\nbind 0.0.0.0\nmasterauth other\n"));
+    project
+        .write("script", r#"cd "$BALAS_DIR"; grep -h ^bind */redis.conf */sentinel.conf | tr -d '"' | uniq"#);
+    let run =
+        project.run("cluster run --sentinels 3 --replicas 1 -a secret --config redis.conf -- sh script");
+    for expected in [
+        "bind 0.0.0.0\nbind 127.0.0.1\n",
+        "lets other machines",
+        "'port' is not used",
+        "'masterauth' is not used",
+    ] {
+        assert_output(run.clone(), 0, expected);
+    }
+    project.write("redis.conf", "bind 192.0.2.1\nrequirepass secret\n");
+    assert_output(
+        project.run("cluster run --standalone --config redis.conf -- true"),
+        0,
+        "'bind' is not used",
+    );
+    assert_output(project.run("cluster control --standalone --set bind=0.0.0.0"), 0, r#""notes":[]"#);
 }

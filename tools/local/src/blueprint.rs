@@ -29,6 +29,8 @@ pub struct Blueprint<'a> {
     users: Option<Vec<u8>>,
     /// Nodes and tools connect to `tls-port`.
     uses_tls: bool,
+    /// The file of a server is no consent to opening the Sentinels, too.
+    sentinels_share_bind: bool,
     /// `None` stands for free ports.
     first_port: Option<u16>,
     pub record: Record,
@@ -53,6 +55,7 @@ impl<'a> Blueprint<'a> {
             for_sentinels,
             users: None,
             uses_tls: false,
+            sentinels_share_bind: false,
             first_port: None,
             record,
             notes,
@@ -68,6 +71,10 @@ impl<'a> Blueprint<'a> {
 
     pub fn print_notes(&self) {
         self.notes.iter().for_each(|note| common::print_error!("note: {note}."));
+    }
+
+    fn is_from_option(&self, name: &str) -> bool {
+        self.servers.last(name).is_some_and(|line| matches!(line.source, Some((_, Origin::Arguments))))
     }
 
     /// Removes a directive that the nodes cannot use.
@@ -192,6 +199,10 @@ impl<'a> Blueprint<'a> {
         if replicates_as_default && self.servers.value("masterauth") == self.servers.value("requirepass") {
             self.servers.remove("masterauth");
         }
+        if replicates_as_default && self.options.shape != Shape::Server && !self.is_from_option("masterauth")
+        {
+            self.require("masterauth", &password, "the replicas log in with the password of their master")?;
+        }
         self.servers.set_default("masterauth", &password);
         self.require("requirepass", &password, reason)
     }
@@ -214,12 +225,29 @@ impl<'a> Blueprint<'a> {
     fn choose_addresses(&mut self) -> Result<(), Error> {
         // The image has another default. This also guards a user `default` whose rules override the password.
         self.servers.set_default("protected-mode", "yes");
-        let may_be_public =
-            self.servers.value("requirepass").is_some() || self.servers.is("protected-mode", "no");
+        // A test may be about protected mode itself.
+        let is_setting_of_test = self.options.starter == Starter::Control
+            && self.options.bind.is_none()
+            && self.is_from_option("bind");
+        let may_be_public = self.servers.value("requirepass").is_some()
+            || self.servers.is("protected-mode", "no")
+            || is_setting_of_test;
         if !may_be_public && !is_loopback(&self.servers.value("bind").unwrap_or_default()) {
             let reason = "an address other than loopback needs a password. Give -a PASSWORD, or let everybody in with \
                           --set protected-mode=no";
             self.reject("bind", reason)?;
+        }
+        let is_foreign =
+            |name: &str| name.parse().is_ok_and(|ip: IpAddr| TcpListener::bind((ip, 0)).is_err());
+        if self.servers.value("bind").is_some_and(|bind| bind.split_whitespace().any(is_foreign)) {
+            self.reject("bind", "it names an address that this machine does not have")?;
+        }
+        self.sentinels_share_bind = self.is_from_option("bind") && !is_setting_of_test;
+        if let Some(bind) = self.servers.value("bind").filter(|bind| !is_loopback(bind))
+            && !self.is_from_option("bind")
+        {
+            self.notes
+                .push(format!("'bind {bind}' lets other machines connect. --bind 127.0.0.1 keeps them out"));
         }
         // The bus listens on the same addresses, and does not ask for the password.
         let opens_bus =
@@ -268,6 +296,12 @@ impl<'a> Blueprint<'a> {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
         }
         let usual = (starter == Starter::Up).then_some(if shape == Shape::Cluster { 7000 } else { 6379 });
+        // Nearly every file has a port. Scripts rely on the usual ports, and parallel runs on free ones.
+        let takes_port_of_file = (starter, shape) == (Starter::Up, Shape::Server) || self.uses_tls && !tls;
+        let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
+        if differs && !takes_port_of_file && !self.is_from_option(name) {
+            self.reject(name, "it is the port of one real server. --port chooses that of the first node")?;
+        }
         self.first_port = port.or(self.servers.port(name)).or(usual).filter(|&port| port != 0);
         self.servers.remove(name);
         if tls {

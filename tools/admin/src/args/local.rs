@@ -17,7 +17,7 @@ pub const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 // The options of all commands that create nodes. A doc comment would replace their help text.
 #[derive(Args)]
 pub struct Setup {
-    /// The first server's port; the others follow. 0 takes free ports [default: that of the settings. Or else, 'up' takes 7000 for a cluster and 6379 otherwise, and other commands take 0]
+    /// The first server's port; the others follow. 0 takes free ports [default: with 'up', 7000 for a cluster and 6379 otherwise. With other commands, 0]
     #[arg(short, long)]
     port: Option<u16>,
     /// A redis.conf for every server, instead of the built-in settings

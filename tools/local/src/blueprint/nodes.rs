@@ -98,7 +98,7 @@ impl Blueprint<'_> {
         (1..u16::MAX).find(|&step| !collides(step)).unwrap_or(1)
     }
 
-    /// A Sentinel has the addresses, the password and the certificates of the servers.
+    /// A Sentinel has the password and the certificates of the servers.
     fn sentinel(&self, port: u16, master: u16) -> NewNode {
         let mut conf = conf::of_sentinels(self.options.starter, master, self.counts.sentinels / 2 + 1);
         if let Some(password) = self.servers.value("requirepass") {
@@ -111,6 +111,9 @@ impl Blueprint<'_> {
             {
                 conf.list.push(line.clone());
             }
+        }
+        if !self.sentinels_share_bind {
+            conf.set("bind", "127.0.0.1");
         }
         conf.list.extend(self.for_sentinels.iter().cloned());
         conf.set("logfile", LOG_FILE);
