@@ -106,7 +106,8 @@ fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
         return Err(refusal("begins or ends with a space, or contains an invisible character. Remove it"));
     }
     if line.starts_with(QUOTES) && line.ends_with(QUOTES) {
-        return Err(refusal("is in quotes, which would be a part of it. Remove them"));
+        // Editors show them, and generated passwords can have them.
+        common::print_error!("warning: the {what} begins and ends with quotes, which are a part of it.");
     }
     if let Some(code) = ERROR_CODES.iter().find(|code| line.starts_with(**code)) {
         let code = code.trim_end();
@@ -127,11 +128,10 @@ mod tests {
         {
             assert_eq!(secret_in(file, "password").unwrap(), "sé cret".as_bytes());
         }
-        for file in
-            ["\u{feff}", "a \r\n", "\ta", "a\rb", "a\u{200b}", "a\u{a0}b", "\"a\"", "\u{feff}NOAUTH a"]
-        {
+        for file in ["\u{feff}", "a \r\n", "\ta", "a\rb", "a\u{200b}", "a\u{a0}b", "\u{feff}NOAUTH a"] {
             assert!(secret_in(file.as_bytes(), "password").is_err(), "{file:?}");
         }
+        assert_eq!(secret_in(b"'a'\n", "password").unwrap(), b"'a'");
         assert!(secret_in(b"s\xe9cret", "password").is_err());
     }
 }
