@@ -228,6 +228,12 @@ def test_a_line_of_a_file_that_is_not_used_is_a_warning(tmp_path: Path) -> None:
         assert call(server.node, "INFO")["maxclients"] == 77
 
 
+def test_a_fixture_can_change_the_url_until_the_reset(balas_server: Server) -> None:
+    balas_server.url += "/1"
+    balas_server.reset()
+    assert balas_server.url == balas_server.node.url
+
+
 def test_invalid_options_are_explained() -> None:
     with pytest.raises(BalasError, match="maxmemory"):
         Server(settings={"maxmemory": "much"})

@@ -7,6 +7,7 @@ import os
 import platform
 import subprocess
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
@@ -53,13 +54,13 @@ class Control:
         self._stop_reason: str | None = None
         atexit.register(self.stop)
         self.description = self._exchange(b"")
-        self.entry: int = self.description["nodes"][0]["port"]
-        """The port that a new client should use."""
+        self.on_entry: Callable[[int], None] = lambda _: None
+        """Gets the port that a new client should use."""
 
     def change(self, command: str, **arguments: object) -> Any:
         """Sends a request after which another node can be the entry."""
         result = self.request(command, **arguments)
-        self.entry = self.request("entry")
+        self.on_entry(self.request("entry"))
         return result
 
     def request(self, command: str, **arguments: object) -> Any:

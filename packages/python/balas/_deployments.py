@@ -81,23 +81,15 @@ class Deployment:
         self.password: str | None = facts["password"]
         self.ca_file: str | None = facts["ca_file"]
         self.directory = Path(facts["directory"])
+        self._enter_at(self.nodes[0].port)
+        self._control.on_entry = self._enter_at
         for note in facts.get("notes", []):
             warnings.warn(note, stacklevel=3)
 
-    @property
-    def url(self) -> str:
+    def _enter_at(self, port: int) -> None:
+        node = self._node(port)
+        self.host, self.port, self.url = node.host, node.port, node.url
         """The address of a running master. It follows the methods of the nodes, `failover` and `wait_ready`."""
-        return self._node(self._control.entry).url
-
-    @property
-    def host(self) -> str:
-        """The host of `url`."""
-        return self._node(self._control.entry).host
-
-    @property
-    def port(self) -> int:
-        """The port of `url`."""
-        return self._node(self._control.entry).port
 
     def masters(self) -> list[Node]:
         """Returns the running masters."""
@@ -115,7 +107,7 @@ class Deployment:
     def reset(self) -> None:
         """Brings all nodes back to the state of their start, at the same addresses."""
         self._control.request("reset")
-        self._control.entry = self.nodes[0].port
+        self._enter_at(self.nodes[0].port)
 
     def logs(self) -> str:
         """Returns what the nodes have logged since the last reset."""
