@@ -121,7 +121,7 @@ fn backup_has_subcommands_and_takes_options_anywhere() {
 #[test]
 fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
     let (shell, port) = (Shell(TempFolder::new()), free_ports(6));
-    shell.stdout(&format!("cluster up --detach --tls -a secret --port {port}"));
+    shell.stdout(&format!("cluster up --detach -a secret --port {port}"));
     for key in ["a", "b"] {
         assert_eq!(shell.run(&format!("cli --dir balas-cluster set {key} 1")), (Some(0), "OK\n".into()));
     }
@@ -137,6 +137,16 @@ fn clients_reach_all_keys_of_a_local_cluster_whose_roles_change() {
     assert_eq!(json!([test["passed"], test["new_master"]]), json!([true, format!("127.0.0.1:{}", port + 3)]));
     // The check of the latency can fail.
     assert!(shell.run("cluster test --json").1.contains(r#"{"name":"GET","passed":true,"#));
+}
+
+#[test]
+fn clients_take_the_certificates_of_a_local_cluster() {
+    let shell = Shell(TempFolder::new());
+    shell.stdout("cluster up --detach --tls --set tls-auth-clients=yes -a secret --nodes 2 --port 0");
+    for key in ["a", "b"] {
+        assert_eq!(shell.stdout(&format!("cli --dir balas-cluster incr {key}")), "1\n");
+    }
+    assert_output(shell.run("benchmark --dir balas-cluster -t set -n 4 -c 2 -q"), 0, "2 master nodes");
 }
 
 #[test]
