@@ -57,7 +57,7 @@ class PublishedPorts(Recipe):
         self.assertNotIn("do not authenticate", self.must(f"{inside} balas cluster check"))
 
         cli = f"{shutil.which('redis-cli')} -c -p 7000 -a secret --no-auth-warning"
-        client = RedisCluster.from_url("redis://:secret@127.0.0.1:7000")
+        client = RedisCluster("127.0.0.1", 7000, password="secret")
         self.assertEqual((self.must(f"{cli} incr user:1"), client.incr("user:1")), ("1", 2))
         self.must(f"{inside} balas cluster failover-test --master-of user:1")
         self.assertEqual((self.must(f"{cli} incr user:1"), client.incr("user:1")), ("3", 4))
