@@ -14,7 +14,7 @@ use std::process::ExitCode;
 /// What `balas cli` needs for its help if no server answers.
 const BUILTIN: cli::Builtin = cli::Builtin {
     redis_version: os::REDIS_VERSION,
-    command_docs: commands::admin::introspection::all_docs,
+    command_docs: commands::all_docs,
     read_script: |path| std::fs::read(path),
 };
 

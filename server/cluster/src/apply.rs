@@ -87,12 +87,12 @@ impl Decisions {
 pub fn run(cluster: &Cluster) {
     loop {
         if cluster.decisions.wait() {
-            let _background = cluster.data.gate.enter_background();
+            let _background = cluster.gate.enter_background();
             while let Some(decision) = cluster.decisions.take_if(Apply::is_in_background) {
                 execute_in_background(cluster, decision);
             }
         } else {
-            let mut exclusive = cluster.data.gate.enter_exclusive();
+            let mut exclusive = cluster.gate.enter_exclusive();
             while let Some(decision) = cluster.decisions.take_if(|next| !next.is_in_background()) {
                 execute(cluster, &mut exclusive, decision);
             }
@@ -145,7 +145,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             cluster.refresh_routing(proof);
             let routing = cluster.routing();
             // As in Redis, also if the slot moves to another node of this shard.
-            cluster.data.pubsub.drop_shard_channels(&cluster.data.mailboxes, |slot| {
+            cluster.data.pubsub().drop_shard_channels(&cluster.mailboxes, |slot| {
                 let owner = |routing: &Routing| routing.owner(slot).map(|node| node.id);
                 routing.is_in_my_shard(slot) && owner(&before) == owner(&routing)
             });
@@ -181,13 +181,13 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);
             cluster.replication.replace_dump_soon();
             // No node of the old shard may continue from here.
-            cluster.data.history.begin(os::random::hex(40));
+            cluster.data.history().begin(os::random::hex(40));
         }
         Action::PauseWrites { until_ms } => {
-            cluster.data.holds.hold(HoldOwner::Failover, PauseScope::Writes, until_ms);
+            cluster.data.holds().hold(HoldOwner::Failover, PauseScope::Writes, until_ms);
             cluster.decisions.add(Apply::TellPaused);
         }
-        Action::ResumeWrites => cluster.data.holds.release(HoldOwner::Failover),
+        Action::ResumeWrites => cluster.data.holds().release(HoldOwner::Failover),
         // `Cluster::perform` and the bus thread carry out the others.
         _ => {}
     }
@@ -195,7 +195,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
 
 /// Ends the imports of the previous master on the Valkey nodes of this shard, which hide the keys of their slots until then.
 fn finish_valkey_imports(cluster: &Cluster) {
-    for (name, slots) in cluster.data.imports.of_valkey() {
+    for (name, slots) in cluster.data.imports().of_valkey() {
         // For the import of a Balas master, `Migrations::cron` starts a job that sends FINISH.
         if cluster.view(|machine| machine.transfers().any(|transfer| name == transfer.name.as_bytes())) {
             continue;
@@ -203,31 +203,31 @@ fn finish_valkey_imports(cluster: &Cluster) {
         let routing = cluster.view(|machine| machine.routing());
         let state: &[u8] =
             if slots.iter().any(|&slot| routing.is_mine(slot)) { b"SUCCESS" } else { b"FAILED" };
-        cluster.data.log.append_transient(&encode_syncslots(&[b"FINISH", b"STATE", state, b"NAME", &name]));
+        cluster.data.log().append_transient(&encode_syncslots(&[b"FINISH", b"STATE", state, b"NAME", &name]));
     }
 }
 
 /// Requires: no transaction or script is running.
 fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     // If writes were resumed meanwhile, the state machine does not wait for this event any more.
-    if cluster.data.holds.has(HoldOwner::Failover) {
+    if cluster.data.holds().has(HoldOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
             // The last replies leave before the role changes, and the offset stays as it is afterwards.
             cluster.replication.request_acks();
-            cluster.data.mailboxes.post_all(|| Mail::LogMoved);
+            cluster.mailboxes.post_all(|| Mail::LogMoved);
         }
         cluster.event(Event::Replication(cluster.facts()));
-        cluster.event(Event::WritesPaused { repl_offset: cluster.data.log.end() });
+        cluster.event(Event::WritesPaused { repl_offset: cluster.data.log().end() });
     }
 }
 
 /// Unblocks clients that wait for keys that this node does not serve any more, with a redirection.
 fn redirect_blocked(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess) {
-    let (routing, settings) = (cluster.routing(), cluster.data.settings());
+    let (routing, settings) = (cluster.routing(), cluster.config.settings_shared());
     let stats = cluster.data.waiter_stats();
     let proof = ExclusiveProof::of(&exclusive);
     for (_, conn) in exclusive.threads().into_iter().flat_map(|state| state.iter_mut()) {
-        let Some(waiter) = &conn.session.blocked else { continue };
+        let Some(waiter) = conn.session().blocked() else { continue };
         if let Some(error) = endpoint::refusal_of_waiter(&routing, &settings, waiter) {
             cluster.data.unblock(proof, stats, conn, Some(&error));
         }

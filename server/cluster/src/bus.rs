@@ -210,7 +210,7 @@ impl<'s> Bus<'s> {
             return self.cluster.links.forget(link);
         };
         let before = open.unsent.bytes().saturating_sub(message.queued_bytes());
-        if before > 0 && before > send_limit_bytes(&self.cluster.data) {
+        if before > 0 && before > send_limit_bytes(&self.cluster.config, &self.cluster.data) {
             self.end(link, Event::LinkOverflowed { link });
         } else {
             // If the task of the link has ended, its last message says how.
@@ -330,13 +330,13 @@ impl<'s> Bus<'s> {
 
     /// DEBUG DROP-CLUSTER-PACKET-FILTER: ignores messages of one type, or all.
     fn is_dropped(&self, frame: &[u8]) -> bool {
-        let dropped = *self.cluster.data.config.switches.dropped_bus_messages.lock();
+        let dropped = *self.cluster.config.switches.dropped_bus_messages.lock();
         dropped.is_some_and(|kind| kind == -2 || raw_type(frame).map(i32::from) == Some(kind))
     }
 
     fn drop_frame(&mut self, link: LinkId, frame: &[u8]) {
         self.cluster.with(|machine, _| machine.count_dropped(frame));
-        if self.cluster.data.config.switches.closes_link_on_drop.load(Ordering::Relaxed) {
+        if self.cluster.config.switches.closes_link_on_drop.load(Ordering::Relaxed) {
             self.end(link, Event::LinkAborted { link });
         }
     }

@@ -41,7 +41,7 @@ pub fn endpoint<'n>(preferred: Endpoint, ip: &'n str, hostname: &'n str) -> Opti
 
 /// Returns how a client is connected.
 pub fn client_kind(session: &Session) -> ClientKind {
-    ClientKind { uses_tls: session.is(SessionFlags::TLS), uses_ipv6: session.peer.starts_with('[') }
+    ClientKind { uses_tls: session.is(SessionFlags::TLS), uses_ipv6: session.peer().starts_with('[') }
 }
 
 /// Returns the name and the port of a node in MOVED and ASK.

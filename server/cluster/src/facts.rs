@@ -16,7 +16,7 @@ impl Cluster {
         // As in Redis, clients are not sent to a replica whose data is being replaced.
         let is_syncing = replication.is_replica() && replication.link_state() == LinkState::Sync;
         ReplicationFacts {
-            repl_offset: if is_syncing { 0 } else { self.data.log.end() },
+            repl_offset: if is_syncing { 0 } else { self.data.log().end() },
             acknowledged_offset: replication.sent_offset(),
             master_link: self.master_link(),
             connected_replicas: replication.replica_count(),
@@ -25,7 +25,7 @@ impl Cluster {
             predecessor: replication
                 .predecessor()
                 .and_then(|(id, offset)| Some((NodeId::parse(id.as_bytes())?, offset))),
-            syncs_each_write: self.data.settings().syncs_each_write(),
+            syncs_each_write: self.config.settings_shared().syncs_each_write(),
             provenance: standing.provenance,
             has_unapplied_writes: !standing.was_in_sync,
             awaits_restart: standing.awaits_restart,
@@ -33,7 +33,7 @@ impl Cluster {
             is_applying: replication.is_applying(),
             master_lost_data: standing.master_lost_data,
             has_skipped_writes: standing.has_failed,
-            is_replacing_data: is_syncing || self.data.history.is_unknown(),
+            is_replacing_data: is_syncing || self.data.history().is_unknown(),
             has_intact_files: replication.has_intact_files(),
             has_written: replication.has_written(),
         }

@@ -21,7 +21,7 @@ impl Cluster {
         }
         let must_wait = rule.is_some() && self.replication.record_promises_too_much();
         self.data
-            .holds
+            .holds()
             .defer(HoldOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });
     }
 
@@ -49,7 +49,7 @@ impl Cluster {
     pub fn publish_committed(&self) {
         let mut held = self.held_messages.lock();
         while let Some((ticket, Publication { channel, message, is_shard })) = held.front() {
-            match self.data.commits.fate(*ticket) {
+            match self.data.commits().fate(*ticket) {
                 Fate::Committed => self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard)),
                 Fate::Pending => return,
                 Fate::Unknown => {}

@@ -39,17 +39,18 @@ use cluster_bus::{
     Action, Config as BusConfig, Cx as BusCx, Event, ForClients, LogLevel, Machine, NodeIp, NodesConf, Seed,
 };
 use conf_file::ConfFile;
-use config::{Identity, NoFailover, ReplicationMode, Settings};
+use config::{Config, Identity, NoFailover, ReplicationMode, Settings};
 use identity::Identities;
 use link_states::LinkStates;
 use os::work_memory::BUS;
-use os::{clock, log};
+use os::{Tls, clock, log};
 use parking_lot::Mutex;
 use queues::{Compactor, Outgoing, Queued};
 use renewal::Renewal;
 use replication::Replication;
 use saves::Saves;
-use session::{HoldOwner, PauseScope, Ticket, UNTIL_RELEASED};
+use session::{Gate, HoldOwner, Mailboxes, PauseScope, Shared, Ticket, UNTIL_RELEASED};
+use stats::Stats;
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
@@ -67,8 +68,13 @@ const TIME_MAX_MS: i64 = 1 << 40;
 const ZONE_CHARS_MAX: usize = 256;
 
 pub struct Cluster {
-    pub data: Arc<Dataset>,
-    pub replication: Arc<Replication>,
+    data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    mailboxes: Arc<Mailboxes>,
+    tls: Arc<Tls>,
+    replication: Arc<Replication>,
     core: PartMutex<Core>,
     routing: ArcSwap<Routing>,
     /// Actions that concern sockets, for the bus thread.
@@ -100,7 +106,13 @@ struct Core {
 
 impl Cluster {
     /// Loads nodes.conf, or creates a new cluster with only this node.
-    pub fn open(settings: &Settings, replication: Arc<Replication>) -> io::Result<Cluster> {
+    pub fn open(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        tls: Arc<Tls>,
+        replication: Arc<Replication>,
+    ) -> io::Result<Cluster> {
+        let settings = &*shared.config.settings_shared();
         check_ports(settings).map_err(io::Error::other)?;
         let bus_port = bus_port(settings);
         let (conf, bytes) = ConfFile::open(Path::new("."), &settings.cluster_config_file)?;
@@ -121,7 +133,12 @@ impl Cluster {
         let core =
             Core { machine, rng, saves: Saves::default(), compactor: Compactor::default(), rule: None };
         let cluster = Cluster {
-            data: replication.data.clone(),
+            data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
+            tls,
             replication,
             routing: ArcSwap::from_pointee(routing),
             has_transfers: AtomicBool::new(has_transfers),
@@ -137,8 +154,8 @@ impl Cluster {
             bus_port,
             is_starting: AtomicBool::new(true),
         };
-        cluster.data.keyspace.hide(cluster.routing().hidden.iter());
-        cluster.refresh_routing(cluster.data.gate.enter_exclusive().proof());
+        cluster.data.keyspace().hide(cluster.routing().hidden.iter());
+        cluster.refresh_routing(cluster.gate.enter_exclusive().proof());
         {
             let mut core = cluster.core.lock();
             cluster.conf.save(&core.draft())?;
@@ -189,7 +206,7 @@ impl Cluster {
         let mut actions = Vec::new();
         let (now_ms, steady_ms) = (clock::stable_wall_ms(), clock::steady_ms());
         let result = f(machine, &mut BusCx { now_ms, steady_ms, rng, out: &mut actions });
-        self.data.holds.defer(HoldOwner::Lease, machine.writes_until_ms());
+        self.data.holds().defer(HoldOwner::Lease, machine.writes_until_ms());
         self.has_transfers.store(machine.transfers().next().is_some(), Ordering::Relaxed);
         self.follow_commit_rule(core);
         self.perform(core, actions);
@@ -209,20 +226,20 @@ impl Cluster {
     pub(crate) fn refresh_routing(&self, proof: ExclusiveProof<'_>) {
         let table = self.core.lock().machine.routing();
         // While the cluster is down, writes fail instead of waiting.
-        self.data.holds.set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
+        self.data.holds().set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
             self.replication.note_serving(proof);
-            self.data.holds.hold(HoldOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
+            self.data.holds().hold(HoldOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
         } else {
-            self.data.holds.release(HoldOwner::Members);
+            self.data.holds().release(HoldOwner::Members);
         }
         let before = self.routing.load();
-        self.data.stats.reset_slots(|slot| before.is_in_my_shard(slot) != table.is_in_my_shard(slot));
+        self.stats.reset_slots(|slot| before.is_in_my_shard(slot) != table.is_in_my_shard(slot));
         if before.hidden != table.hidden {
-            self.data.keyspace.hide(table.hidden.iter());
+            self.data.keyspace().hide(table.hidden.iter());
         }
         if before.held != table.held {
-            self.data.holds.note_slot_change();
+            self.data.holds().note_slot_change();
         }
         self.routing.store(Arc::new(table));
     }
@@ -248,9 +265,9 @@ impl Cluster {
         let mut slots = self.view(|machine| {
             let is_inherited =
                 |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
-            let mut slots = self.data.imports.take_slots(is_inherited);
+            let mut slots = self.data.imports().take_slots(is_inherited);
             // The keys of a restored backup are the only copy.
-            slots.extend(machine.discarded_slots().filter(|_| !self.data.history.is_restored()));
+            slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots
         });

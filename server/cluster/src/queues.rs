@@ -6,6 +6,7 @@
 //! | received, per link | [`RECEIVED_BYTES_MAX`], or one message | the socket is not read |
 
 use cluster_bus::wire::{MessageType, STEADY_HEADER, raw_type};
+use config::Config;
 use os::work_memory::{BUS, Charge};
 use std::sync::{Arc, Weak};
 use store::Dataset;
@@ -19,9 +20,9 @@ const COMPACTED_BYTES_MAX: usize = 64 << 10;
 const ARC_BYTES: usize = 2 * size_of::<usize>();
 
 /// Returns the maximum size of the unsent messages of a link.
-pub(crate) fn send_limit_bytes(data: &Dataset) -> usize {
-    match data.config.settings().cluster_link_sendbuf_limit_bytes {
-        0 => data.limits.link_bytes().map_or(usize::MAX, |bytes| bytes as usize),
+pub(crate) fn send_limit_bytes(config: &Config, data: &Dataset) -> usize {
+    match config.settings().cluster_link_sendbuf_limit_bytes {
+        0 => data.limits().link_bytes().map_or(usize::MAX, |bytes| bytes as usize),
         configured => configured,
     }
 }

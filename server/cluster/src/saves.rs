@@ -11,7 +11,7 @@ use crate::{Cluster, Core};
 use cluster_bus::wire::ShortMessage;
 use cluster_bus::{Action, Cx as BusCx, Machine};
 use os::log;
-use session::{Session, SessionFlags};
+use session::{ClientMode, Session};
 use std::collections::VecDeque;
 use std::io;
 
@@ -107,7 +107,7 @@ impl Cluster {
         self.with(|machine, cx| {
             let result = f(machine, cx);
             if cx.out.iter().any(|action| matches!(action, Action::SaveConfig { .. })) {
-                session.flags.insert(SessionFlags::CHANGED_CLUSTER);
+                session.switch(ClientMode::ChangedCluster, true);
             }
             result
         })
@@ -116,7 +116,7 @@ impl Cluster {
     /// Writes the changes of a client to nodes.conf, once for all commands of a pipeline. The bus thread syncs them.
     #[cold]
     pub fn write_changes_of(&self, session: &mut Session) {
-        session.flags.remove(SessionFlags::CHANGED_CLUSTER);
+        session.switch(ClientMode::ChangedCluster, false);
         let mut core = self.core.lock();
         if !core.saves.is_behind && core.saves.ended == core.saves.drafted {
             return;

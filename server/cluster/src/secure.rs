@@ -101,8 +101,8 @@ pub(crate) struct Security {
 impl Security {
     pub(crate) fn of(cluster: &Cluster) -> Security {
         let (own_id, identities) = (cluster.view(|machine| machine.my_id()), cluster.identities.clone());
-        let settings = cluster.data.settings();
-        let context = cluster.replication.tls.context().filter(|_| settings.tls.cluster);
+        let settings = cluster.config.settings_shared();
+        let context = cluster.tls.context().filter(|_| settings.tls.cluster);
         let tls = context.map(|context| (context.bus_client.clone(), context.bus_server.clone()));
         Security { identities, own_id, policy: Policy::new(&settings), settings, tls }
     }

@@ -1,13 +1,13 @@
 //! Helpers of several command families: bounded numbers, elements as replies, the options of the SCAN
 //! commands.
 
-pub mod digest;
-pub mod expiry;
-pub mod help;
-pub mod portable;
-pub mod room;
+pub(crate) mod digest;
+pub(crate) mod expiry;
+pub(crate) mod help;
+pub(crate) mod portable;
+pub(crate) mod room;
 pub mod row;
-pub mod type_commands;
+pub(crate) mod type_commands;
 
 /// Names that every family imports.
 pub mod prelude {

@@ -1,17 +1,29 @@
-//! All commands. Each file with handlers ends with their declarations, see [`common::row`].
+//! All commands. Each file with handlers ends with their declarations, see `common::row`.
 
 #[macro_use]
 extern crate command_table;
 
-pub mod exec;
-pub mod common;
-pub mod scripting;
-pub mod types;
-pub mod keys;
-pub mod search;
-pub mod clients;
-pub mod figures;
-pub mod admin;
+mod exec;
+mod common;
+mod scripting;
+mod types;
+mod keys;
+mod search;
+mod clients;
+mod figures;
+mod admin;
+
+pub use admin::introspection::all_docs;
+pub use exec::cx::BusyServer;
+pub use exec::replay::Loader;
+pub use exec::reply_limit::note_disconnection;
+pub use exec::rights::{WrongPassword, check_password, check_permission_now};
+pub use exec::usage::Sizes;
+pub use exec::writes::{Refusal, check_now as check_writes};
+pub use exec::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
+pub use figures::Figures;
+pub use figures::declare::{Figure, Group, InPrometheus, MetricKind, Value, View};
+pub use figures::values::Total;
 
 use crate::common::type_commands::TypeCommands;
 use crate::exec::handlers::CommandSpec;

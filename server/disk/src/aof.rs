@@ -32,12 +32,14 @@ pub use seal::Seal;
 
 use crate::saves::Saves;
 use crate::snapshot::Snapshots;
-use config::Settings;
+use config::{Config, Settings};
 use os::clock;
 use parking_lot::{Condvar, Mutex};
 use persistence::aof::AofNames;
 use persistence::storage::{self, Storage};
 use rewrite_state::{Phase, RewriteState};
+use session::{Gate, Mailboxes, Shared};
+use stats::Stats;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -49,6 +51,10 @@ use writing::Core;
 /// The AOF of this server.
 pub struct Aof {
     data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    mailboxes: Arc<Mailboxes>,
     saves: Arc<Saves>,
     snapshots: Arc<Snapshots>,
     replies: ReplyGate,
@@ -101,9 +107,18 @@ fn remove_temporary(settings: &Settings, name: fn(&AofNames) -> String) {
 }
 
 impl Aof {
-    pub(crate) fn new(data: Arc<Dataset>, saves: Arc<Saves>, snapshots: Arc<Snapshots>) -> Aof {
+    pub(crate) fn new(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        saves: Arc<Saves>,
+        snapshots: Arc<Snapshots>,
+    ) -> Aof {
         Aof {
             data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
             saves,
             snapshots,
             replies: Default::default(),
@@ -137,7 +152,7 @@ impl Aof {
 
     /// Whether the AOF has failed with `appendfsync always`, so that replies to writes cannot be sent.
     pub fn cannot_acknowledge(&self) -> bool {
-        self.data.config.settings().syncs_each_write() && !self.saves.aof_write_ok.load(Ordering::Relaxed)
+        self.config.settings().syncs_each_write() && !self.saves.aof_write_ok.load(Ordering::Relaxed)
     }
 
     /// Returns since when writes have been waiting for the disk without any progress, by the steady clock. The time can be
@@ -145,7 +160,7 @@ impl Aof {
     pub fn stalled_since_ms(&self) -> Option<i64> {
         // After an error with another `appendfsync`, writes are refused and do not wait.
         let waits =
-            self.saves.aof_write_ok.load(Ordering::Relaxed) && self.replies.is_shut(self.data.log.end());
+            self.saves.aof_write_ok.load(Ordering::Relaxed) && self.replies.is_shut(self.data.log().end());
         (waits || self.cannot_acknowledge())
             .then(|| self.progress_ms.load(Ordering::Relaxed).max(self.replies.slack_until_ms()))
     }
@@ -216,7 +231,7 @@ impl Aof {
     pub fn end(&self) {
         let (_idle, mut core) = self.lock_idle();
         let Some(core) = core.take() else { return };
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         remove_temporary(&settings, AofNames::temporary_base);
         if core.writer.is_waiting() {
             remove_temporary(&settings, AofNames::temporary_incr);
@@ -239,10 +254,10 @@ impl Aof {
     ///
     /// Requires: the removed part has no writes.
     pub fn go_back_to(&self, proof: ExclusiveProof<'_>, offset: u64) -> io::Result<()> {
-        assert!(offset <= self.data.log.end(), "the log cannot go back to a later offset");
+        assert!(offset <= self.data.log().end(), "the log cannot go back to a later offset");
         let (_idle, mut core) = self.lock_idle();
         core.as_mut().map_or(Ok(()), |core| core.drain(self))?;
-        self.data.log.restart_at(proof, offset);
+        self.data.log().restart_at(proof, offset);
         core.iter_mut().for_each(|core| core.went_back(self));
         Ok(())
     }

@@ -16,15 +16,18 @@ pub use snapshot::{
     DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
 };
 
+use config::Config;
 use dialect::FolderDialect;
 use error::EntryError;
 use scripting::Scripts;
+use session::Shared;
 use std::sync::Arc;
 use store::Dataset;
 
 /// Persistence: writes the dataset to disk.
 pub struct Disk {
-    pub data: Arc<Dataset>,
+    data: Arc<Dataset>,
+    config: Arc<Config>,
     pub scripts: Arc<Scripts>,
     pub aof: aof::Aof,
     pub snapshots: Arc<snapshot::Snapshots>,
@@ -32,10 +35,11 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn new(data: Arc<Dataset>, scripts: Arc<Scripts>, now_ms: i64) -> Disk {
+    pub fn new(shared: &Shared, data: Arc<Dataset>, scripts: Arc<Scripts>, now_ms: i64) -> Disk {
         let saves = Arc::new(saves::Saves::new(now_ms));
-        let snapshots = Arc::new(snapshot::Snapshots::new(data.clone(), scripts.clone(), saves.clone()));
-        let aof = aof::Aof::new(data.clone(), saves.clone(), snapshots.clone());
-        Disk { data, scripts, aof, snapshots, saves }
+        let snapshots =
+            Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
+        let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
+        Disk { data, config: shared.config.clone(), scripts, aof, snapshots, saves }
     }
 }

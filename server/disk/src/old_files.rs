@@ -16,7 +16,7 @@ impl Disk {
     /// Puts the data files into a directory, and returns it; `None` if there are no files. With save points and without
     /// an AOF, the dataset is saved first.
     pub fn keep_old_files(&self) -> io::Result<Option<PathBuf>> {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let is_saved = self.data.changes() == self.saves.changes_at_save.load(Ordering::Relaxed);
         if !is_saved && !settings.appendonly && !settings.save.is_empty() {
             self.wait_for_save();
@@ -54,7 +54,7 @@ impl Disk {
     /// Removes the old files if the disk has no room for another copy of the present ones. The next save would fail, and
     /// so would writes.
     pub fn discard_old_files_if_full(&self) {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let folder = folder(&settings);
         let Ok(disk) = nix::sys::statvfs::statvfs(&folder) else { return };
         let free_bytes = disk.blocks_available().saturating_mul(disk.fragment_size());

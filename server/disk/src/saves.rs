@@ -9,7 +9,7 @@ use protocol::ReplyError;
 use protocol::lineage::Term;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
-use store::Dataset;
+use store::History;
 
 #[derive(Default)]
 pub struct Saves {
@@ -68,9 +68,9 @@ impl Saves {
     }
 
     /// Notes the point of the RDB file, which this process has just written.
-    pub fn note_own_dump(&self, data: &Dataset) {
-        let point = point_in(&data.settings().dbfilename);
-        self.set_dump_point(point.unwrap_or_else(|| data.history.uncounted_point()));
+    pub fn note_own_dump(&self, settings: &Settings, history: &History) {
+        let point = point_in(&settings.dbfilename);
+        self.set_dump_point(point.unwrap_or_else(|| history.uncounted_point()));
     }
 
     pub fn set_dump_point(&self, point: Term) {
@@ -140,7 +140,7 @@ impl Disk {
 
     /// Saves the result of a restore if there are save points, and notes when the files have it.
     pub fn save_restored(&self, settings: &Settings) {
-        let Some(unsaved) = self.data.restore.unsaved() else { return };
+        let Some(unsaved) = self.data.restore().unsaved() else { return };
         let is_in_aof = |offset| offset > unsaved.log_offset || settings.appendfsync == AppendFsync::No;
         if !settings.save.is_empty() && self.saves.changes_at_save.load(Ordering::Relaxed) <= unsaved.changes
         {
@@ -148,7 +148,7 @@ impl Disk {
                 self.try_save();
             }
         } else if !settings.appendonly || self.aof.durable_offset().is_some_and(is_in_aof) {
-            self.data.restore.note_saved(unsaved);
+            self.data.restore().note_saved(unsaved);
         }
     }
 

@@ -30,7 +30,7 @@ pub use slots::SlotSnapshots;
 use crate::Disk;
 use crate::saves::Saves;
 use collector::Collector;
-use config::Settings;
+use config::{Config, Settings};
 use keyspace::{SlotSaver, SnapshotId};
 use os::work_memory::{SNAPSHOT, UNMEASURED};
 use os::{clock, log};
@@ -39,7 +39,8 @@ use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, GRAPH_FIELD};
 use persistence::rdb::{Dialect, SavedBy};
 use scripting::{LibrarySet, Scripts};
-use session::Exclusive;
+use session::{Exclusive, Gate, Mailboxes, Shared};
+use stats::Stats;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -54,6 +55,10 @@ type Job = Box<dyn FnOnce(&Disk) + Send>;
 /// The jobs of the `snapshot` thread, and their progress.
 pub struct Snapshots {
     data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    mailboxes: Arc<Mailboxes>,
     scripts: Arc<Scripts>,
     saves: Arc<Saves>,
     queue: Mutex<Option<mpsc::Sender<Job>>>,
@@ -75,9 +80,18 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    pub(crate) fn new(data: Arc<Dataset>, scripts: Arc<Scripts>, saves: Arc<Saves>) -> Snapshots {
+    pub(crate) fn new(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        scripts: Arc<Scripts>,
+        saves: Arc<Saves>,
+    ) -> Snapshots {
         Snapshots {
             data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
             scripts,
             saves,
             queue: Default::default(),
@@ -119,7 +133,7 @@ impl Snapshots {
         let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
         let counted_bytes = os::memory::used_bytes().saturating_sub(self.data.work_bytes());
         let added_bytes =
-            running.iter().map(|(_, collector)| collector.measure(&self.data.keyspace)).sum::<i64>();
+            running.iter().map(|(_, collector)| collector.measure(self.data.keyspace())).sum::<i64>();
         UNMEASURED.add(-(guessed_bytes as i64));
         counted_bytes.saturating_add_signed(-added_bytes)
     }
@@ -137,7 +151,7 @@ impl Snapshots {
         ));
         // In this order, so that the snapshot cannot be completed without the keys that the walk has not saved.
         collector.close();
-        id.into_iter().for_each(|id| self.data.keyspace.end_snapshot(id));
+        id.into_iter().for_each(|id| self.data.keyspace().end_snapshot(id));
     }
 
     fn note_ended(&self, collector: &Arc<Collector>) {
@@ -219,30 +233,30 @@ impl Snapshots {
         create: impl FnOnce(T) -> io::Result<W>,
         begin: impl FnOnce(&mut Exclusive<'_>) -> io::Result<T>,
     ) -> io::Result<W> {
-        let mut exclusive = self.data.gate.enter_exclusive();
+        let mut exclusive = self.gate.enter_exclusive();
         let paused_at = clock::monotonic();
         // This locks slots, and the result of `begin` may hold locks that come after those.
         let encoding = self.encoding_for(format);
         let begun = begin(&mut exclusive)?;
         let moment = self.moment(&exclusive.proof().into(), format, encoding, self.progress.clone());
         // From now on, commands save a slot before they change it.
-        let id = self.data.keyspace.begin_snapshot(moment.collector.clone());
+        let id = self.data.keyspace().begin_snapshot(moment.collector.clone());
         let id = id.ok_or_else(|| io::Error::other("another snapshot is running"))?;
         self.running.lock().push((Some(id), moment.collector.clone()));
-        self.data.limits.outdate();
+        self.data.limits().outdate();
         self.taken.fetch_add(1, Ordering::Relaxed);
-        self.data.stats.count_snapshot(paused_at.elapsed());
+        self.stats.count_snapshot(paused_at.elapsed());
         drop(exclusive);
         let walk = match format.purpose {
             Purpose::FunctionsForReplicas => Walk::None,
             _ => Walk::BesideCommands { id, is_wanted: &is_wanted },
         };
         let result = create(begun).and_then(|out| self.write(&moment, &walk, out));
-        self.data.keyspace.end_snapshot(id);
+        self.data.keyspace().end_snapshot(id);
         self.note_ended(&moment.collector);
         moment.collector.close();
         if result.is_err() || matches!(walk, Walk::None) {
-            self.data.keyspace.tidy_after_snapshot();
+            self.data.keyspace().tidy_after_snapshot();
         }
         self.progress.end(format.purpose == Purpose::AofBase);
         result
@@ -269,16 +283,16 @@ impl Snapshots {
         encoding: Encoding,
         progress: Arc<Progress>,
     ) -> Moment {
-        let settings = self.data.settings();
-        let keys = self.data.keyspace.len();
+        let settings = self.config.settings_shared();
+        let keys = self.data.keyspace().len();
         progress.begin(keys as u64);
         Moment {
-            keys: (!self.data.loading.is_alone()).then_some(keys),
+            keys: (!self.data.loading().is_alone()).then_some(keys),
             collector: Collector::new(format.encoder(encoding, &settings), progress),
             head: self.saved_by(sole, format),
             libraries: self.scripts.libraries.current(),
-            indexes: self.data.indexes.current().catalog.clone(),
-            restore_note: self.data.restore.note(),
+            indexes: self.data.indexes().current().catalog.clone(),
+            restore_note: self.data.restore().note(),
             settings,
             dialect: encoding.dialect,
         }
@@ -294,15 +308,15 @@ impl Snapshots {
         }
         restore_note.iter().try_for_each(|note| writer.restore_note(note))?;
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
-        let (keyspace, mut current_db) = (&self.data.keyspace, None);
+        let (keyspace, mut current_db) = (self.data.keyspace(), None);
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {
-            let delay = |keys| delay_keys(&self.data.config, keys, || is_wanted() && !collector.is_closed());
+            let delay = |keys| delay_keys(&self.config, keys, || is_wanted() && !collector.is_closed());
             collector.drain(keyspace, &mut writer, &mut current_db, delay, pause)
         };
         match *walk {
             Walk::None => return writer.finish(),
             Walk::BesideCommands { id, is_wanted } => {
-                let (mut throttle, mut result) = (Throttle::new(self.data.gate.threads()), Ok(()));
+                let (mut throttle, mut result) = (Throttle::new(self.gate.threads()), Ok(()));
                 // Saves the slots that commands have not saved. After each one, the closure writes the queue.
                 keyspace.walk_snapshot(id, || {
                     result = write_queue(is_wanted, &mut || _ = throttle.pause_if_due());
@@ -332,14 +346,14 @@ impl Snapshots {
             "the snapshot has {saved} keys instead of {keys:?}"
         );
         if let SnapshotWriter::Rdb(writer) = &mut writer {
-            self.data.indexes.save_graphs(|part| writer.aux(GRAPH_FIELD, part))?;
+            self.data.indexes().save_graphs(|part| writer.aux(GRAPH_FIELD, part))?;
         }
         writer.finish()
     }
 
     /// Writes the dataset as the base of a new AOF.
     pub fn write_aof_base(&self, sole: &SoleAccess<'_>, file: impl Write) -> io::Result<()> {
-        let format = SnapshotFormat::aof_base(&self.data.settings());
+        let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let mut file = io::BufWriter::with_capacity(256 * 1024, file);
         self.take_alone(sole, &format, &mut file)?;
         file.flush()

@@ -39,7 +39,7 @@ impl Searches {
     /// Sends a command that may run twice. [`Call::reply`] reports errors.
     pub(crate) fn send<'p>(&'p self, node: &RouteNode, command: &[u8], deadline: &'p Deadline) -> Call<'p> {
         let host = node.address.ip.as_str().to_owned();
-        let port = node.address.client_port(self.data.settings().tls.replication);
+        let port = node.address.client_port(self.config.settings_shared().tls.replication);
         let name = format!("{host}:{port}");
         let callee = Callee { searches: self, id: node.id, host, port, routing: self.routing(), deadline };
         let reused = self.idle.take(&name);
@@ -63,7 +63,7 @@ impl Patience for Callee<'_> {
 
 impl Callee<'_> {
     fn open(&self) -> io::Result<Peer<'_>> {
-        let settings = self.searches.data.settings();
+        let settings = self.searches.config.settings_shared();
         let route = Route { timeout: CONNECT_TIMEOUT, ..Route::to_node(&self.host, self.port, &settings) };
         let mut peer = Peer::new(route.connect(&settings, &self.searches.tls, self)?, self);
         let refusal = peer.log_in(&settings)?;

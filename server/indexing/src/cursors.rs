@@ -169,7 +169,7 @@ impl Searches {
 
     /// Returns the ID. Only a cursor that is new or has grown can be refused.
     pub fn keep_cursor(&self, mut cursor: Cursor) -> Result<u64> {
-        let (settings, old_bytes) = (self.data.settings(), cursor.memory.bytes());
+        let (settings, old_bytes) = (self.config.settings_shared(), cursor.memory.bytes());
         cursor.shrink();
         cursor.used_ms = clock::steady_ms();
         cursor.max_idle_ms = cursor.max_idle_ms.min(settings.search_cursor_max_idle_ms);
@@ -200,7 +200,7 @@ impl Searches {
     }
 
     pub fn index_of_cursor(&self, id: u64) -> Option<Arc<LiveIndex>> {
-        self.data.indexes.current().get(&self.cursors.lock().get(&id)?.index).cloned()
+        self.data.indexes().current().get(&self.cursors.lock().get(&id)?.index).cloned()
     }
 
     /// Removes a cursor of this user and index. It is not returned if the user has lost rights.
@@ -217,7 +217,7 @@ impl Searches {
 
     /// Removes the cursors that were idle for too long or whose index is gone, and returns their number.
     pub fn expire_cursors(&self) -> usize {
-        let (mut cursors, indexes) = (self.cursors.lock(), self.data.indexes.current());
+        let (mut cursors, indexes) = (self.cursors.lock(), self.data.indexes().current());
         let (before, now_ms) = (cursors.len(), clock::steady_ms());
         cursors.retain(|_, cursor| !cursor.has_expired(now_ms) && indexes.get(&cursor.index).is_some());
         before - cursors.len()

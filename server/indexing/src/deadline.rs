@@ -2,7 +2,7 @@
 
 use os::clock;
 use session::Session;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 #[derive(Clone)]
 pub struct Deadline {
@@ -20,10 +20,7 @@ impl Deadline {
 
     /// Like [`Deadline::after`], but it also passes when the client disconnects.
     pub fn of_client(session: &mut Session, timeout_ms: u64) -> Deadline {
-        Deadline {
-            client: Some(Arc::downgrade(session.presence.get_or_insert_default())),
-            ..Deadline::after(timeout_ms)
-        }
+        Deadline { client: Some(session.presence()), ..Deadline::after(timeout_ms) }
     }
 
     pub fn has_passed(&self) -> bool {

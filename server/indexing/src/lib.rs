@@ -42,11 +42,13 @@ pub use purge::is_quick_to_purge;
 pub use question::{Place, Query, Question, Scope, pattern_options};
 
 use cluster::Cluster;
+use config::Config;
 use os::{Socket, Tls, clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
-use session::{Mail, Request, Session, Ticket};
+use session::{Gate, Mail, Mailboxes, Request, Session, Shared, Ticket};
+use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Once, Weak};
@@ -66,6 +68,10 @@ const INDEXER_STEPS: usize = 32;
 
 pub struct Searches {
     data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    mailboxes: Arc<Mailboxes>,
     cluster: Option<Arc<Cluster>>,
     searching: Pool,
     gathering: Pool,
@@ -88,7 +94,12 @@ pub enum Reach {
 }
 
 impl Searches {
-    pub fn new(data: Arc<Dataset>, tls: Arc<Tls>, cluster: Option<Arc<Cluster>>) -> Searches {
+    pub fn new(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        tls: Arc<Tls>,
+        cluster: Option<Arc<Cluster>>,
+    ) -> Searches {
         Searches {
             searching: Pool::new("search", || {
                 std::thread::available_parallelism().map_or(1, usize::from).max(2)
@@ -103,6 +114,10 @@ impl Searches {
             turns: turns::Turns::new(),
             started: Once::new(),
             data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
             cluster,
         }
     }
@@ -115,7 +130,7 @@ impl Searches {
         }
         [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
         if self.started.is_completed()
-            || self.data.indexes.current().catalog.is_empty() && !self.data.indexes.has_loaded_graphs()
+            || self.data.indexes().current().catalog.is_empty() && !self.data.indexes().has_loaded_graphs()
         {
             return;
         }
@@ -136,17 +151,18 @@ impl Searches {
 
     fn run_indexer(&self) {
         os::memory::use_own_counter();
-        self.data.indexes.become_indexer();
+        self.data.indexes().become_indexer();
         let (mut names, mut was_busy, mut last_tick) = (BTreeSet::new(), false, clock::monotonic());
         loop {
-            names.extend(self.data.indexes.take_woken());
+            names.extend(self.data.indexes().take_woken());
             if self.data.restore_graphs() || clock::monotonic() >= last_tick + INDEXER_TICK {
                 last_tick = clock::monotonic();
-                names
-                    .extend(self.data.indexes.current().iter().map(|index| index.definition.name().to_vec()));
+                names.extend(
+                    self.data.indexes().current().iter().map(|index| index.definition.name().to_vec()),
+                );
             }
             names.retain(|name| {
-                let index = self.data.indexes.current().get(name).cloned();
+                let index = self.data.indexes().current().get(name).cloned();
                 index.is_some_and(|index| (0..INDEXER_STEPS).take_while(|_| self.work_on(&index)).count() > 0)
             });
             let has_worked = !names.is_empty();
@@ -163,24 +179,24 @@ impl Searches {
         self.data.merge_segments(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
                 && self.data.feed_index(index, Access::Background, clock::now_ms())
-            || !self.data.indexes.has_loaded_graphs() && index.update_graph()
+            || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 
     /// Returns the request that lets a writer wait while another thread [helps the indexes](Dataset::help_indexes).
     pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> Request {
-        let (searches, client, thread, ticket) = (self.clone(), session.id, session.thread, session.ticket);
+        let (searches, client, thread, ticket) =
+            (self.clone(), session.id(), session.thread(), session.ticket());
         Request::AwaitIndexes(Box::new(move |reply| {
-            let data = searches.data.clone();
-            let resume = move |data: &Dataset| {
-                data.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket })
-            };
+            let (data, mailboxes) = (searches.data.clone(), searches.mailboxes.clone());
+            let resume =
+                move || mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket });
             let (lane, at_once) = (lagging.first().map_or(0, |index| index.as_ptr().addr()), resume.clone());
             let started = searches.helping.run(lane, move || {
                 data.help_indexes(&lagging);
-                resume(&data);
+                resume();
             });
             if started.is_err() {
-                at_once(&searches.data);
+                at_once();
             }
         }))
     }
@@ -193,9 +209,9 @@ impl Searches {
         session: &Session,
         job: impl FnOnce(&Searches, &mut Vec<u8>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let (searches, client, thread) = (self.clone(), session.id, session.thread);
+        let (searches, client, thread) = (self.clone(), session.id(), session.thread());
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
-        // Such a job changes the catalog or deletes keys, and a later WAIT must cover that.
+        // A job without an index changes the catalog or deletes keys, and a later WAIT must cover that.
         let writes = index.is_none();
         // A user with a limit of CPU time has its own lanes, so that other users do not queue behind its searches.
         let user = session
@@ -205,17 +221,17 @@ impl Searches {
         pool.run(index.map_or(0, |index| std::ptr::from_ref(index).addr() ^ user), move || {
             let (data, mut reply) = (&searches.data, Vec::new());
             let ticket = match job(&searches, &mut reply) {
-                Ok(()) => Ticket { confirms_write: writes, ..data.commits.ticket_for_all(&data.log) },
+                Ok(()) => Ticket { confirms_write: writes, ..data.commits().ticket_for_all(data.log()) },
                 Err(error) => {
                     let error = error.into();
                     reply.clear();
                     Reply::new(&mut reply, Resp::V2).error(&error);
-                    data.stats.count_error(error.code());
+                    searches.stats.count_error(error.code());
                     Ticket::default()
                 }
             };
-            let write_offset = (writes && data.log.is_active()).then(|| data.log.end());
-            data.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
+            let write_offset = (writes && data.log().is_active()).then(|| data.log().end());
+            searches.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
         })
         .map_err(SearchError::NoThread)
     }

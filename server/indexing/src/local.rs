@@ -129,7 +129,7 @@ impl Searches {
 
     /// Whether an index was dropped, or replaced by a flush or a load.
     pub(crate) fn is_gone(&self, live: &LiveIndex) -> bool {
-        !self.data.indexes.current().iter().any(|index| index.shares_contents(live))
+        !self.data.indexes().current().iter().any(|index| index.shares_contents(live))
     }
 
     /// Waits until the fields that a query needs have all earlier writes, and returns the number of changes.

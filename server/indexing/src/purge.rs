@@ -56,7 +56,7 @@ impl Searches {
                     return Err(SearchError::Unsettled);
                 }
                 has_begun = true;
-                check_unchanged(&self.data.indexes.current(), index)?;
+                check_unchanged(&self.data.indexes().current(), index)?;
                 write()
             });
             if has_begun || self.data.is_replica() || deadline.has_passed() {
@@ -121,7 +121,7 @@ impl Searches {
         }
         keys.iter().for_each(|key| self.data.remove_document(key, why));
         self.count_changes(keys.len() as u64);
-        self.data.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| Mail::LogMoved);
         keys.len()
     }
 
@@ -135,17 +135,20 @@ impl Searches {
     /// command can be repeated.
     pub fn purge_and_drop(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
         let (name, deadline) =
-            (index.definition.name(), Deadline::after(self.data.settings().search_timeout_ms));
+            (index.definition.name(), Deadline::after(self.config.settings_shared().search_timeout_ms));
         if !self.has_other_masters() {
             self.purge_here(index, why)?;
             return self.write_for(index, || {
-                Ok(Catalog::of_edits(self.data.indexes.current().catalog.dropping(name), self.next_version()))
+                Ok(Catalog::of_edits(
+                    self.data.indexes().current().catalog.dropping(name),
+                    self.next_version(),
+                ))
             });
         }
         // Each node deletes by its own definition, and any of them may have missed a change.
         self.change_catalog(|set| check_unchanged(set, index).map(|()| (Vec::new(), ())))?;
         for node in self.other_owners() {
-            self.send_catalog(&node, &self.data.indexes.current(), &deadline)?;
+            self.send_catalog(&node, &self.data.indexes().current(), &deadline)?;
         }
         let owners = self.owners_by_slot();
         self.purge_here(index, why)?;
@@ -161,9 +164,9 @@ impl Searches {
     }
 
     pub(crate) fn drop_idle_indexes(&self) {
-        for index in self.data.indexes.current().iter() {
+        for index in self.data.indexes().current().iter() {
             // A replica does not see the searches of its master, so the time begins again with its promotion.
-            let cannot_tell = self.data.is_replica() || self.data.loading.is_alone();
+            let cannot_tell = self.data.is_replica() || self.data.loading().is_alone();
             if cannot_tell || index.is_overdue() && self.drop_if_idle_everywhere(index).is_err() {
                 index.note_use();
             }

@@ -21,7 +21,7 @@ const UNSETTLED_MAX_MS: u64 = 5000;
 impl Searches {
     fn claim(&self) -> Result<Arc<Claim>> {
         let claim = self.claims.of(self.routing().ok_or(SearchError::ClusterDown)?);
-        let is_served = claim.routing.state_ok || self.data.settings().cluster_allow_reads_when_down;
+        let is_served = claim.routing.state_ok || self.config.settings_shared().cluster_allow_reads_when_down;
         if is_served { Ok(claim) } else { Err(SearchError::ClusterDown) }
     }
 
@@ -161,7 +161,7 @@ impl Searches {
         for (node, call) in calls {
             parts.push(call.reply(parse).or_else(|error| {
                 if let SearchError::OtherIndex = error {
-                    self.send_catalog(node, &self.data.indexes.current(), deadline)?;
+                    self.send_catalog(node, &self.data.indexes().current(), deadline)?;
                     return self.send(node, command, deadline).reply(parse);
                 }
                 Err(error)

@@ -35,11 +35,11 @@ impl Searches {
             self.idle.close_old();
             self.drop_idle_indexes();
             let Some(routing) = self.routing() else { continue };
-            if !routing.myself().is_master || self.data.loading.is_alone() {
+            if !routing.myself().is_master || self.data.loading().is_alone() {
                 continue;
             }
             // The master of a turn spreads its change. During a series of them, each comparison would find a difference.
-            let version = self.data.indexes.current().catalog.last_version();
+            let version = self.data.indexes().current().catalog.last_version();
             if std::mem::replace(&mut last_version, version) != version && self.turns.has_granted(version) {
                 continue;
             }
@@ -54,7 +54,7 @@ impl Searches {
     /// Sends the catalog to the masters that may lack it, and waits for those that answer.
     pub(crate) fn spread_catalog(&self) {
         let Some(routing) = self.routing() else { return };
-        let set = self.data.indexes.current();
+        let set = self.data.indexes().current();
         let lacks = |node: &&RouteNode| {
             !node.failed && self.sent.lock().get(&node.id) != Some(&set.catalog.checksum())
         };
@@ -107,21 +107,21 @@ impl Searches {
     pub fn demote_foreign_catalog(&self) -> bool {
         let is_foreign = || {
             self.is_unattached()
-                && !self.data.loading.is_alone()
-                && self.data.indexes.current().catalog.last_version() >= FIRST_CLUSTER_VERSION
+                && !self.data.loading().is_alone()
+                && self.data.indexes().current().catalog.last_version() >= FIRST_CLUSTER_VERSION
         };
-        let Some(exclusive) = is_foreign().then(|| self.data.gate.enter_exclusive()).filter(|_| is_foreign())
+        let Some(exclusive) = is_foreign().then(|| self.gate.enter_exclusive()).filter(|_| is_foreign())
         else {
             return false;
         };
-        let catalog = &self.data.indexes.current().catalog;
+        let catalog = &self.data.indexes().current().catalog;
         self.replace_catalog(&exclusive.proof().into(), catalog.with_version(catalog, 0));
         true
     }
 
     pub fn replace_catalog(&self, sole: &SoleAccess<'_>, catalog: Catalog) {
         let encoded = catalog.encode();
-        self.data.indexes.replace(catalog);
+        self.data.indexes().replace(catalog);
         self.data.log_own(sole, [&b""[..], &encoded].map(|bytes| (0, wrapped::merge_catalog(bytes))));
     }
 }

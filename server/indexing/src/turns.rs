@@ -69,7 +69,7 @@ struct Attempt<'a> {
 impl Searches {
     /// Returns a version above all known ones.
     pub fn next_version(&self) -> u64 {
-        let catalog = &self.data.indexes.current().catalog;
+        let catalog = &self.data.indexes().current().catalog;
         if self.is_unattached() {
             return catalog.last_version().saturating_add(1);
         }
@@ -82,7 +82,7 @@ impl Searches {
         let (mut edit, mut value) = (Some(edit), None);
         let result = loop {
             let (routing, before) =
-                (self.routing().ok_or(SearchError::ClusterDown)?, self.data.indexes.current());
+                (self.routing().ok_or(SearchError::ClusterDown)?, self.data.indexes().current());
             let attempt =
                 Attempt { searches: self, turn: &mut turn, routing, before, records: Catalog::default() };
             let result = attempt.run(|set| {
@@ -112,7 +112,7 @@ impl Searches {
         let sender =
             args.next_opt().map(|id| NodeId::parse(id).filter(is_known).ok_or(SearchError::Unsettled));
         match (sender.transpose()?, args.next_opt()) {
-            (_, None) => reply.bulk(self.data.indexes.current().digest()),
+            (_, None) => reply.bulk(self.data.indexes().current().digest()),
             (Some(sender), Some(b"BEGIN")) => {
                 let (version, checksum) = (args.u64()?, args.bytes()?);
                 let (last_version, catalog) = self.vote(sender, version)?;
@@ -125,7 +125,7 @@ impl Searches {
                 reply.integer(self.turns.voter.lock().end(sender, args.u64()?).into())
             }
             (_, Some(b"IDLE")) => reply
-                .integer(self.data.indexes.current().get(args.bytes()?).map_or(0, |index| index.idle_ms())),
+                .integer(self.data.indexes().current().get(args.bytes()?).map_or(0, |index| index.idle_ms())),
             _ => return Err(ReplyError::SYNTAX.into()),
         }
         Ok(())
@@ -134,19 +134,19 @@ impl Searches {
     /// Returns the answer to BEGIN.
     fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, Catalog)> {
         let mut voter = self.turns.voter.lock();
-        let catalog = self.data.indexes.current().catalog.clone();
+        let catalog = self.data.indexes().current().catalog.clone();
         Ok((voter.begin(sender, version, &catalog, clock::steady_ms())?, catalog))
     }
 
     /// Counts changes for the save points. Requires: exclusive access.
     pub(crate) fn count_changes(&self, count: u64) {
-        self.turns.stats.get_or_init(|| self.data.stats.thread()).changes.add(count);
+        self.turns.stats.get_or_init(|| self.stats.thread()).changes.add(count);
     }
 
     /// Calls `write` with exclusive access, if this node may write. Then merges and logs the records that it returns.
     pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<Catalog>) -> Result<()> {
-        let exclusive = self.data.gate.enter_exclusive();
-        if self.data.is_replica() || self.data.are_writes_paused() || self.data.loading.is_alone() {
+        let exclusive = self.gate.enter_exclusive();
+        if self.data.is_replica() || self.data.are_writes_paused() || self.data.loading().is_alone() {
             return Err(SearchError::Unsettled);
         }
         let taken = self.data.merge_indexes(write()?);
@@ -217,7 +217,7 @@ impl Attempt<'_> {
     }
 
     fn learn(&mut self, catalogs: Vec<Catalog>) -> Action {
-        let indexes = &self.searches.data.indexes;
+        let indexes = self.searches.data.indexes();
         let mut others =
             catalogs.into_iter().filter(|other| other.checksum() != indexes.current().catalog.checksum());
         let result = others.try_for_each(|other| self.searches.write_here(|| Ok(other)));
@@ -275,7 +275,7 @@ impl Attempt<'_> {
     /// Only a node itself can tell whether its release has all options of a new definition.
     fn cannot_search(&self, id: NodeId) -> bool {
         let Some(node) = self.other(id) else { return false };
-        let (set, deadline) = (self.searches.data.indexes.current(), Deadline::after(PATIENCE_MS));
+        let (set, deadline) = (self.searches.data.indexes().current(), Deadline::after(PATIENCE_MS));
         self.records.iter(Kind::Index).filter_map(|(name, _)| set.get(name)).any(|index| {
             let call = self.searches.send(node, &messages::ask_info(index), &deadline);
             matches!(call.reply(|_| Some(())), Err(SearchError::OtherIndex))

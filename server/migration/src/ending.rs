@@ -68,12 +68,12 @@ impl Task<'_> {
         words.extend(job.ranges.split([' ', '-']).map(str::as_bytes));
         let ranges =
             job.slots.ranges().into_iter().map(|range| ((*range.start()).into(), (*range.end()).into()));
-        self.tell_replicas(&words, || self.data.imports.begin(name, ranges.collect()));
+        self.tell_replicas(&words, || self.data.imports().begin(name, ranges.collect()));
     }
 
     /// Ends an announced import, even if the replicas have changed since. Valkey would hide its keys for ever.
     fn announce_end(&self, has_moved: bool) {
-        let (imports, name) = (&self.data.imports, self.job.name.as_bytes());
+        let (imports, name) = (self.data.imports(), self.job.name.as_bytes());
         // After a restart or a full sync, this node does not know what was announced.
         let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
         if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
@@ -91,7 +91,7 @@ impl Task<'_> {
                 backoff.sleep();
                 continue;
             };
-            self.data.log.append_transient(&encode_syncslots(words));
+            self.data.log().append_transient(&encode_syncslots(words));
             record();
             return self.leave(step);
         }
@@ -99,7 +99,7 @@ impl Task<'_> {
 
     /// Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
-        let _reprieve = self.data.eviction.reprieve();
+        let _reprieve = self.data.eviction().reprieve();
         let (mut pace, mut backoff) = (Pace::default(), Backoff::default());
         let mut deletions = self.job.slots.iter().map(SlotDeletion::new).peekable();
         while deletions.peek().is_some() && self.stage().is_some() {
@@ -117,7 +117,7 @@ impl Task<'_> {
             }
             self.stats.changes.add(garbage.len() as u64);
             self.leave(step);
-            self.data.help_indexes(&self.data.indexes.lagging());
+            self.data.help_indexes(&self.data.indexes().lagging());
         }
     }
 }

@@ -87,7 +87,7 @@ impl Task<'_> {
     fn establish(&self) -> Result<Export<'_>, Failure> {
         let size: Size = self.sizes(self.job.slots.iter()).take_while(|_| self.job.failure().is_none()).sum();
         let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
-        let indexes = &self.data.indexes;
+        let indexes = self.data.indexes();
         let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };
         link.introduce(&[
             &format!("{BYTES}{}", size.bytes),
@@ -95,7 +95,7 @@ impl Task<'_> {
             &format!("{CATALOG}{catalog_version}"),
         ])?;
         link.send(Message::Ack)?;
-        let (log, exclusive) = (&self.data.log, self.data.gate.enter_exclusive());
+        let (log, exclusive) = (self.data.log(), self.gate.enter_exclusive());
         self.check()?;
         log.activate(exclusive.proof());
         log.forget_db();
@@ -118,7 +118,7 @@ impl Export<'_> {
     fn with_module_key(&self, failure: Failure) -> Failure {
         let Task { job, data, .. } = self.task;
         let first_key = |module| {
-            data.keyspace.dbs().iter().find_map(|db| {
+            data.keyspace().dbs().iter().find_map(|db| {
                 let mut slots = job.slots.iter().filter(|&slot| db.key_count(slot) > 0);
                 Some((module, slots.find_map(|slot| db.lock(slot).first_of_module(module))?))
             })
@@ -157,9 +157,9 @@ impl Export<'_> {
         self.forward_until(|export| export.task.is_held())?;
         job.set_state(State::FailoverPaused);
         // A node that gives away its last slot becomes a replica, and could not confirm these writes any more.
-        let (end, ticket) = (data.log.end(), data.commits.ticket_for_all(&data.log));
+        let (end, ticket) = (data.log().end(), data.commits().ticket_for_all(data.log()));
         self.forward_until(|export| {
-            export.out.watch.writes.are_taken_up_to(end) && data.commits.fate(ticket) != Fate::Pending
+            export.out.watch.writes.are_taken_up_to(end) && data.commits().fate(ticket) != Fate::Pending
         })?;
         // Keys can still expire or be evicted here. The target does that for itself.
         self.out.watch.writes.follow_none();
@@ -292,7 +292,7 @@ impl Export<'_> {
 impl Watch<'_> {
     fn is_overdue(&self) -> bool {
         let timeout =
-            Duration::from_millis(self.task.data.config.settings().cluster_manual_failover_timeout_ms as u64);
+            Duration::from_millis(self.task.config.settings().cluster_manual_failover_timeout_ms as u64);
         self.held_since.is_some_and(|since| since.elapsed() > timeout)
     }
 
@@ -300,7 +300,7 @@ impl Watch<'_> {
     fn check(&mut self) -> Result<(), Failure> {
         self.writes.collect()?;
         let (lag_bytes, limit_bytes) =
-            (self.writes.queued_bytes(), self.task.data.config.settings().buffer_limits.replica.hard_bytes);
+            (self.writes.queued_bytes(), self.task.config.settings().buffer_limits.replica.hard_bytes);
         self.task.job.lag_bytes.store(lag_bytes, Relaxed);
         match () {
             () if limit_bytes > 0 && lag_bytes > limit_bytes => Err(Failure::Other(

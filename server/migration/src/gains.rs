@@ -2,11 +2,13 @@
 //! and for slots that move key by key. The target of an atomic migration saves before it takes the slots.
 
 use cluster::Routing;
+use config::Settings;
 use disk::Disk;
 use os::clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use store::Dataset;
 
 /// The slots of this time share one save.
 const DELAY_MS: i64 = 1000;
@@ -22,8 +24,8 @@ impl Gains {
         Gains { routing, save_at_ms: None }
     }
 
-    pub(crate) fn cron(&mut self, routing: Arc<Routing>, disk: &Disk) {
-        let (data, settings, now_ms) = (&disk.data, disk.data.settings(), clock::steady_ms());
+    pub(crate) fn cron(&mut self, routing: Arc<Routing>, settings: &Settings, data: &Dataset, disk: &Disk) {
+        let now_ms = clock::steady_ms();
         let (before, now) = (std::mem::replace(&mut self.routing, routing), &self.routing);
         if settings.appendonly || settings.save.is_empty() {
             self.save_at_ms = None;

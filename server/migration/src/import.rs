@@ -136,7 +136,7 @@ impl Task<'_> {
         if scripts.libraries.current().iter().any(|library| *library.body == *code) {
             return;
         }
-        let exclusive = self.data.gate.enter_exclusive();
+        let exclusive = self.gate.enter_exclusive();
         let mut set = LibrarySet::clone(&scripts.libraries.current());
         match scripts.load_library(&mut set, code, false, None) {
             _ if self.data.is_replica() => {}
@@ -235,9 +235,9 @@ impl Import<'_> {
             ));
             return Ok(());
         }
-        let wants_usage = self.task.data.settings().maxmemory_policy.goes_by_access();
+        let wants_usage = self.task.settings().maxmemory_policy.goes_by_access();
         self.link.introduce(wants_usage.then_some(USAGE).as_slice())?;
-        let refuses_writes = self.task.migrations.disk.saves.refuses_writes(&self.task.data.settings());
+        let refuses_writes = self.task.migrations.disk.saves.refuses_writes(&self.task.settings());
         if refuses_writes && self.link.peer.size.bytes > 0 {
             return Err(unsaved());
         }
@@ -282,7 +282,7 @@ impl Import<'_> {
 
     /// Whether the search indexes have the keys. `has_more` input would reach them only after the handover.
     fn can_search(&self, has_more: bool) -> bool {
-        let indexes = &self.task.data.indexes;
+        let indexes = self.task.data.indexes();
         let has_definitions = indexes.current().catalog.last_version() >= self.link.peer.catalog_version;
         let has_work = indexes.is_any() && (has_more || indexes.are_building());
         !self.has_keys || has_definitions && !has_work
@@ -290,32 +290,31 @@ impl Import<'_> {
 
     /// Whether the replicas or the search indexes have come closer to the end of the snapshot within the node timeout.
     fn makes_progress(&mut self, offset: u64) -> bool {
-        let (Task { data, cluster, .. }, now_ms) = (self.task, clock::steady_ms());
-        let replicas =
-            cluster.replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
-        let progress = Progress { replicas, indexes: data.indexes.progress() };
+        let (Task { data, replication, .. }, now_ms) = (self.task, clock::steady_ms());
+        let replicas = replication.replicas().iter().map(|replica| replica.acked_offset.min(offset)).sum();
+        let progress = Progress { replicas, indexes: data.indexes().progress() };
         self.progress.take_if(|(greatest, _)| *greatest < progress);
         let (_, since_ms) = *self.progress.get_or_insert((progress, now_ms));
-        now_ms.abs_diff(since_ms) < data.settings().cluster_node_timeout_ms
+        now_ms.abs_diff(since_ms) < self.task.settings().cluster_node_timeout_ms
     }
 
     /// Whether the keys may still turn out not to fit into the search indexes.
     fn awaits_indexes(&mut self) -> Result<bool, Failure> {
         let (data, now_ms) = (self.task.data, clock::steady_ms());
-        let bytes = data.indexes.growth_bytes();
+        let bytes = data.indexes().growth_bytes();
         if !self.has_keys || self.task.require_room(bytes, self.link.peer.size).is_ok() {
             self.least_growth.0 = u64::MAX;
             return Ok(false);
         }
         // Writes can keep the indexes behind for ever.
         self.least_growth = self.least_growth.min((bytes, now_ms));
-        let is_stuck = now_ms.abs_diff(self.least_growth.1) > data.settings().cluster_node_timeout_ms;
+        let is_stuck = now_ms.abs_diff(self.least_growth.1) > self.task.settings().cluster_node_timeout_ms;
         if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
     }
 
     /// Whether the files of this node still lack the keys, which the source deletes from its own. Starts a save if necessary.
     fn awaits_save(&mut self) -> Result<bool, Failure> {
-        let (Task { data, migrations, .. }, settings) = (self.task, self.task.data.settings());
+        let (Task { data, migrations, .. }, settings) = (self.task, self.task.settings());
         let (saves, aof) = (&migrations.disk.saves, &migrations.disk.aof);
         if self.has_keys && settings.appendonly && aof.durable_offset().is_none() {
             let is_stuck = aof.last_rewrite_failed.load(Relaxed) && !aof.is_rewriting();
@@ -337,13 +336,13 @@ impl Import<'_> {
     /// Waits until a restart or a failover would not lose more of the slots than of this node's own.
     fn await_shard(&mut self) -> Result<(), Failure> {
         let (data, mut backoff) = (self.task.data, Backoff::default());
-        let ticket = data.commits.term().map(|term| data.commits.ticket(term, data.log.end(), true));
+        let ticket = data.commits().term().map(|term| data.commits().ticket(term, data.log().end(), true));
         let offset = self.request_acks();
-        let timeout_ms = data.settings().cluster_manual_failover_timeout_ms;
+        let timeout_ms = self.task.settings().cluster_manual_failover_timeout_ms;
         let until_ms = clock::steady_ms() + timeout_ms;
-        self.sync_aof(data.settings().syncs_each_write())?;
+        self.sync_aof(self.task.settings().syncs_each_write())?;
         loop {
-            let fate = ticket.map_or(Fate::Committed, |ticket| data.commits.fate(ticket));
+            let fate = ticket.map_or(Fate::Committed, |ticket| data.commits().fate(ticket));
             if fate == Fate::Committed
                 && self.replicas_behind(offset).iter().all(|replica| self.lagging.contains(replica))
             {
@@ -362,14 +361,14 @@ impl Import<'_> {
 
     /// Returns the offset that the replicas will confirm.
     fn request_acks(&self) -> u64 {
-        let (data, replication) = (self.task.data, &self.task.cluster.replication);
-        let offset = data.log.end();
+        let (data, replication) = (self.task.data, self.task.replication);
+        let offset = data.log().end();
         replication.request_acks_if(|| replication.has_replicas() && !data.are_writes_paused());
         offset
     }
 
     fn replicas_behind(&self, offset: u64) -> Vec<String> {
-        let replicas = self.task.cluster.replication.replicas().into_iter();
+        let replicas = self.task.replication.replicas().into_iter();
         let behind = replicas
             .filter(|replica| replica.port != 0 && !(replica.has_data && replica.acked_offset >= offset));
         behind.map(|replica| replica.address()).collect()
@@ -391,7 +390,7 @@ impl Import<'_> {
         if !self.has_keys {
             return Ok(());
         }
-        self.reprieve = (!self.task.can_evict()).then(|| data.eviction.reprieve());
+        self.reprieve = (!self.task.can_evict()).then(|| data.eviction().reprieve());
         // A command that is still arriving will need its size.
         self.task.require_room(self.link.input.len() as u64, self.link.peer.size)
     }
@@ -401,7 +400,7 @@ impl Import<'_> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
         let (mut step, mut last_slot) = (None, None);
         // Once the hold is requested, the clients of the source wait for these commands.
-        let is_paced = task.data.indexes.is_any() && task.job.status().state == State::ReceivingSnapshot;
+        let is_paced = task.data.indexes().is_any() && task.job.status().state == State::ReceivingSnapshot;
         let result = loop {
             let (argv, _) = match input.next() {
                 Ok(Some(command)) => command,
@@ -434,7 +433,7 @@ impl Import<'_> {
                 if let Err(failure) = task.require_room(0, peer.size) {
                     break Err(failure);
                 }
-                self.reprieve.get_or_insert_with(|| task.data.eviction.reprieve());
+                self.reprieve.get_or_insert_with(|| task.data.eviction().reprieve());
             }
             if step.is_none() {
                 step = Some(task.await_step()?);
@@ -444,7 +443,7 @@ impl Import<'_> {
             let mut applied = self.applier.apply(argv, slot, None);
             if let Applied::NeedsExclusive = applied {
                 step.take().into_iter().for_each(|step| task.leave(step));
-                let mut exclusive = task.data.gate.enter_exclusive();
+                let mut exclusive = task.gate.enter_exclusive();
                 task.check()?;
                 self.applier.begin_batch();
                 applied = self.applier.apply(argv, slot, Some(&mut exclusive));

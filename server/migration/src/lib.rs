@@ -23,14 +23,17 @@ pub use job::{Job, Operation, State};
 
 use cluster::Cluster;
 use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Stage, Transfer};
+use config::{Config, Settings};
 use disk::Disk;
 use gains::Gains;
 use job::Failure;
-use os::{Socket, clock};
+use os::{Socket, Tls, clock};
 use parking_lot::Mutex;
 use protocol::Slot;
 use readers::Backoff;
-use stats::ThreadStats;
+use replication::Replication;
+use session::{Gate, Shared};
+use stats::{Stats, ThreadStats};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -40,6 +43,11 @@ use store::Dataset;
 /// The migrations of this node.
 pub struct Migrations {
     data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    tls: Arc<Tls>,
+    replication: Arc<Replication>,
     disk: Arc<Disk>,
     cluster: Arc<Cluster>,
     /// The newest first. Locked before the state machine.
@@ -64,15 +72,30 @@ pub struct Totals {
 struct Task<'a> {
     migrations: &'a Migrations,
     data: &'a Dataset,
+    config: &'a Config,
+    gate: &'a Gate,
+    replication: &'a Replication,
     cluster: &'a Cluster,
     job: &'a Job,
     stats: Arc<ThreadStats>,
 }
 
 impl Migrations {
-    pub fn new(disk: Arc<Disk>, cluster: Arc<Cluster>) -> Migrations {
+    pub fn new(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        tls: Arc<Tls>,
+        disk: Arc<Disk>,
+        replication: Arc<Replication>,
+        cluster: Arc<Cluster>,
+    ) -> Migrations {
         Migrations {
-            data: cluster.data.clone(),
+            data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            tls,
+            replication,
             gains: Mutex::new(Gains::new(cluster.routing())),
             disk,
             cluster,
@@ -93,7 +116,7 @@ impl Migrations {
 
     /// Returns statistics for one thread. They are never freed, so it must [give them back](Migrations::return_stats).
     pub fn borrow_stats(&self) -> Arc<ThreadStats> {
-        self.idle_stats.lock().pop().unwrap_or_else(|| self.data.stats.thread())
+        self.idle_stats.lock().pop().unwrap_or_else(|| self.stats.thread())
     }
 
     pub fn return_stats(&self, stats: Arc<ThreadStats>) {
@@ -190,15 +213,16 @@ impl Migrations {
 
     /// Starts jobs for the migrations that this master has taken over from another process, and forgets old jobs.
     pub fn cron(self: &Arc<Self>) {
-        self.gains.lock().cron(self.cluster.routing(), &self.disk);
+        let settings = self.config.settings_shared();
+        self.gains.lock().cron(self.cluster.routing(), &settings, &self.data, &self.disk);
         let mut jobs = self.jobs.lock();
-        let most = self.data.config.settings().slot_migration_log_max_len;
+        let most = self.config.settings().slot_migration_log_max_len;
         while jobs.len() > most
             && let Some(oldest) = jobs.iter().rposition(|job| !job.is_running())
         {
             jobs.remove(oldest);
         }
-        if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading.is_alone() {
+        if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
         // First, because a job ends after its transfer.
@@ -234,7 +258,9 @@ impl Migrations {
         let spawned = std::thread::Builder::new().name("migration".into()).spawn(move || {
             let (data, cluster) = (&*migrations.data, &*migrations.cluster);
             let stats = migrations.borrow_stats();
-            let task = Task { migrations: &migrations, data, cluster, job: &own, stats };
+            let Migrations { config, gate, replication, .. } = &*migrations;
+            let task =
+                Task { migrations: &migrations, data, config, gate, replication, cluster, job: &own, stats };
             work(&task);
             migrations.return_stats(task.stats);
         });
@@ -254,7 +280,7 @@ impl Migrations {
 impl Task<'_> {
     /// Records the migration in the state machine, when earlier ones of its slots have ended.
     fn begin(&self, stage: Stage) -> Result<(), Failure> {
-        let until_ms = clock::steady_ms() + self.data.settings().repl_timeout_seconds as i64 * 1000;
+        let until_ms = clock::steady_ms() + self.config.settings_shared().repl_timeout_seconds as i64 * 1000;
         let mut backoff = Backoff::default();
         loop {
             self.job.failure().map_or(Ok(()), Err)?;
@@ -279,5 +305,9 @@ impl Task<'_> {
             (_, Some((Stage::Abandoned, _)), _) => Err(Failure::SourceLostSlots),
             _ => Ok(()),
         }
+    }
+
+    fn settings(&self) -> Arc<Settings> {
+        self.config.settings_shared()
     }
 }

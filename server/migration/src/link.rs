@@ -121,7 +121,7 @@ impl<'t> Link<'t> {
         let unreachable =
             |error| Failure::Other(format!("Unable to connect to {other} node: {}", strerror(&error)));
         let mut peer = Peer::new(connect_to_peer(task).map_err(unreachable)?, task);
-        if let Some(refusal) = peer.log_in(&task.data.settings()).map_err(lost)? {
+        if let Some(refusal) = peer.log_in(&task.settings()).map_err(lost)? {
             return Err(failed(&format!("Failed to AUTH to {other} node"), &refusal));
         }
         let mut words =
@@ -157,7 +157,7 @@ impl<'t> Link<'t> {
     }
 
     fn check_silence(&self) -> Result<(), Failure> {
-        let patience_ms = self.task.data.config.settings().repl_timeout_seconds as i64 * 1000;
+        let patience_ms = self.task.config.settings().repl_timeout_seconds as i64 * 1000;
         if clock::steady_ms() - self.heard_ms > patience_ms { Err(Failure::Silence) } else { Ok(()) }
     }
 
@@ -271,13 +271,13 @@ impl<'t> Link<'t> {
 impl Patience for Task<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.job.failure().map_or(Ok(()), |_| Err(ErrorKind::ConnectionAborted))?;
-        Duration::from_secs(self.data.config.settings().repl_timeout_seconds).left(silence)
+        Duration::from_secs(self.config.settings().repl_timeout_seconds).left(silence)
     }
 }
 
 fn connect_to_peer(task: &Task<'_>) -> io::Result<Socket> {
-    let (settings, routing) = (task.data.settings(), task.cluster.routing());
+    let (settings, routing) = (task.settings(), task.cluster.routing());
     let node = routing.nodes.iter().find(|node| node.id == task.job.peer()).ok_or(ErrorKind::NotFound)?;
     let (host, port) = (node.address.ip.as_str(), node.address.client_port(settings.tls.replication));
-    Route::to_node(host, port, &settings).connect(&settings, &task.cluster.replication.tls, task)
+    Route::to_node(host, port, &settings).connect(&settings, &task.migrations.tls, task)
 }

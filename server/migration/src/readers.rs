@@ -22,14 +22,14 @@ pub(crate) struct Pace {
 impl Pace {
     pub(crate) fn must_wait(&mut self, task: &Task<'_>) -> bool {
         let (data, now_ms) = (task.data, clock::steady_ms());
-        let is_lagging = data.log.excess_bytes() > LAG_MAX_BYTES;
-        if !is_lagging || self.progress.0 != data.log.first() {
-            self.progress = (data.log.first(), now_ms);
+        let is_lagging = data.log().excess_bytes() > LAG_MAX_BYTES;
+        if !is_lagging || self.progress.0 != data.log().first() {
+            self.progress = (data.log().first(), now_ms);
         }
-        let uncommitted_bytes = data.commits.term().map_or(0, |_| data.commits.pending_bytes(&data.log));
+        let uncommitted_bytes = data.commits().term().map_or(0, |_| data.commits().pending_bytes(data.log()));
         is_lagging && now_ms - self.progress.1 < PROGRESS_MS
             || data.aof_behind_bytes() > LAG_MAX_BYTES
-            || uncommitted_bytes > LAG_MAX_BYTES.min(data.config.settings().uncommitted_limit_bytes / 2)
+            || uncommitted_bytes > LAG_MAX_BYTES.min(task.config.settings().uncommitted_limit_bytes / 2)
             || data.are_writes_paused()
     }
 }
@@ -51,7 +51,7 @@ impl Backoff {
 impl Task<'_> {
     /// Prevents exclusive access, for a step that changes keys. Returns `None` if this node must not change any now.
     pub(crate) fn enter(&self) -> Option<Locked<'_, ()>> {
-        Some(self.data.gate.enter_background())
+        Some(self.gate.enter_background())
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
@@ -70,12 +70,12 @@ impl Task<'_> {
 
     /// Ends such a step, and passes its writes on as an IO thread does after a batch.
     pub(crate) fn leave(&self, step: Locked<'_, ()>) {
-        let (replication, settings) = (&self.cluster.replication, self.data.settings());
+        let (replication, settings) = (self.replication, self.settings());
         replication.request_commit();
         drop(step);
         if settings.appendonly {
             self.migrations.disk.aof.write_batch(&settings, &self.stats);
         }
-        replication.feed(&self.data.log, &settings, clock::now_ms(), &self.stats);
+        replication.feed(self.data.log(), &settings, clock::now_ms(), &self.stats);
     }
 }

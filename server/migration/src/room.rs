@@ -7,7 +7,7 @@ use crate::walk::walk;
 use os::clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
-use store::tracking::Invalidations;
+use store::Invalidations;
 use store::{AtLimit, import_overshoot_bytes};
 
 /// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
@@ -47,8 +47,8 @@ impl Task<'_> {
 
     /// Whether this node may evict, and has keys that its policy allows.
     pub(crate) fn can_evict(&self) -> bool {
-        let settings = self.data.config.settings();
-        let has_volatile_keys = || self.data.keyspace.dbs().iter().any(|db| db.expires() > 0);
+        let settings = self.config.settings();
+        let has_volatile_keys = || self.data.keyspace().dbs().iter().any(|db| db.expires() > 0);
         AtLimit::of(self.data, &settings) == AtLimit::Evict
             && (!settings.maxmemory_policy.is_volatile() || has_volatile_keys())
     }
@@ -57,7 +57,7 @@ impl Task<'_> {
     pub(crate) fn admit(&self, announced: Size) -> Result<(), Failure> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
-        let settings = self.data.settings();
+        let settings = self.settings();
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // A new node has no keys with an expiry time, but can evict the imported ones in place of a reserve.
         let brings_reserve = is_volatile
@@ -82,7 +82,7 @@ impl Task<'_> {
             let is_full = self.data.lacks_room_for(bytes.saturating_add(SPARE_BYTES));
             return if is_full { Err(Failure::OutOfMemory) } else { Ok(()) };
         }
-        let (settings, routing) = (self.data.settings(), self.cluster.routing());
+        let (settings, routing) = (self.settings(), self.cluster.routing());
         let is_volatile = settings.maxmemory_policy.is_volatile();
         // Imported keys are evicted for the overshoot after the handover.
         let overshoot_bytes = import_overshoot_bytes(&settings).min(if is_volatile {
@@ -93,7 +93,7 @@ impl Task<'_> {
         let slots = (0..SLOT_COUNT as u16).filter_map(Slot::new);
         let mut own = self.sizes(slots.filter(|slot| !routing.hidden.contains(*slot)));
         let (missing_bytes, mut found_bytes) = (|| self.data.missing_bytes(bytes, overshoot_bytes), 0);
-        while found_bytes < missing_bytes() && !self.data.busy.is_any() {
+        while found_bytes < missing_bytes() && !self.data.busy().is_any() {
             let size = own.next().ok_or(Failure::OutOfMemory)?;
             found_bytes += if is_volatile { size.volatile_bytes } else { size.bytes };
         }
@@ -107,10 +107,10 @@ impl Task<'_> {
             return false;
         }
         // While a slow script runs, keys must not disappear.
-        let Some(step) = self.enter().filter(|_| !data.busy.is_any()) else { return true };
-        let (mut changes, evicted) = (Invalidations::default(), data.eviction.evicted_keys());
-        store::make_room(data, &data.settings(), clock::now_ms(), &mut changes);
-        let has_more = data.eviction.is_unfinished() && data.eviction.evicted_keys() != evicted;
+        let Some(step) = self.enter().filter(|_| !data.busy().is_any()) else { return true };
+        let (mut changes, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
+        store::make_room(data, &self.settings(), clock::now_ms(), &mut changes);
+        let has_more = data.eviction().is_unfinished() && data.eviction().evicted_keys() != evicted;
         data.send_invalidations(&mut changes);
         self.leave(step);
         has_more

@@ -16,7 +16,7 @@ use store::encode_syncslots;
 impl Task<'_> {
     /// Returns the messages for all keys of the migration.
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
-        let knobs = self.data.settings().lfu_knobs();
+        let knobs = self.settings().lfu_knobs();
         walk(self.data, self.job.slots.iter(), move |db, entries| {
             let (db, now_ms) = (db.to_string(), clock::now_ms());
             let usages = Vec::from_iter(entries.map(|entry| {
@@ -31,9 +31,9 @@ impl Task<'_> {
 
     /// Applies such a message. Returns `None` if it is invalid.
     pub(crate) fn apply_usage(&self, argv: Argv<'_>) -> Option<()> {
-        let (policy, now_ms) = (self.data.settings().maxmemory_policy, clock::now_ms());
+        let (policy, now_ms) = (self.settings().maxmemory_policy, clock::now_ms());
         let mut words = argv.iter().skip(3);
-        let db = self.data.keyspace.db(parse_u64(words.next()?)? as usize)?;
+        let db = self.data.keyspace().db(parse_u64(words.next()?)? as usize)?;
         while let Some(key) = words.next() {
             let [freq, idle_s @ ..] = <[u8; 5]>::try_from(words.next()?).ok()?;
             let usage = Usage { idle_s: Some(u32::from_be_bytes(idle_s).into()), freq: Some(freq) };

@@ -15,10 +15,10 @@ pub(crate) fn walk<'d, T>(
         let mut cursor = (db.key_count(slot) > 0).then_some(0);
         std::iter::from_fn(move || {
             let (from, mut result) = (cursor?, None);
-            let keys = db.lock_unless(slot, || data.busy.is_any())?;
+            let keys = db.lock_unless(slot, || data.busy().is_any())?;
             cursor = keys.scan_some(from, |entries| result = Some(read(db.index(), entries)));
             result
         })
     };
-    slots.flat_map(move |slot| data.keyspace.dbs().iter().flat_map(move |db| walk_slot(db, slot)))
+    slots.flat_map(move |slot| data.keyspace().dbs().iter().flat_map(move |db| walk_slot(db, slot)))
 }

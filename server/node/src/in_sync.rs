@@ -3,9 +3,12 @@
 use crate::stall::Stalls;
 use cluster::Cluster;
 use cluster_bus::{InSyncStatus, NodeId};
+use config::{Config, Settings};
 use os::{clock, log};
 use replication::Replication;
+use session::Gate;
 use std::time::Duration;
+use store::Commits;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
@@ -31,7 +34,7 @@ pub struct InSyncReport {
 }
 
 impl InSyncReport {
-    pub fn read(replication: &Replication, cluster: Option<&Cluster>) -> InSyncReport {
+    pub fn read(settings: &Settings, replication: &Replication, cluster: Option<&Cluster>) -> InSyncReport {
         let (status, replicas, warning) = match (cluster, replication.listed_alone()) {
             (Some(cluster), _) => {
                 let view = cluster.view(|machine| machine.in_sync_view(clock::steady_ms()));
@@ -42,9 +45,7 @@ impl InSyncReport {
         };
         let status = match status {
             InSyncStatus::Off => OFF,
-            InSyncStatus::Serving if replicas.len() < replication.data.settings().min_sync_replicas => {
-                TOO_FEW
-            }
+            InSyncStatus::Serving if replicas.len() < settings.min_sync_replicas => TOO_FEW,
             InSyncStatus::Serving if replicas.is_empty() => ALONE,
             InSyncStatus::Serving => "replicated",
             InSyncStatus::Waiting => "waiting",
@@ -56,11 +57,18 @@ impl InSyncReport {
 }
 
 /// Runs the `in-sync` thread.
-pub fn run(replication: &Replication, cluster: Option<&Cluster>, stalls: &Stalls) {
+pub fn run(
+    config: &Config,
+    gate: &Gate,
+    commits: &Commits,
+    replication: &Replication,
+    cluster: Option<&Cluster>,
+    stalls: &Stalls,
+) {
     // The present status, and from when on it is worth a line in the log.
     let (mut status, mut due_ms) = (OFF, None);
     loop {
-        if replication.data.commits.term().is_none() {
+        if commits.term().is_none() {
             status = OFF;
             replication.wait_for_rule(IDLE_PERIOD);
             continue;
@@ -70,7 +78,7 @@ pub fn run(replication: &Replication, cluster: Option<&Cluster>, stalls: &Stalls
         match cluster {
             Some(cluster) => cluster.review_replicas(is_busy),
             None => {
-                let _no_exclusive = replication.data.gate.enter_background();
+                let _no_exclusive = gate.enter_background();
                 replication.review_alone(is_busy);
             }
         }
@@ -78,7 +86,8 @@ pub fn run(replication: &Replication, cluster: Option<&Cluster>, stalls: &Stalls
             log::warning(NO_ELECTIONS);
         }
         let now_ms = clock::steady_ms();
-        if std::mem::replace(&mut status, InSyncReport::read(replication, cluster).status) != status {
+        let report = InSyncReport::read(&config.settings_shared(), replication, cluster);
+        if std::mem::replace(&mut status, report.status) != status {
             due_ms = Some(now_ms + LOG_AFTER_MS);
         }
         if due_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {

@@ -11,7 +11,7 @@ use migration::Migrations;
 use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
 use replication::Replication;
 use scripting::Scripts;
-use session::{Addresses, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors};
+use session::{Addresses, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors, Shared};
 use stats::Stats;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,7 +37,7 @@ pub struct Server {
     pub replication: Arc<Replication>,
     /// `None` unless `cluster-enabled`.
     pub cluster: Option<Arc<Cluster>>,
-    /// Likewise.
+    /// `None` unless `cluster-enabled`.
     pub migrations: Option<Arc<Migrations>>,
     pub searches: Arc<Searches>,
     pub stalls: Stalls,
@@ -60,20 +60,23 @@ impl Server {
         let (settings, tls) = (config.settings_shared(), Arc::new(Tls::default()));
         tls.configure(&settings.tls)
             .map_err(|_| io::Error::other("Failed to configure TLS. Check logs for more info."))?;
-        let acl = Arc::new(Acl::new(&settings));
-        let mut server = Server::standalone(Arc::new(config), tls, acl, random::hex(40), MAX_IO_THREADS);
+        let (acl, shared) = (Arc::new(Acl::new(&settings)), new_shared(Arc::new(config), MAX_IO_THREADS));
+        let mut server = Server::standalone(&shared, tls, acl, random::hex(40), MAX_IO_THREADS);
         server.stats.track_times(settings.latency_tracking);
+        let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = server;
         if settings.cluster_enabled {
-            let cluster = Arc::new(Cluster::open(&settings, server.replication.clone())?);
-            server.migrations = Some(Arc::new(Migrations::new(server.disk.clone(), cluster.clone())));
-            server.cluster = Some(cluster);
+            let cluster = Arc::new(Cluster::open(&shared, data.clone(), tls.clone(), replication.clone())?);
+            server.cluster = Some(cluster.clone());
             server.searches =
-                Arc::new(Searches::new(server.data.clone(), server.tls.clone(), server.cluster.clone()));
-            server.stalls = Stalls::new(server.data.clone(), server.disk.clone(), server.cluster.clone());
+                Arc::new(Searches::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
+            server.stalls = Stalls::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
+            let (disk, replication) = (disk.clone(), replication.clone());
+            let migrations = Migrations::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
+            server.migrations = Some(Arc::new(migrations));
         }
-        let Server { data, acl, tls, .. } = &server;
         if let Some(conf) = sentinel_conf {
-            server.sentinel = Some(Arc::new(Sentinel::open(conf, data.clone(), acl.clone(), tls.clone())?));
+            server.sentinel =
+                Some(Arc::new(Sentinel::open(&shared, conf, data.clone(), acl.clone(), tls.clone())?));
         }
         Ok(server)
     }
@@ -82,39 +85,38 @@ impl Server {
     /// Nothing that happens to its keys leaves it.
     pub fn empty_twin(&self) -> Server {
         let Server { config, tls, acl, run_id, .. } = self;
-        let twin = Server::standalone(config.clone(), tls.clone(), acl.clone(), run_id.clone(), 1);
-        twin.data.loading.end(twin.gate.enter_exclusive().proof());
+        let shared = new_shared(config.clone(), 1);
+        let twin = Server::standalone(&shared, tls.clone(), acl.clone(), run_id.clone(), 1);
+        twin.data.loading().end(twin.gate.enter_exclusive().proof());
         twin.replication.good_replicas.store(self.replication.good_replicas.load(Relaxed), Relaxed);
         Server { started_ms: self.started_ms, ..twin }
     }
 
     /// Creates a server that is neither a cluster node nor a Sentinel.
     fn standalone(
-        config: Arc<Config>,
+        shared: &Shared,
         tls: Arc<Tls>,
         acl: Arc<Acl>,
         run_id: String,
         max_threads: usize,
     ) -> Server {
-        let (stats, started_ms) = (Arc::new(Stats::default()), clock::now_ms());
-        let (gate, mailboxes) = (Arc::new(Gate::with_room(1, max_threads)), Arc::new(Mailboxes::default()));
-        let data = Dataset::new(config.clone(), stats.clone(), mailboxes.clone(), gate.clone(), &run_id);
+        let (data, started_ms) = (Dataset::new(shared, &run_id), clock::now_ms());
         let (data, scripts) = (Arc::new(data), Arc::new(Scripts::default()));
-        let disk = Arc::new(Disk::new(data.clone(), scripts.clone(), started_ms));
+        let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
         Server {
-            replication: Arc::new(Replication::new(disk.clone(), tls.clone())),
-            searches: Arc::new(Searches::new(data.clone(), tls.clone(), None)),
-            stalls: Stalls::new(data.clone(), disk.clone(), None),
+            replication: Arc::new(Replication::new(shared, data.clone(), disk.clone(), tls.clone())),
+            searches: Arc::new(Searches::new(shared, data.clone(), tls.clone(), None)),
+            stalls: Stalls::new(shared, data.clone(), disk.clone(), None),
             acl,
             audit: Audit::default(),
             monitors: Default::default(),
             client_memory: ClientMemory::new(max_threads),
             addresses: Default::default(),
-            config,
-            stats,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
             tls,
-            gate,
-            mailboxes,
             data,
             scripts,
             disk,
@@ -135,10 +137,15 @@ impl Server {
     pub fn use_threads<'a>(&'a self, exclusive: &mut Exclusive<'a>, threads: usize) {
         self.gate.set_threads(exclusive, threads);
         self.mailboxes.set_in_use(exclusive.proof(), threads);
-        self.data.log.set_threads(exclusive.proof(), threads);
+        self.data.log().set_threads(exclusive.proof(), threads);
     }
 
     pub fn settings(&self) -> Arc<Settings> {
         self.config.settings_shared()
     }
+}
+
+fn new_shared(config: Arc<Config>, max_threads: usize) -> Shared {
+    let gate = Arc::new(Gate::with_room(1, max_threads));
+    Shared { config, gate, stats: Arc::default(), mailboxes: Arc::default() }
 }

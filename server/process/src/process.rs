@@ -178,7 +178,7 @@ fn run(config: Config, sentinel_conf: Option<sentinel::Conf>, users: &[Vec<Strin
     let (loading, is_loaded) = mpsc::channel::<()>();
     if let Some(sentinel) = &server.sentinel {
         // A Sentinel has no dataset to load.
-        server.data.loading.end(server.gate.enter_exclusive().proof());
+        server.data.loading().end(server.gate.enter_exclusive().proof());
         start_sentinel(sentinel.clone())?;
     } else {
         log::notice("Server initialized");
@@ -248,11 +248,12 @@ fn start_helpers(server: &Arc<Server>) -> io::Result<()> {
     server.disk.start_snapshot_thread()?;
     let (monitored, writing, syncing) = (server.clone(), server.disk.clone(), server.disk.clone());
     spawn("memory", move || memory_monitor::run(&monitored))?;
-    spawn("aof", move || writing.aof.run())?;
-    spawn("aof-sync", move || syncing.aof.run_sync())?;
+    spawn("aof", move || writing.aof().run())?;
+    spawn("aof-sync", move || syncing.aof().run_sync())?;
     let watching = server.clone();
     spawn("in-sync", move || {
-        node::run_in_sync(&watching.replication, watching.cluster.as_deref(), &watching.stalls)
+        let Server { config, gate, data, replication, cluster, stalls, .. } = &*watching;
+        node::run_in_sync(config, gate, data.commits(), replication, cluster.as_deref(), stalls)
     })?;
     if let Some(cluster) = &server.cluster {
         let listeners = cluster::bind_bus(cluster, &server.settings())?;

@@ -24,13 +24,13 @@ impl Replication {
         }
         let until_ms = now_ms + timeout_ms;
         *pause = Some(Pause { client, until_ms });
-        self.data.holds.hold(HoldOwner::Backup, PauseScope::Writes, until_ms);
+        self.data.holds().hold(HoldOwner::Backup, PauseScope::Writes, until_ms);
         true
     }
 
     /// Ends the pause of a client. Returns whether writes have been held until now.
     pub fn end_backup_pause(&self, client: u64) -> bool {
-        if !self.data.holds.has(HoldOwner::Backup) {
+        if !self.data.holds().has(HoldOwner::Backup) {
             return false;
         }
         let mut pause = self.backup_pause.lock();
@@ -38,7 +38,7 @@ impl Replication {
             return false;
         };
         let has_lasted = clock::steady_ms() < until_ms;
-        self.data.holds.release(HoldOwner::Backup);
+        self.data.holds().release(HoldOwner::Backup);
         has_lasted
     }
 }

@@ -212,10 +212,10 @@ impl Replication {
     pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), Unreadable> {
         let Some(dialect) = dialect else { return Ok(()) };
         // Redis 8 does not tell its version, and deletes its keys before it refuses a newer snapshot.
-        let own = self.disk.saves.dialect.get(&self.data.settings());
+        let own = self.disk.saves.dialect.get(&self.settings());
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect
-            .first_unfit_key(&self.data.keyspace)
+            .first_unfit_key(self.data.keyspace())
             .map_or(Ok(()), |unfit| Err(Unreadable::Value { unfit, dialect }))
     }
 
@@ -234,7 +234,7 @@ impl Replication {
             }
         })?;
         let oldest = is_stock(said).then(|| said.dialect.unwrap_or(Dialect::Redis72));
-        let unfit = oldest.and_then(|dialect| dialect.first_unfit_key(&self.data.keyspace));
+        let unfit = oldest.and_then(|dialect| dialect.first_unfit_key(self.data.keyspace()));
         let module_key = is_stock(said).then(|| self.first_key_beyond(Modules::NONE)).flatten();
         self.dialects.check_pause(&replica, unfit.is_some() || module_key.is_some())?;
         if let Some(key) = &module_key {
@@ -250,7 +250,7 @@ impl Replication {
 
     /// Returns a key that needs another module than these.
     fn first_key_beyond(&self, modules: Modules) -> Option<ModuleKey> {
-        let keyspace = &self.data.keyspace;
+        let keyspace = self.data.keyspace();
         modules
             .lacking()
             .find_map(|module| Some(ModuleKey { key: keyspace.first_of_module(module)?, module }))
@@ -261,7 +261,7 @@ impl Replication {
     /// Requires: exclusive access.
     pub(crate) fn can_continue(&self, dialect: Option<Dialect>, offset: u64) -> bool {
         let Some(dialect) = dialect else { return true };
-        let (log, known) = (&self.data.log, &mut self.dialects.logs.lock()[dialect as usize]);
+        let (log, known) = (self.data.log(), &mut self.dialects.logs.lock()[dialect as usize]);
         if known.barrier.is_some_and(|barrier| offset <= barrier) {
             return false;
         }
@@ -280,12 +280,12 @@ impl Replication {
         if self.is_replica() {
             return;
         }
-        let promoted_at = u64::try_from(self.data.history.ids().second_offset - 1).ok();
+        let promoted_at = u64::try_from(self.data.history().ids().second_offset - 1).ok();
         let (replicas, logs) = (self.replicas.lock(), self.dialects.logs.lock());
         for dialect in self.dialects.all_present() {
             let is_connected = replicas.values().any(|replica| replica.dialect == Some(dialect));
             let last_offset = logs[dialect as usize].left_at.max(promoted_at);
-            if !is_connected && !last_offset.is_some_and(|offset| self.data.log.reaches(offset)) {
+            if !is_connected && !last_offset.is_some_and(|offset| self.data.log().reaches(offset)) {
                 self.dialects.present.fetch_and(!(1 << dialect as u8), Ordering::Relaxed);
             }
         }
@@ -294,14 +294,14 @@ impl Replication {
     /// Takes replicas that have not told their version for Redis 7.4, if older servers cannot load the snapshot that
     /// begins now.
     pub(crate) fn note_snapshot_for(&self, _: ExclusiveProof<'_>, clients: impl Iterator<Item = u64>) {
-        if Dialect::Redis72.first_unfit_key(&self.data.keyspace).is_none() {
+        if Dialect::Redis72.first_unfit_key(self.data.keyspace()).is_none() {
             return;
         }
         let mut replicas = self.replicas.lock();
         for client in clients {
             if let Some(replica) = replicas.get_mut(&client).filter(|replica| replica.dialect.is_some()) {
                 replica.dialect = Some(Dialect::Redis74);
-                self.dialects.note_replica(replica.dialect, self.data.log.end());
+                self.dialects.note_replica(replica.dialect, self.data.log().end());
             }
         }
     }
@@ -337,13 +337,13 @@ impl Replication {
 
     #[cold]
     fn stop_before(&self, dialect: Dialect, argv: Argv<'_>) {
-        self.dialects.logs.lock()[dialect as usize].barrier = Some(self.data.log.end());
+        self.dialects.logs.lock()[dialect as usize].barrier = Some(self.data.log().end());
         let command = argv.name().escape_ascii().to_string().to_uppercase();
         let why = Unreadable::Command { command, dialect };
         let replicas = self.replicas.lock();
         for feed in self.feeds.load().iter() {
             if let Some(replica) =
-                replicas.get(&feed.client).filter(|replica| replica.dialect == Some(dialect))
+                replicas.get(&feed.client()).filter(|replica| replica.dialect == Some(dialect))
                 && feed.close_if_begun()
             {
                 let replica = replica.address();

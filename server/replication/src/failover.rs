@@ -96,14 +96,14 @@ impl Replication {
         assert!(!self.is_replica(), "only a master hands its role over");
         log::notice(&format!("FAILOVER requested to {}.", plan.target_name()));
         *self.failover.state.lock() = State { phase: Phase::WaitsForSync, plan };
-        self.data.holds.set_writes_held(HoldOwner::Failover, true);
+        self.data.holds().set_writes_held(HoldOwner::Failover, true);
         self.failover.bell.ring();
     }
 
     /// Ends a failover, because the target has taken over. This node is its replica now.
     pub(crate) fn end_failover(&self) {
         if std::mem::take(&mut *self.failover.state.lock()).phase != Phase::None {
-            self.data.holds.release(HoldOwner::Failover);
+            self.data.holds().release(HoldOwner::Failover);
         }
     }
 
@@ -118,7 +118,7 @@ impl Replication {
         if phase == Phase::AsksTarget {
             self.promote(proof);
         }
-        self.data.holds.release(HoldOwner::Failover);
+        self.data.holds().release(HoldOwner::Failover);
         true
     }
 
@@ -147,7 +147,7 @@ impl Replication {
             }
             return;
         }
-        let mut exclusive = self.data.gate.enter_exclusive();
+        let mut exclusive = self.gate.enter_exclusive();
         // Checked again, because the state may have changed before this thread got exclusive access.
         let (host, port) = match self.next_failover_step() {
             None => return,
@@ -167,7 +167,7 @@ impl Replication {
         let mut state = self.failover.state.lock();
         (state.phase, state.plan.target) = (Phase::AsksTarget, Some((host.clone(), port)));
         drop(state);
-        assert!(self.data.holds.has(HoldOwner::Failover), "writes wait during the whole failover");
+        assert!(self.data.holds().has(HoldOwner::Failover), "writes wait during the whole failover");
         self.follow(&mut exclusive, Master::at(&host, port), true);
     }
 
@@ -181,7 +181,7 @@ impl Replication {
             let forced = plan.target.clone().filter(|_| plan.force);
             return Some(forced.map_or(Step::TimedOut, |(host, port)| Step::Force(host, port)));
         }
-        let end = self.data.log.end();
+        let end = self.data.log().end();
         let is_synced =
             |replica: &Replica| replica.is_online() && self.confirmed_by(replica.acked_offset) == end;
         let found = self.replicas().into_iter().find(|replica| is_synced(replica) && plan.allows(replica))?;

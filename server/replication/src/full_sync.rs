@@ -149,7 +149,7 @@ impl FullSyncs {
 impl Replication {
     /// Returns the counters of the `snapshot` thread.
     fn full_sync_stats(&self) -> &ThreadStats {
-        self.full_syncs.stats.get_or_init(|| self.data.stats.thread())
+        self.full_syncs.stats.get_or_init(|| self.stats.thread())
     }
 
     /// Adds a replica that requests a full sync. If a suitable snapshot is being written to a file, the replica
@@ -171,7 +171,7 @@ impl Replication {
             running.joined.push(replica);
             return Some(offset);
         }
-        let settings = self.data.settings();
+        let settings = self.settings();
         if replica.may_be_delayed() && settings.repl_diskless_sync_delay_seconds > 0 {
             log::notice("Delay next BGSAVE for diskless SYNC");
         }
@@ -183,7 +183,7 @@ impl Replication {
     /// Starts a snapshot if a replica has waited long enough, or if enough replicas are waiting. Runs several times
     /// per second.
     pub fn start_full_sync_if_due(self: &Arc<Self>) {
-        let settings = self.data.settings();
+        let settings = self.settings();
         let delay_ms = settings.repl_diskless_sync_delay_seconds as i64 * 1000;
         // 0 means that the number of replicas does not matter.
         let enough = settings.repl_diskless_sync_max_replicas;
@@ -294,26 +294,26 @@ impl Replication {
         // The dataset may have changed since the replicas were accepted and grouped.
         let encoding = group.first().map(|replica| self.encoding_for(replica.kind));
         for replica in group.iter() {
-            self.check_snapshot_for(replica.kind, encoding, self.data.log.end())?;
+            self.check_snapshot_for(replica.kind, encoding, self.data.log().end())?;
         }
         let with_keys = group.iter().filter(|replica| !replica.kind.functions_only);
         let unnamed = with_keys.filter(|replica| replica.kind.recipient == Recipient::Redis7);
         self.note_snapshot_for(exclusive.proof(), unnamed.map(|replica| replica.client));
-        if !self.data.log.is_active() {
-            let history = self.data.history.ids();
+        if !self.data.log().is_active() {
+            let history = self.data.history().ids();
             log::notice(&format!(
                 "Replication backlog created, my new replication IDs are '{}' and '{}'",
                 history.replid, history.replid2
             ));
         }
-        self.data.log.activate(exclusive.proof());
+        self.data.log().activate(exclusive.proof());
         // The next write begins with SELECT, because the replicas do not know which database is selected.
-        self.data.log.forget_db();
-        let offset = self.data.log.end();
+        self.data.log().forget_db();
+        let offset = self.data.log().end();
         let mut result = Ok(offset);
         group.retain(|replica| {
             let Some(feed) = self.feed_of(replica.client) else { return false };
-            match self.data.log.cursor_at(offset) {
+            match self.data.log().cursor_at(offset) {
                 _ if replica.snapshot_only => feed.set_state(state),
                 Ok(cursor) => feed.start_snapshot(cursor, state),
                 Err(_) => result = Err(io::Error::other("the log has moved")),
@@ -328,12 +328,12 @@ impl Replication {
 
     /// Does not look for the connection: while its PSYNC ends, that is in the cell of no IO thread.
     fn feed_of(&self, client: u64) -> Option<Arc<Feed>> {
-        self.feeds.load().iter().find(|feed| feed.client == client).cloned()
+        self.feeds.load().iter().find(|feed| feed.client() == client).cloned()
     }
 
     /// Returns the reply to PSYNC that announces a full sync.
     pub(crate) fn announcement(&self, offset: u64) -> String {
-        format!("+FULLRESYNC {} {offset}\r\n", self.data.history.ids().replid)
+        format!("+FULLRESYNC {} {offset}\r\n", self.data.history().ids().replid)
     }
 
     /// Sends the reply to PSYNC. Errors do not matter here: the socket accepts such a short line unless the replica
@@ -384,14 +384,14 @@ impl Replication {
 
     /// Whether the file of a full sync is kept as the RDB file of this node.
     fn keeps_file(&self) -> bool {
-        let settings = self.data.settings();
+        let settings = self.settings();
         !settings.save.is_empty() && !settings.rdb_del_sync_files
     }
 
     /// Performs a full sync with a file: writes the snapshot to a file, and then sends it to the replicas of `group`
     /// and to those that have joined.
     fn send_from_file(self: &Arc<Self>, kind: Kind, group: Vec<Waiting>) -> io::Result<()> {
-        let settings = self.data.settings();
+        let settings = self.settings();
         let group = RefCell::new(group);
         let is_wanted = || self.is_full_sync_wanted();
         let (mut changes, mut suits_folder) = (0, false);
@@ -421,7 +421,7 @@ impl Replication {
         }
         let mut group = group.into_inner();
         {
-            let _exclusive = self.data.gate.enter_exclusive();
+            let _exclusive = self.gate.enter_exclusive();
             // Without an offset, no other replica can join.
             if let Some(running) = &mut *self.full_syncs.running.lock() {
                 running.offset = None;
@@ -474,7 +474,7 @@ impl Fanout<'_> {
 
     /// Gives the sockets back to the feeds, which continue in `state`.
     fn finish(&self, state: FeedState) {
-        let _exclusive = self.replication.data.gate.enter_exclusive();
+        let _exclusive = self.replication.gate.enter_exclusive();
         for Receiver { replica, .. } in &self.receivers {
             if let Some(feed) = self.replication.feed_of(replica.client) {
                 feed.set_state(state);
@@ -488,7 +488,7 @@ impl Fanout<'_> {
             log::notice(&format!("Synchronization with replica {} succeeded", replica.label));
         }
         // Makes the IO threads send the writes since the snapshot. After an EOF mark, replicas may have acknowledged already.
-        self.replication.data.mailboxes.post_all(|| Mail::LogMoved);
+        self.replication.mailboxes.post_all(|| Mail::LogMoved);
     }
 }
 
@@ -526,8 +526,7 @@ impl Write for Fanout<'_> {
         const PAUSE: Duration = Duration::from_millis(1);
         self.receivers.iter_mut().for_each(|receiver| receiver.sent = 0);
         loop {
-            let timeout =
-                Duration::from_secs(self.replication.data.config.settings().repl_timeout_seconds.max(1));
+            let timeout = Duration::from_secs(self.replication.config.settings().repl_timeout_seconds.max(1));
             self.receivers.retain_mut(|receiver| {
                 let is_connected = receiver.send(self.replication, piece, timeout);
                 if !is_connected {

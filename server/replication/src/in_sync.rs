@@ -60,28 +60,28 @@ impl Replication {
     /// Requires: this node is a master, and its role cannot change.
     pub fn request_acks(&self) {
         debug_assert!(!self.is_replica(), "a replica appends to the stream of its master");
-        self.in_sync.asked_offset.fetch_max(self.data.log.append_transient(GETACK), Relaxed);
+        self.in_sync.asked_offset.fetch_max(self.data.log().append_transient(GETACK), Relaxed);
     }
 
     /// Like [`Replication::request_acks`], for a thread outside the gate. Does nothing on a replica. `may_append` is called
     /// while exclusive access is prevented.
     pub fn request_acks_if(&self, may_append: impl FnOnce() -> bool) {
         // Prevents a change of role: a replica must not append to its master's stream.
-        let _no_exclusive = self.data.gate.enter_background();
+        let _no_exclusive = self.gate.enter_background();
         if !self.is_replica() && may_append() {
             self.request_acks();
-            self.data.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }
 
     /// Whether this is a synchronous master whose log has grown since it has asked its replicas.
     pub fn has_unasked_writes(&self) -> bool {
-        self.data.commits.term().is_some() && self.has_replicas() && self.has_grown_since_asking()
+        self.data.commits().term().is_some() && self.has_replicas() && self.has_grown_since_asking()
     }
 
     /// Whether the log has grown since the last GETACK.
     pub(crate) fn has_grown_since_asking(&self) -> bool {
-        self.data.log.end() > self.in_sync.asked_offset.load(Relaxed)
+        self.data.log().end() > self.in_sync.asked_offset.load(Relaxed)
     }
 
     /// Requests the acknowledgements that replies wait for. Returns whether the log has grown.
@@ -99,13 +99,13 @@ impl Replication {
     pub(crate) fn confirmed_by(&self, offset: u64) -> u64 {
         let asked = self.in_sync.asked_offset.load(Relaxed);
         debug_assert!(
-            asked <= self.data.log.end(),
+            asked <= self.data.log().end(),
             "the replicas were asked for {asked}, which is not written"
         );
         if offset.saturating_add(GETACK.len() as u64) == asked {
             asked
         } else {
-            offset.min(self.data.log.end())
+            offset.min(self.data.log().end())
         }
     }
 
@@ -121,7 +121,7 @@ impl Replication {
 
     fn commit_and_wake(&self) {
         self.commit();
-        self.data.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| Mail::LogMoved);
     }
 
     /// Commits what all awaited replicas have. The caller must wake the IO threads.
@@ -137,26 +137,26 @@ impl Replication {
             let newest = |name: &String| replicas.values().rfind(|replica| replica.name == *name);
             let reached =
                 awaited.iter().map(|name| newest(name).and_then(|replica| replica.safe_offset).unwrap_or(0));
-            let are_enough = awaited.len() >= self.data.config.settings().min_sync_replicas;
+            let are_enough = awaited.len() >= self.config.settings().min_sync_replicas;
             if *is_in_force { (reached.min().unwrap_or(EVERYTHING), are_enough) } else { (0, true) }
         });
         self.in_sync.awaits_replicas.store(rule.is_some_and(|rule| !rule.awaited.is_empty()), Relaxed);
-        self.data.commits.advance(&self.data.log, progress);
+        self.data.commits().advance(self.data.log(), progress);
     }
 
     /// Sets the role, at the start or when it changes. What was not committed before is not committed afterwards.
     pub(crate) fn begin_role(&self, proof: ExclusiveProof<'_>, is_replica: bool) {
-        let (rule, commits) = (self.in_sync.rule.lock(), &self.data.commits);
+        let (rule, commits) = (self.in_sync.rule.lock(), self.data.commits());
         commits.end_term(proof);
-        self.data.history.set_replica(proof, is_replica);
-        commits.begin_term(proof, &self.data.log);
+        self.data.history().set_replica(proof, is_replica);
+        commits.begin_term(proof, self.data.log());
         self.in_sync.asked_offset.store(0, Relaxed);
         self.commit_by(&rule);
         drop(rule);
         *self.in_sync.roster.lock() = None;
         self.review_alone(false);
         self.in_sync.bell.ring();
-        self.data.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| Mail::LogMoved);
     }
 
     /// Applies new settings.
@@ -175,9 +175,9 @@ impl Replication {
     pub fn round(&self, is_busy: bool) -> (Round, Vec<(String, u64)>) {
         let round = Round {
             now_ms: clock::steady_ms(),
-            log_end: self.data.log.end(),
+            log_end: self.data.log().end(),
             asked_offset: self.in_sync.asked_offset.load(Relaxed),
-            min_replicas: self.data.config.settings().min_sync_replicas,
+            min_replicas: self.config.settings().min_sync_replicas,
             is_busy,
         };
         let replicas = self.replicas.lock();
@@ -189,7 +189,7 @@ impl Replication {
     ///
     /// Requires: the role cannot change.
     pub fn review_alone(&self, is_busy: bool) {
-        let (settings, mut roster) = (self.data.settings(), self.in_sync.roster.lock());
+        let (settings, mut roster) = (self.settings(), self.in_sync.roster.lock());
         if settings.cluster_enabled {
             return;
         }
@@ -225,7 +225,7 @@ impl Replication {
 
     /// Returns how much of the log this replica may confirm to a synchronous master.
     fn safe_offset(&self, end: u64) -> u64 {
-        let (aof, settings) = (&self.disk.aof, self.data.config.settings());
+        let (aof, settings) = (&self.disk.aof, self.config.settings());
         match () {
             () if self.record_promises_too_much() => 0,
             () if settings.syncs_each_write() && !aof.avoids_syncs(&settings) => {
@@ -237,13 +237,9 @@ impl Replication {
 
     /// Returns the REPLCONF ACK command for the master. It includes the offset in the AOF, if there is one.
     pub(crate) fn acknowledgement(&self) -> Vec<u8> {
-        let end = self.data.log.end();
-        let on_disk = self
-            .data
-            .config
-            .settings()
-            .appendonly
-            .then(|| self.disk.aof.durable_offset().unwrap_or(0).min(end));
+        let end = self.data.log().end();
+        let on_disk =
+            self.config.settings().appendonly.then(|| self.disk.aof.durable_offset().unwrap_or(0).min(end));
         let safe = Some(self.safe_offset(end))
             .filter(|safe| *safe < end && self.in_sync.tells_safe_offset.load(Relaxed));
         let mut words = vec!["REPLCONF".to_owned()];
@@ -257,7 +253,7 @@ impl Replication {
 
     /// Returns the answer to GETACK. If writes are not on disk yet, [`Replication::owed_acknowledgement`] follows.
     pub fn answer_getack(&self) -> Vec<u8> {
-        let end = self.data.log.end();
+        let end = self.data.log().end();
         let is_owed = self.safe_offset(end) < end && self.in_sync.tells_safe_offset.load(Relaxed);
         self.in_sync.owed_offset.store(if is_owed { end } else { 0 }, Relaxed);
         self.acknowledgement()
@@ -267,7 +263,7 @@ impl Replication {
     #[inline]
     pub fn owed_acknowledgement(&self) -> Option<Vec<u8>> {
         let owed = Some(self.in_sync.owed_offset.load(Relaxed)).filter(|owed| *owed > 0)?;
-        let end = self.data.log.end();
+        let end = self.data.log().end();
         if self.safe_offset(end) >= owed.min(end) {
             self.in_sync.owed_offset.store(0, Relaxed);
         }

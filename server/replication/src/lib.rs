@@ -46,14 +46,14 @@ pub use target::Master;
 pub use watched::Watched;
 
 use arc_swap::ArcSwap;
-use config::Settings;
+use config::{Config, Settings};
 use crossbeam_utils::atomic::AtomicCell;
 use disk::Disk;
 use os::{Tls, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{Reply, ReplyError};
-use session::{Conn, Feed, Mail};
-use stats::ThreadStats;
+use session::{Conn, Feed, Gate, Mail, Mailboxes, Shared};
+use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -64,9 +64,13 @@ use write_log::{PING, WriteLog};
 
 /// The replication state of this node.
 pub struct Replication {
-    pub data: Arc<Dataset>,
+    data: Arc<Dataset>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    gate: Arc<Gate>,
+    mailboxes: Arc<Mailboxes>,
     disk: Arc<Disk>,
-    pub tls: Arc<Tls>,
+    tls: Arc<Tls>,
     link_state: AtomicCell<LinkState>,
     /// Replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
     pub good_replicas: AtomicUsize,
@@ -132,13 +136,17 @@ pub enum LinkState {
 }
 
 impl Replication {
-    pub fn new(disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
-        let recorder = recorder::Recorder::open(&disk.data.config);
-        let configured =
-            disk.data.settings().replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
+    pub fn new(shared: &Shared, data: Arc<Dataset>, disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
+        let recorder = recorder::Recorder::open(&shared.config);
+        let settings = shared.config.settings_shared();
+        let configured = settings.replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
         Replication {
-            watched: watched::new_watch(&disk.data.config, recorder.saved_rules()).map(Mutex::new),
-            data: disk.data.clone(),
+            watched: watched::new_watch(&shared.config, recorder.saved_rules()).map(Mutex::new),
+            data,
+            config: shared.config.clone(),
+            stats: shared.stats.clone(),
+            gate: shared.gate.clone(),
+            mailboxes: shared.mailboxes.clone(),
             disk,
             tls,
             link_state: AtomicCell::new(LinkState::Down),
@@ -216,20 +224,20 @@ impl Replication {
     /// Forgets a connection that is closed or killed, if it belongs to a replica, to the master, to a Sentinel or to a
     /// backup or restore.
     pub fn connection_ended(self: &Arc<Self>, conn: &Conn) {
-        self.end_backup_pause(conn.session.id);
-        if conn.session.is(session::SessionFlags::RESTORES) {
-            self.data.restore.release(conn.session.id);
+        self.end_backup_pause(conn.session().id());
+        if conn.session().is(session::SessionFlags::RESTORES) {
+            self.data.restore().release(conn.session().id());
         }
         if !conn.may_close_in_order() {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
-        if conn.feed.is_some() {
+        if conn.feed().is_some() {
             // The `snapshot` thread may have another handle for the socket.
-            conn.socket.shutdown();
-            self.replica_gone(conn.session.id);
+            conn.socket().shutdown();
+            self.replica_gone(conn.session().id());
         }
-        if conn.master.is_some() {
-            conn.socket.shutdown();
+        if conn.is_master() {
+            conn.socket().shutdown();
             self.link_lost(conn);
         }
     }
@@ -238,9 +246,9 @@ impl Replication {
         let mut replicas = self.replicas.lock();
         if let Some(replica) = replicas.remove(&client) {
             log::notice(&format!("Connection with replica {} lost.", replica.address()));
-            self.dialects.note_gone(replica.dialect, self.data.log.end());
+            self.dialects.note_gone(replica.dialect, self.data.log().end());
         }
-        self.change_feeds(&replicas, |feeds| feeds.retain(|feed| feed.client != client));
+        self.change_feeds(&replicas, |feeds| feeds.retain(|feed| feed.client() != client));
         drop(replicas);
         self.full_syncs.forget(client);
         self.count_good();
@@ -306,7 +314,7 @@ impl Replication {
     /// Counts the replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
     pub fn count_good(&self) {
         let now_ms = clock::steady_ms();
-        let max_lag_seconds = self.data.config.settings().min_replicas_max_lag_seconds as i64;
+        let max_lag_seconds = self.config.settings().min_replicas_max_lag_seconds as i64;
         // Redis compares whole seconds, too.
         let good = self.count_online(|replica| now_ms / 1000 - replica.acked_ms / 1000 <= max_lag_seconds);
         self.good_replicas.store(good, Ordering::Relaxed);
@@ -314,18 +322,18 @@ impl Replication {
 
     /// Closes a connection, whichever thread has it.
     fn kill(&self, client: u64) {
-        self.data.mailboxes.post_all(|| Mail::Kill { client });
+        self.mailboxes.post_all(|| Mail::Kill { client });
     }
 
     /// Sends acknowledgements or pings, and checks timeouts. Runs about once a second.
     pub fn cron(&self, second: u64) {
         let now_ms = clock::steady_ms();
-        let settings = self.data.settings();
+        let settings = self.settings();
         let timeout_ms = settings.repl_timeout_seconds as i64 * 1000;
         if self.is_replica() {
             let link = self.link();
             if link != 0 {
-                self.data.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
+                self.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
                 // A link to an old address can be dead without having been closed.
                 let patience_ms = match self.target.lock().has_moved {
                     true => timeout_ms.min((settings.repl_ping_period_seconds as i64 + 2) * 1000),
@@ -333,15 +341,15 @@ impl Replication {
                 };
                 if now_ms - self.master_io_ms.load(Ordering::Relaxed) > patience_ms {
                     log::warning("MASTER timeout: no data nor PING received...");
-                    self.data.mailboxes.post(0, Mail::Kill { client: link });
+                    self.mailboxes.post(0, Mail::Kill { client: link });
                 }
             }
         } else if self.has_replicas() && second.is_multiple_of(settings.repl_ping_period_seconds.max(1)) {
             // Prevents a change of role: a replica must not append to its master's stream.
-            let _no_exclusive = self.data.gate.enter_background();
+            let _no_exclusive = self.gate.enter_background();
             // While writes are paused, a failover may wait until a replica has reached the end of the log.
             if !self.is_replica() && !self.data.are_writes_paused() {
-                self.data.log.append_transient(PING);
+                self.data.log().append_transient(PING);
             }
         }
         self.feeds.load().iter().for_each(|feed| feed.keep_alive());
@@ -367,6 +375,10 @@ impl Replication {
         let own = self.disk.aof.durable_offset().is_some_and(|durable| durable >= offset)
             && !self.disk.aof.lacks_writes();
         (usize::from(own), self.count_online(|replica| replica.on_disk_offset >= Some(offset)))
+    }
+
+    fn settings(&self) -> Arc<Settings> {
+        self.config.settings_shared()
     }
 }
 

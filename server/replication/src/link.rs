@@ -10,7 +10,7 @@ use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
 use protocol::lineage::Lineage;
-use session::{Conn, Exclusive, Mail, Session, SessionFlags};
+use session::{Conn, Exclusive, Mail, Session};
 use socket2::SockRef;
 use stats::ThreadStats;
 use std::io;
@@ -33,7 +33,7 @@ pub(crate) const MARK_LEN: usize = 40;
 impl Replication {
     /// Runs the `replication` thread: connects to the master whenever there is one without a connection.
     pub fn run_link(self: &Arc<Self>) {
-        let stats = self.data.stats.thread();
+        let stats = self.stats.thread();
         loop {
             let (generation, master) = self.wait_for_work();
             let attempt = LinkAttempt { replication: self, generation, master, stats: stats.clone() };
@@ -125,7 +125,7 @@ pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::
 impl LinkAttempt<'_> {
     /// Takes exclusive access. Fails if the master has changed, because then this attempt must not change anything.
     pub(crate) fn enter_exclusive(&self) -> io::Result<Exclusive<'_>> {
-        let exclusive = self.replication.data.gate.enter_exclusive();
+        let exclusive = self.replication.gate.enter_exclusive();
         self.still_follows().map(|()| exclusive)
     }
 
@@ -172,7 +172,7 @@ impl LinkAttempt<'_> {
         self.log_step("Non blocking connect for SYNC fired the event.");
         let is_balas = self.handshake(&mut wire)?;
         let verdict = self.check_master(&mut wire, is_balas)?;
-        let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log.end());
+        let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log().end());
         let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
         replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
@@ -196,7 +196,7 @@ impl LinkAttempt<'_> {
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(fault("This replica stands for election, so it keeps its data."));
         }
-        let own_indexes = self.replication.data.indexes.current().catalog.clone();
+        let own_indexes = self.replication.data.indexes().current().catalog.clone();
         let sync = FullSync { position, verdict, is_balas, own_indexes };
         let leftover = self.transfer(&mut wire, &sync);
         self.report_lost_indexes(&sync);
@@ -219,7 +219,7 @@ impl LinkAttempt<'_> {
 
     /// Introduces this node to the master. Returns whether the master is Balas, and can tell how it has started.
     fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<bool> {
-        let settings = self.replication.data.settings();
+        let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
         // A master that requires a password replies with an error here. AUTH follows.
         if !pong.starts_with('+') && !pong.starts_with("-NOAUTH") && !pong.starts_with("-NOPERM") {
@@ -255,12 +255,12 @@ impl LinkAttempt<'_> {
 
     fn psync(&self, wire: &mut Peer<'_>) -> io::Result<Psync> {
         let data = &self.replication.data;
-        let (replid, offset) = if data.history.is_unknown() {
+        let (replid, offset) = if data.history().is_unknown() {
             self.check_disk()?;
             log::notice("Partial resynchronization not possible (no cached master)");
             ("?".to_owned(), "-1".to_owned())
         } else {
-            let (replid, offset) = (data.history.ids().replid, data.log.end() + 1);
+            let (replid, offset) = (data.history().ids().replid, data.log().end() + 1);
             log::notice(&format!("Trying a partial resynchronization (request {replid}:{offset})."));
             (replid, offset.to_string())
         };
@@ -296,7 +296,7 @@ impl LinkAttempt<'_> {
             self.replication.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
             return Ok(());
         }
-        let exclusive = self.replication.data.gate.enter_exclusive();
+        let exclusive = self.replication.gate.enter_exclusive();
         self.replication.abort_failover(exclusive.proof(), "Failover target rejected psync request");
         Err(fault(format!("the target of the failover answered '{answer}'")))
     }
@@ -311,7 +311,7 @@ impl LinkAttempt<'_> {
         );
         let (replication, data) = (self.replication, &self.replication.data);
         let exclusive = self.enter_exclusive()?;
-        if let Some(replid) = replid.filter(|replid| *replid != data.history.ids().replid) {
+        if let Some(replid) = replid.filter(|replid| *replid != data.history().ids().replid) {
             log::notice(&format!("Master replication ID changed to {replid}"));
             data.rename_history(exclusive.proof(), replid);
             replication.close_feeds(exclusive.proof());
@@ -325,7 +325,7 @@ impl LinkAttempt<'_> {
 
     /// Takes over the lineage of the master after a sync.
     pub(crate) fn adopt_lineage(&self, verdict: &Verdict) {
-        let history = &self.replication.data.history;
+        let history = self.replication.data.history();
         match verdict {
             Verdict::Acceptable(lineage) => history.adopt(lineage),
             Verdict::Unknown => history.settle(),
@@ -341,14 +341,11 @@ impl LinkAttempt<'_> {
         leftover.extend(unread);
         let local =
             SockRef::from(&socket).local_addr()?.as_socket().map_or_else(String::new, |at| at.to_string());
-        let id = replication.data.mailboxes.next_client_id();
+        let id = replication.mailboxes.next_client_id();
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
-        session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;
-        session.db = replication.data.history.stream_db();
-        let mut conn = Box::new(Conn::new(socket, session));
-        conn.input = leftover;
-        conn.master = Some(Box::default());
-        conn.output.for_appending().extend_from_slice(&replication.acknowledgement());
+        session.select(replication.data.history().stream_db());
+        let mut conn = Box::new(Conn::to_master(socket, session, leftover));
+        conn.output_mut().for_appending().extend_from_slice(&replication.acknowledgement());
         let mut target = self.lock_target()?;
         assert!(replication.is_replica(), "a master gets a link to a master");
         assert!(replication.is_link(0), "a second link could change the dataset");
@@ -357,8 +354,8 @@ impl LinkAttempt<'_> {
         replication.link.store(id, Ordering::Relaxed);
         replication.link_state.store(LinkState::Up);
         replication.ever_synced.store(true, Ordering::Relaxed);
-        replication.data.stats.connected.fetch_add(1, Ordering::Relaxed);
-        replication.data.mailboxes.post(0, Mail::Connection(conn));
+        replication.stats.connected.fetch_add(1, Ordering::Relaxed);
+        replication.mailboxes.post(0, Mail::Connection(conn));
         drop(target);
         Ok(())
     }

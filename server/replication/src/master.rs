@@ -5,7 +5,7 @@ use crate::full_sync::{Kind, Waiting};
 use disk::Recipient;
 use os::{Socket, clock, log};
 use persistence::Dialect;
-use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request, SessionFlags};
+use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
@@ -72,12 +72,12 @@ impl Replication {
                 self.start_full_sync(conn, needs_length, expects_fullresync)
             }
             Request::Ack { offset, on_disk, safe } => {
-                if let Some(feed) = &conn.feed {
+                if let Some(feed) = conn.feed() {
                     feed.acknowledged();
                 }
-                self.acked(conn.session.id, offset, on_disk, safe);
+                self.acked(conn.session().id(), offset, on_disk, safe);
                 // Clients on all threads can be waiting for acknowledgements.
-                self.data.mailboxes.post_all(|| Mail::LogMoved);
+                self.mailboxes.post_all(|| Mail::LogMoved);
             }
             // Not about replication.
             Request::Debug
@@ -87,8 +87,8 @@ impl Replication {
             | Request::AwaitIndexes(_)
             | Request::LoginFailed { .. } => {}
             Request::AckMaster => {
-                if let Some(master) = &mut conn.master {
-                    master.reply_wanted = true;
+                if let Some((master, _)) = conn.master_link() {
+                    master.want_reply();
                 }
             }
         }
@@ -97,40 +97,44 @@ impl Replication {
     fn start_full_sync(self: &Arc<Self>, conn: &mut Conn, needs_length: bool, expects_fullresync: bool) {
         self.start_feed(conn, None, expects_fullresync);
         let Some(socket) = second_handle(conn) else { return };
-        let handshake = conn.session.replica.as_deref();
+        let handshake = conn.session().replica();
         let functions_only = handshake.is_some_and(|said| said.functions_only);
         // A snapshot without keys must not be kept as the RDB file.
-        let diskless = !needs_length && (functions_only || self.data.settings().repl_diskless_sync);
+        let diskless = !needs_length && (functions_only || self.settings().repl_diskless_sync);
         let kind =
             Kind { diskless, functions_only, recipient: handshake.map_or(Recipient::OwnFiles, recipient) };
-        let label = replica_label(handshake, &conn.session.peer);
-        let (client, since_ms) = (conn.session.id, clock::steady_ms());
+        let label = replica_label(handshake, conn.session().peer());
+        let (client, since_ms) = (conn.session().id(), clock::steady_ms());
         let snapshot_only = handshake.is_some_and(|said| said.snapshot_only);
         let waiting = Waiting { client, socket, kind, expects_fullresync, snapshot_only, label, since_ms };
         if let Some(offset) = self.request_full_sync(waiting) {
             // The log may have dropped this offset if the other replicas are gone. Then this replica must
             // reconnect.
-            conn.output.extend_from_slice(self.announcement(offset).as_bytes());
-            conn.close_asap |= conn.flush().is_err();
-            match (&conn.feed, self.data.log.cursor_at(offset)) {
+            conn.output_mut().extend_from_slice(self.announcement(offset).as_bytes());
+            if conn.flush().is_err() {
+                conn.close_asap();
+            }
+            match (conn.feed(), self.data.log().cursor_at(offset)) {
                 (Some(feed), Ok(cursor)) => feed.start_snapshot(cursor, FeedState::WaitsForFile),
-                _ => conn.close_asap = true,
+                _ => conn.close_asap(),
             }
         }
     }
 
     fn start_feed(&self, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
         // The stream must begin after the reply to PSYNC.
-        conn.close_asap |= conn.flush().is_err() || !conn.output.is_empty();
+        if conn.flush().is_err() || !conn.output().is_empty() {
+            conn.close_asap();
+        }
         let Some(socket) = second_handle(conn) else { return };
-        let handshake = conn.session.replica.as_deref().cloned().unwrap_or_default();
+        let handshake = conn.session().replica().cloned().unwrap_or_default();
         let state = if cursor.is_some() { ReplicaState::Online } else { ReplicaState::WaitsForSnapshot };
-        let address = replica_label(Some(&handshake), &conn.session.peer);
+        let address = replica_label(Some(&handshake), conn.session().peer());
         if cursor.is_none() {
             self.dialects.forget_version(&address);
         }
         let replica = Replica {
-            ip: announced_ip(Some(&handshake), &conn.session.peer).to_owned(),
+            ip: announced_ip(Some(&handshake), conn.session().peer()).to_owned(),
             port: handshake.listening_port,
             state,
             name: handshake.node_id.clone().unwrap_or_else(|| address.clone()),
@@ -144,13 +148,13 @@ impl Replication {
             dialect: self.dialects.of_stream(&handshake, &address),
             knows_stop_mark: handshake.knows_stop_mark,
         };
-        let (feed, dialect) = (Arc::new(Feed::new(conn.session.id, socket, cursor)), replica.dialect);
+        let (feed, dialect) = (Arc::new(Feed::new(conn.session().id(), socket, cursor)), replica.dialect);
         let mut replicas = self.replicas.lock();
-        replicas.insert(feed.client, replica);
+        replicas.insert(feed.client(), replica);
         self.change_feeds(&replicas, |feeds| feeds.push(feed.clone()));
         drop(replicas);
         self.dialects.note_release(&handshake);
-        self.dialects.note_replica(dialect, self.data.log.end());
+        self.dialects.note_replica(dialect, self.data.log().end());
         self.backlog_used_ms.store(clock::steady_ms(), Ordering::Relaxed);
         if handshake.snapshot_only {
             self.data.offer_history();
@@ -159,15 +163,14 @@ impl Replication {
             self.recorder.note_replica(&address, !handshake.persists_nothing);
         }
         self.recorder.ring();
-        conn.session.flags.insert(SessionFlags::REPLICA);
-        conn.feed = Some(feed);
+        conn.become_replica(feed);
     }
 
     /// Tells the replicas that have the whole log that this process ends in order.
     pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
         for feed in self.feeds.load().iter() {
-            if self.replicas.lock().get(&feed.client).is_some_and(|replica| replica.knows_stop_mark) {
-                feed.end_with(&self.data.log, STOP_MARK);
+            if self.replicas.lock().get(&feed.client()).is_some_and(|replica| replica.knows_stop_mark) {
+                feed.end_with(self.data.log(), STOP_MARK);
             }
         }
     }
@@ -175,7 +178,7 @@ impl Replication {
     /// Frees the backlog of a master that has had no replica for `repl-backlog-ttl`. Writes still get offsets, so the
     /// replication ID stays valid.
     pub(crate) fn expire_backlog(&self, now_ms: i64, ttl_seconds: u64) {
-        let is_unused = || self.data.log.has_backlog() && !self.is_replica() && !self.has_replicas();
+        let is_unused = || self.data.log().has_backlog() && !self.is_replica() && !self.has_replicas();
         if !is_unused() {
             return self.backlog_used_ms.store(now_ms, Ordering::Relaxed);
         }
@@ -184,9 +187,9 @@ impl Replication {
             return;
         }
         // Neither the role nor the replicas may change meanwhile.
-        let _unchanged = (self.data.gate.enter_background(), self.replicas.lock());
+        let _unchanged = (self.gate.enter_background(), self.replicas.lock());
         if is_unused() {
-            self.data.log.set_backlog(Backlog::Absent);
+            self.data.log().set_backlog(Backlog::Absent);
             log::notice(&format!(
                 "Replication backlog freed after {ttl_seconds} seconds without connected replicas."
             ));
@@ -205,7 +208,7 @@ impl Replication {
         }
         self.count_good();
         self.failover.note_ack();
-        if self.data.commits.term().is_some() {
+        if self.data.commits().term().is_some() {
             self.commit();
         }
     }
@@ -233,7 +236,7 @@ impl Replication {
         self.is_replica()
             && self.is_link_up()
             && offset > log.end() as i64 + 1
-            && replid == self.data.history.ids().replid.as_bytes()
+            && replid == self.data.history().ids().replid.as_bytes()
     }
 
     /// Whether this node has all writes of a replica that asks for `offset` of the history `replid`.
@@ -253,14 +256,14 @@ impl Replication {
         replid: &[u8],
         offset: i64,
     ) -> Option<Cursor> {
-        let history = self.data.history.ids();
-        let end = self.data.log.end() as i64;
+        let history = self.data.history().ids();
+        let end = self.data.log().end() as i64;
         let known = replid == history.replid.as_bytes() && offset <= end + 1
             || replid == history.replid2.as_bytes() && offset <= history.second_offset;
-        if !known || offset < 1 || !self.data.log.is_active() {
+        if !known || offset < 1 || !self.data.log().is_active() {
             return None;
         }
-        let cursor = self.data.log.cursor_at(offset as u64 - 1).ok()?;
+        let cursor = self.data.log().cursor_at(offset as u64 - 1).ok()?;
         self.can_continue(self.dialects.of_stream(said, address), cursor.get()).then_some(cursor)
     }
 }
@@ -275,13 +278,11 @@ fn recipient(said: &ReplicaHandshake) -> Recipient {
 
 /// Duplicates the handle of a replica's socket. On an error, the connection is closed.
 fn second_handle(conn: &mut Conn) -> Option<Socket> {
-    let handle = conn.socket.duplicate();
-    let failed = |error| {
-        log::warning(&format!("Can't duplicate the socket of replica {}: {error}", conn.session.peer))
-    };
-    let handle = handle.map_err(failed).ok();
-    conn.close_asap |= handle.is_none();
-    handle
+    let handle = conn.socket().duplicate().inspect_err(|error| {
+        log::warning(&format!("Can't duplicate the socket of replica {}: {error}", conn.session().peer()));
+        conn.close_asap();
+    });
+    handle.ok()
 }
 
 /// Returns the IP address that a replica has announced, or else that of its connection.

@@ -84,7 +84,7 @@ impl Replication {
 
     /// Whether this replica can be promoted without an operator.
     fn can_take_over(&self) -> bool {
-        let settings = self.data.settings();
+        let settings = self.settings();
         match settings.cluster_enabled {
             true => settings.cluster_replica_no_failover != config::NoFailover::Yes,
             false => self.restart_rules().is_some_and(|rules| rules.keeps_data),
@@ -96,7 +96,7 @@ impl LinkAttempt<'_> {
     /// Checks a master that is Balas. If this node is ahead of it by nothing but pings, gives these up, so that a partial
     /// resync is possible.
     pub(crate) fn check_balas(&self, wire: &mut Peer<'_>) -> io::Result<Verdict> {
-        let replid = self.replication.data.history.ids().replid;
+        let replid = self.replication.data.history().ids().replid;
         let reply = wire.ask(&[b"REPLCONF", b"history", replid.as_bytes()])?;
         let words: Vec<&str> = reply.strip_prefix('+').unwrap_or_default().splitn(4, ' ').collect();
         let [node_id, loss, left_at, rest @ ..] = &words[..] else {
@@ -187,7 +187,7 @@ impl LinkAttempt<'_> {
     /// offset. If both offsets are 0, `is_unused` decides: the server has no keys, or has not had a replica.
     fn is_new_history(&self, replid: &str, offset: u64, is_unused: bool) -> bool {
         let data = &self.replication.data;
-        replid != data.history.ids().replid && (offset == 0 && is_unused || offset < data.log.end())
+        replid != data.history().ids().replid && (offset == 0 && is_unused || offset < data.log().end())
     }
 
     /// Whether the master was refused with this replication ID. It may have accepted writes since.
@@ -244,7 +244,7 @@ impl LinkAttempt<'_> {
         log::warning(&format!(
             "The master {host}:{port} {why}. This replica keeps its {} keys, so that it can take over. To replace them \
              with the dataset of the master, send it: {command}",
-            self.replication.data.keyspace.len()
+            self.replication.data.keyspace().len()
         ));
     }
 

@@ -13,9 +13,9 @@ const MAX_BYTES: u64 = 16 << 20;
 impl LinkAttempt<'_> {
     /// Removes the end of the log after `offset` if it has no writes.
     pub(crate) fn go_back_to(&self, offset: u64) -> io::Result<()> {
-        let (replication, log) = (self.replication, &self.replication.data.log);
+        let (replication, log) = (self.replication, self.replication.data.log());
         let mut exclusive = self.enter_exclusive()?;
-        if replication.data.history.is_unknown() || log.end() <= offset {
+        if replication.data.history().is_unknown() || log.end() <= offset {
             return Ok(());
         }
         // The log begins where the files of the start end.

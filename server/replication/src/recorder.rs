@@ -142,7 +142,7 @@ impl Recorder {
 impl Replication {
     /// Whether the RDB file is one that a full sync has left, and would become the data of the shard. It can be months old.
     pub fn has_leftover_dump(&self) -> bool {
-        let (last, settings) = (&self.recorder.last, self.data.settings());
+        let (last, settings) = (&self.recorder.last, self.settings());
         (!self.is_replica() || last.was_master)
             && !settings.persists()
             && self.recorder.has_sync_file(&settings)
@@ -158,7 +158,7 @@ impl Replication {
     ///
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files) {
-        let (last, settings) = (&self.recorder.last, self.data.settings());
+        let (last, settings) = (&self.recorder.last, self.settings());
         let mut restart = last.restart(files, self.has_data());
         let is_replaced = restart.lineage.start == Start::Replaced;
         let is_own = restart.lineage.start == Start::Own && !last.was_aof_changed(files);
@@ -183,7 +183,7 @@ impl Replication {
         let may_lack_data = restart.is_provisional && !restart.is_complete;
         self.data.begin_lineage(proof, restart.lineage, restart.is_provisional);
         if let Files::Dump { .. } = files {
-            self.disk.saves.set_dump_point(point.unwrap_or_else(|| self.data.history.uncounted_point()));
+            self.disk.saves.set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
         let mut target = self.target.lock();
         if !self.is_replica() {
@@ -219,7 +219,7 @@ impl Replication {
 
     /// Whether this master has restarted from files that may be older than its last writes, and has none of its own yet.
     pub fn may_lack_data(&self) -> bool {
-        !self.is_replica() && self.data.history.is_provisional() && !self.recorder.is_complete()
+        !self.is_replica() && self.data.history().is_provisional() && !self.recorder.is_complete()
     }
 
     /// Whether the files of the start had all that the last process has acknowledged in a synchronous shard.
@@ -229,7 +229,7 @@ impl Replication {
 
     /// Whether each write is on disk before it is acknowledged.
     fn syncs_without_exception(&self) -> bool {
-        let settings = self.data.config.settings();
+        let settings = self.config.settings();
         settings.syncs_each_write() && !settings.no_appendfsync_on_rewrite
     }
 
@@ -240,7 +240,7 @@ impl Replication {
 
     pub(crate) fn lineage(&self) -> Lineage {
         self.data.lineage(if self.awaits_replicas() {
-            !self.data.keyspace.is_empty()
+            !self.data.keyspace().is_empty()
         } else {
             self.has_data()
         })
@@ -248,8 +248,8 @@ impl Replication {
 
     /// Whether there are keys, search indexes or functions.
     fn has_data(&self) -> bool {
-        !self.data.keyspace.is_empty()
-            || self.data.indexes.is_any()
+        !self.data.keyspace().is_empty()
+            || self.data.indexes().is_any()
             || self.disk.scripts.libraries.current().function_count() > 0
     }
 
@@ -261,9 +261,9 @@ impl Replication {
     /// Whether this master of a cluster has not served since its start. It already accepts functions and definitions of
     /// indexes, but no replica may give up its keys for these.
     fn awaits_replicas(&self) -> bool {
-        self.data.history.is_provisional()
+        self.data.history().is_provisional()
             && !self.is_replica()
-            && self.data.settings().cluster_enabled
+            && self.settings().cluster_enabled
             && !self.recorder.notes.lock().has_served
     }
 
@@ -280,7 +280,7 @@ impl Replication {
     pub fn all_flushed(&self) {
         self.full_syncs.cancel();
         if !self.is_replica() {
-            self.data.history.settle();
+            self.data.history().settle();
             self.note_empty(1);
             self.recorder.ring();
         }
@@ -296,7 +296,7 @@ impl Replication {
 
     /// Makes the term of this master count once it has writes of its own, which a replica that takes over would undo.
     pub(crate) fn settle_if_due(&self) {
-        let history = &self.data.history;
+        let history = self.data.history();
         if self.is_replica() || history.is_settled() {
             return;
         }
@@ -309,13 +309,13 @@ impl Replication {
             return;
         }
         // Such a master has waited for its replicas, or for its Sentinels, before its first write.
-        let has_waited = self.data.settings().cluster_enabled
+        let has_waited = self.settings().cluster_enabled
             || self.recorder.last.rules.is_some() && self.recorder.is_complete();
         let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
         let mut notes = self.recorder.notes.lock();
         // While writes are held, the role of this master is still open.
         if has_written
-            && !self.data.holds.has(HoldOwner::Sentinels)
+            && !self.data.holds().has(HoldOwner::Sentinels)
             && now_ms - *notes.first_write_ms.get_or_insert(now_ms) >= objection_ms
             && notes.objected_ms.is_none_or(|objected_ms| now_ms - objected_ms > objection_ms)
         {
@@ -325,8 +325,8 @@ impl Replication {
 
     /// Saves a restored dataset under the ID of its own term. After a crash, the backup itself would look like an old file.
     fn save_restored(&self) {
-        let settings = self.data.settings();
-        let may_save = !settings.save.is_empty() || self.data.history.is_restored();
+        let settings = self.settings();
+        let may_save = !settings.save.is_empty() || self.data.history().is_restored();
         if may_save && !settings.appendonly && self.keeps_record() {
             self.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
         }
@@ -334,14 +334,14 @@ impl Replication {
 
     /// Saves the dataset if there is an RDB file, which a full sync leaves also without save points.
     pub fn replace_dump_soon(&self) {
-        if Path::new(&self.data.settings().dbfilename).exists() {
+        if Path::new(&self.settings().dbfilename).exists() {
             self.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
         }
     }
 
     /// Whether this node keeps a record.
     pub(crate) fn keeps_record(&self) -> bool {
-        self.data.settings().cluster_enabled || self.restart_rules().is_some()
+        self.settings().cluster_enabled || self.restart_rules().is_some()
     }
 
     /// Runs the `record` thread.
@@ -349,14 +349,14 @@ impl Replication {
         loop {
             self.update_record();
             self.disk.discard_old_files_if_full();
-            let is_idle = !self.keeps_record() && self.data.history.is_settled();
+            let is_idle = !self.keeps_record() && self.data.history().is_settled();
             self.recorder.bell.wait(if is_idle { IDLE_PERIOD } else { PERIOD });
         }
     }
 
     fn update_record(&self) {
         // Prevents a change of the role or of the history.
-        let no_exclusive = self.data.gate.enter_background();
+        let no_exclusive = self.gate.enter_background();
         // Until a full sync has succeeded, the files have the old dataset.
         if self.data.is_incomplete() {
             return;
@@ -368,7 +368,7 @@ impl Replication {
         });
         drop(no_exclusive);
         if let Some(file) = &mut *self.recorder.file.lock() {
-            let (settings, mark) = (self.data.settings(), &self.disk.aof.mark);
+            let (settings, mark) = (self.settings(), &self.disk.aof.mark);
             if let Some(record) = record.as_mut().filter(|record| record.is_intact) {
                 record.is_intact = mark.keep(&settings).is_ok();
             }
@@ -395,12 +395,12 @@ impl Replication {
             self.recorder.notes.lock().is_complete = true;
         }
         let noted = self.recorder.notes.lock().empty.as_ref().map(|(_, changes)| *changes);
-        if !self.data.settings().appendonly && noted != Some(self.data.changes()) {
+        if !self.settings().appendonly && noted != Some(self.data.changes()) {
             self.note_empty(0);
         }
         let (may_lack_data, mut target) = (self.may_lack_data(), self.target.lock());
-        let has_lease = self.data.holds.is_deferred(HoldOwner::Lease);
-        if self.data.history.is_shared() && has_lease {
+        let has_lease = self.data.holds().is_deferred(HoldOwner::Lease);
+        if self.data.history().is_shared() && has_lease {
             (target.served_ms, target.linked_ms) = (Some(clock::stable_wall_ms()), None);
         }
         if !may_lack_data && clock::steady_ms() >= target.predecessor_until_ms {
@@ -411,7 +411,7 @@ impl Replication {
     fn record(&self) -> Record {
         let mut lineage = self.lineage();
         // The term of this ID begins with the first full sync. A file of that term can be saved before the next record.
-        let history = &self.data.history;
+        let history = self.data.history();
         let replid = history.ids().replid;
         if lineage.find(&replid).is_none() {
             lineage.push(Term { is_provisional: history.is_provisional(), ..Term::new(replid, 0) });
@@ -438,15 +438,15 @@ impl Replication {
             is_intact: self.in_sync.is_intact.load(Ordering::Relaxed)
                 && self.syncs_without_exception()
                 && self.disk.aof.durable_offset().is_some(),
-            files_at: self.disk.saves.dump_point().filter(|_| !self.data.settings().appendonly),
+            files_at: self.disk.saves.dump_point().filter(|_| !self.settings().appendonly),
             end: End::Open,
             rules: self.restart_rules(),
             empty_at,
             was_master,
             has_final_replicas: false,
-            is_cache: !has_persistent_replica && !self.data.settings().persists(),
+            is_cache: !has_persistent_replica && !self.settings().persists(),
             sync_file,
-            is_unchanged: !self.data.settings().persists()
+            is_unchanged: !self.settings().persists()
                 && self.data.changes() == self.disk.saves.changes_at_save.load(Ordering::Relaxed),
             masters,
             replicas,
@@ -462,7 +462,7 @@ impl Replication {
         if self.data.is_incomplete() {
             return;
         }
-        let settings = self.data.settings();
+        let settings = self.settings();
         self.settle_if_due();
         self.observe();
         let mut record = self.record();

@@ -56,7 +56,7 @@ impl Replication {
         if is_own && !self.data.is_incomplete() {
             return Ok(());
         }
-        let settings = self.data.settings();
+        let settings = self.settings();
         let socket =
             Route::to_node(&master.host, master.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
         let mut wire = Peer::new(socket, &TIMEOUT);

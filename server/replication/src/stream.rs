@@ -4,12 +4,9 @@ use crate::Replication;
 use command_table::Flags;
 use os::{clock, log, thread_state};
 use protocol::{Argv, ReplyError};
-use session::{Conn, LargeArguments, MasterLink, SessionFlags, Wait};
+use session::{Conn, LargeArguments, SessionFlags, Wait};
 use std::sync::atomic::Ordering::Relaxed;
-use write_log::{Audience, Part, WriteLog};
 
-/// The buffer of a transaction shrinks to this size after use.
-const KEPT_BYTES: usize = 64 * 1024;
 /// A large write is still arriving if its next part follows within this time.
 const NEXT_PART_MS: i64 = 200;
 /// After so long without progress, the kernel is asked whether a write runs.
@@ -19,7 +16,7 @@ impl Replication {
     /// Whether this replica has restarted from its AOF, and applies what the master had written before they connected.
     /// The AOF does not tell which of the messages among these writes were delivered before the restart.
     pub fn is_catching_up_after_start(&self) -> bool {
-        self.data.log.end() < self.catches_up_at.load(Relaxed)
+        self.data.log().end() < self.catches_up_at.load(Relaxed)
     }
 
     /// Records that commands of the master run, until [`Replication::received`].
@@ -33,10 +30,10 @@ impl Replication {
         let (now_ms, unapplied_bytes) = (clock::steady_ms(), master.unread_bytes());
         self.master_io_ms.store(now_ms, Relaxed);
         self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
-        let patience_ms = match master.waiting.as_ref().map(|waiting| waiting.wait) {
+        let patience_ms = match master.wait() {
             // The indexing of a write is a part of it.
-            Some(Wait::Indexing) => self.data.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64,
-            None if unapplied_bytes > 0 || master.session.multi.is_some() => NEXT_PART_MS,
+            Some(Wait::Indexing) => self.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64,
+            None if unapplied_bytes > 0 || master.session().multi().is_some() => NEXT_PART_MS,
             _ => 0,
         };
         self.in_sync.applies_until_ms.store(now_ms + patience_ms, Relaxed);
@@ -58,8 +55,8 @@ impl Replication {
     /// so this must be checked at the beginning of a batch and after each exclusive access.
     #[inline]
     pub fn check_link(&self, conn: &mut Conn) {
-        if conn.session.is(SessionFlags::MASTER) && !self.is_link(conn.session.id) {
-            conn.close_asap = true;
+        if conn.session().is(SessionFlags::MASTER) && !self.is_link(conn.session().id()) {
+            conn.close_asap();
         }
     }
 
@@ -73,8 +70,8 @@ impl Replication {
         large: Option<&LargeArguments>,
         out: &mut Vec<u8>,
     ) {
-        if let Some(master) = conn.master.as_ref().filter(|_| conn.session.multi.is_none()) {
-            self.stop_replicas_that_lack(&master.held, argv);
+        if let Some((master, _)) = conn.master_link().filter(|(_, session)| session.multi().is_none()) {
+            self.stop_replicas_that_lack(master.held(), argv);
         }
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }
@@ -82,8 +79,8 @@ impl Replication {
     /// Handles an empty line, which a replica or the master sends to show that it is alive.
     #[cold]
     pub fn handle_empty_line(&self, conn: &mut Conn, bytes: &[u8], out: &mut Vec<u8>) {
-        if conn.feed.is_some() {
-            self.heard_from(conn.session.id);
+        if conn.feed().is_some() {
+            self.heard_from(conn.session().id());
         }
         self.append_to_log(conn, bytes, &LargeArguments::default(), out);
     }
@@ -91,7 +88,7 @@ impl Replication {
     /// Handles invalid bytes from a client. If that is the master, a partial resync would bring the same bytes again.
     #[cold]
     pub fn check_protocol_error(&self, conn: &mut Conn, error: &ReplyError) {
-        if conn.master.is_some() {
+        if conn.is_master() {
             let reason = String::from_utf8_lossy(error.as_bytes()).into_owned();
             log::warning(&format!("Invalid data from the master: {reason}"));
             self.stream_failed(conn, reason);
@@ -100,52 +97,19 @@ impl Replication {
 
     /// Appends bytes of the master's stream unchanged, for the AOF and the replicas of this node.
     fn append_to_log(&self, conn: &mut Conn, bytes: &[u8], large: &LargeArguments, out: &mut Vec<u8>) {
-        let Some(master) = conn.master.as_mut().filter(|_| !conn.close_asap) else { return };
+        let (false, Some((master, session))) = (conn.is_closing(), conn.master_link()) else { return };
         debug_assert!(self.is_replica(), "a master applies the stream of another one");
-        let has = |flag| conn.session.last_command.is_some_and(|command| command.has(flag));
-        let log = &self.data.log;
-        // Also CLUSTER SETSLOT of Valkey, which a stock server would run again when it loads the AOF.
+        let has = |flag| session.last_command_has(flag);
+        // ADMIN keeps Valkey's CLUSTER SETSLOT out of the AOF. A stock server would run it again when it loads the file.
         let is_stored = has(Flags::WRITE) || !has(Flags::ADMIN) && !has(Flags::NOT_STORED);
-        let is_whole = conn.session.multi.is_none();
+        let is_whole = session.multi().is_none();
         if is_whole {
-            self.data.history.set_stream_db(conn.session.db);
+            self.data.history().set_stream_db(session.db());
         }
-        if is_whole && is_stored && master.held.is_empty() {
-            log.append_stream_parts(bytes, large.parts());
-        } else {
-            // A transaction is appended as a whole, because no replica may resume inside it.
-            let start = master.held.len();
-            large.append_command(bytes, &mut master.held);
-            master.held_commands += 1;
-            if !is_stored {
-                master.unstored.push(start..master.held.len());
-            }
-            if is_whole {
-                append_held(log, master);
-            }
-        }
+        master.append(self.data.log(), bytes, large, is_stored, is_whole);
         if has(Flags::WRITE) && !has(Flags::DENYOOM) {
             store::note_removal_by_master(&self.data);
         }
-        // A master gets no replies, except those it has asked for.
-        if !std::mem::take(&mut master.reply_wanted) {
-            out.clear();
-        }
+        master.settle_reply(out);
     }
-}
-
-fn append_held(log: &WriteLog, master: &mut MasterLink) {
-    const MULTI_AND_EXEC: usize = 2;
-    let stored = std::mem::take(&mut master.held_commands) - master.unstored.len();
-    if master.unstored.is_empty() {
-        log.append_stream(&master.held);
-    } else if stored <= MULTI_AND_EXEC {
-        log.append_transient(&master.held);
-    } else {
-        let parts = master.unstored.iter().map(|range| (range.clone(), Part::For(Audience::Replicas)));
-        log.append_stream_parts(&master.held, parts);
-    }
-    master.unstored.clear();
-    master.held.clear();
-    master.held.shrink_to(KEPT_BYTES);
 }

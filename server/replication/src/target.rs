@@ -187,7 +187,7 @@ impl Replication {
         let target = self.target.lock();
         Standing {
             provenance: match (target.linked_ms, target.served_ms) {
-                _ if target.master.is_some() && self.data.history.is_restored() => Provenance::Restored,
+                _ if target.master.is_some() && self.data.history().is_restored() => Provenance::Restored,
                 _ if !target.has_history() => Provenance::Foreign,
                 (Some(until_ms), _) => Provenance::Replica { until_ms },
                 (None, Some(until_ms)) if before_stop_ms != Some(until_ms) => Provenance::Master { until_ms },
@@ -230,7 +230,7 @@ impl Replication {
         self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();
         if !self.is_replica() && self.has_written() {
-            self.data.history.settle();
+            self.data.history().settle();
         }
         let mut target = self.target.lock();
         // A replica of a cluster has no master at first, and only its record says whose data it has.
@@ -240,7 +240,7 @@ impl Replication {
         }
         target.was_master |= is_successor && !self.is_replica();
         target.linked_ms = self.last_linked_ms().or(target.linked_ms);
-        if !self.is_replica() && self.data.log.end() > 0 {
+        if !self.is_replica() && self.data.log().end() > 0 {
             log::notice(
                 "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
                  to synchronize with the new master with just a partial transfer.",
@@ -255,7 +255,7 @@ impl Replication {
         log::set_role(log::Role::Replica);
         self.role_changed();
         if master.node_id.is_none() {
-            self.data.config.note_master(proof, Some((&master.host, master.port)));
+            self.config.note_master(proof, Some((&master.host, master.port)));
         }
         target.replace(Some(master));
         self.target_changed.notify_all();
@@ -313,8 +313,8 @@ impl Replication {
         self.count_failover();
         target.replace(None);
         // If the old master is re-elected before this node serves, this node must still be able to replace it later.
-        (target.linked_ms, target.promoted_at) = (self.last_linked_ms(), self.data.log.end());
-        let settings = self.data.settings();
+        (target.linked_ms, target.promoted_at) = (self.last_linked_ms(), self.data.log().end());
+        let settings = self.settings();
         if settings.cluster_enabled && !self.is_link_up() {
             let down_ms = self.link_down_since_ms.load(Ordering::Relaxed);
             target.predecessor_until_ms = down_ms.saturating_add(settings.cluster_node_timeout_ms as i64);
@@ -329,10 +329,10 @@ impl Replication {
         log::notice("Discarding previously cached master state.");
         self.role_changed();
         if !settings.cluster_enabled {
-            self.data.config.note_master(proof, None);
+            self.config.note_master(proof, None);
         }
         self.data.become_master(proof);
-        self.data.log.forget_db();
+        self.data.log().forget_db();
         self.target_changed.notify_all();
         self.close_link(proof, &target);
         self.close_feeds(proof);
@@ -346,7 +346,7 @@ impl Replication {
         let now_ms = clock::steady_ms();
         let silent_ms = now_ms - self.master_io_ms.load(Ordering::Relaxed);
         // A master that is cut off leaves the link open. It is missed only when its ping is overdue.
-        let ping_period_ms = (self.data.settings().repl_ping_period_seconds as i64 + 1) * 1000;
+        let ping_period_ms = (self.settings().repl_ping_period_seconds as i64 + 1) * 1000;
         let overdue_ms = (silent_ms - ping_period_ms).max(0);
         let down_ms =
             if self.is_link_up() { 0 } else { now_ms - self.link_down_since_ms.load(Ordering::Relaxed) };
@@ -363,18 +363,18 @@ impl Replication {
     fn role_changed(&self) {
         self.recorder.ring();
         // An error is logged, and does not prevent the change of role.
-        let _ = os::oom::adjust(&self.data.settings(), self.is_replica());
+        let _ = os::oom::adjust(&self.settings(), self.is_replica());
     }
 
     /// Handles the loss of a connection to a master.
     pub(crate) fn link_lost(&self, conn: &Conn) {
         let mut target = self.target.lock();
-        if !self.is_link(conn.session.id) {
+        if !self.is_link(conn.session().id()) {
             return;
         }
-        let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input == STOP_MARK;
+        let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input() == STOP_MARK;
         target.master_stopped_ms = is_stopped.then(clock::steady_ms);
-        let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session.multi.is_none();
+        let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session().multi().is_none();
         target.was_in_sync = is_all_applied && target.failure.is_none();
         self.link.store(0, Ordering::Relaxed);
         self.unapplied_bytes.store(0, Ordering::Relaxed);
@@ -389,9 +389,9 @@ impl Replication {
     /// Closes the link, because a command of the master has failed. The command and all later ones stay out of the
     /// log, so they are not acknowledged, and reach neither the AOF nor other replicas.
     pub fn stream_failed(&self, conn: &mut Conn, reason: String) {
-        conn.close_asap = true;
+        conn.close_asap();
         let mut target = self.target.lock();
-        if !self.is_link(conn.session.id) {
+        if !self.is_link(conn.session().id()) {
             return;
         }
         log::warning(
@@ -399,7 +399,7 @@ impl Replication {
              and tries a full resynchronization.",
         );
         // A part of a transaction may have been applied.
-        self.data.history.set_unknown(true);
+        self.data.history().set_unknown(true);
         target.fail(reason);
         drop(target);
         self.link_lost(conn);

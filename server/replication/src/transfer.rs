@@ -64,7 +64,7 @@ impl Replication {
     ///
     /// Requires: the file is synced.
     fn keep_received_file(&self, file: TemporaryFile) -> io::Result<Option<File>> {
-        let settings = self.data.settings();
+        let settings = self.settings();
         let replaced = File::open(&settings.dbfilename).ok();
         let _claim = self.disk.snapshots.claim_files()?;
         file.rename(Path::new(&settings.dbfilename))?;
@@ -74,7 +74,7 @@ impl Replication {
             );
             std::fs::remove_file(&settings.dbfilename)?;
         }
-        self.disk.saves.note_own_dump(&self.data);
+        self.disk.saves.note_own_dump(&self.settings(), self.data.history());
         self.recorder.note_sync_file(&settings);
         Ok(replaced)
     }
@@ -104,7 +104,7 @@ impl LinkAttempt<'_> {
             self.lock_target()?.was_in_sync = false;
         }
         let directly = self.loads_directly();
-        let progress = &self.replication.data.stats.transfer;
+        let progress = &self.replication.stats.transfer;
         progress.begin(0, 0);
         let payload_end = self.payload_end(wire, if directly { "parser" } else { "disk" })?;
         let total_bytes = if let PayloadEnd::Length(len) = payload_end { len } else { 0 };
@@ -134,7 +134,7 @@ impl LinkAttempt<'_> {
     /// servers have versions and types that Balas lacks.
     fn check_file(&self, path: &Path, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
-        if replication.data.keyspace.is_empty() || sync.is_balas && replication.failure().is_none() {
+        if replication.data.keyspace().is_empty() || sync.is_balas && replication.failure().is_none() {
             return Ok(());
         }
         let keys = replication.disk.count_keys(path).map_err(|error| self.unloadable(&error, ""))?;
@@ -154,9 +154,9 @@ impl LinkAttempt<'_> {
 
     /// Whether the snapshot is loaded directly from the socket, without a file.
     fn loads_directly(&self) -> bool {
-        match self.replication.data.settings().repl_diskless_load {
+        match self.replication.settings().repl_diskless_load {
             DisklessLoad::Disabled => false,
-            DisklessLoad::OnEmptyDb => self.replication.data.keyspace.is_empty(),
+            DisklessLoad::OnEmptyDb => self.replication.data.keyspace().is_empty(),
             DisklessLoad::SwapDb | DisklessLoad::FlushFirst => true,
         }
     }
@@ -214,9 +214,9 @@ impl LinkAttempt<'_> {
     /// `loading-process-events-interval-bytes`. The old dataset must be small, too, because it is not freed first.
     fn load(&self, file: TemporaryFile, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
-        let settings = replication.data.settings();
+        let settings = replication.settings();
         let is_small = settings.key_load_delay_micros == 0
-            && (replication.data.keyspace.is_empty() || memory::used_bytes() <= SMALL_DATASET_BYTES)
+            && (replication.data.keyspace().is_empty() || memory::used_bytes() <= SMALL_DATASET_BYTES)
             && file.file().metadata().is_ok_and(|found| found.len() <= settings.loading_interval_bytes);
         let (sole, is_exclusive) = {
             let mut exclusive = self.enter_exclusive()?;
@@ -226,7 +226,7 @@ impl LinkAttempt<'_> {
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
         let loaded = replication.disk.load_file(&sole, file.path());
         let kept = loaded.is_ok().then(|| replication.keep_received_file(file));
-        let mut exclusive = is_exclusive.unwrap_or_else(|| replication.data.gate.enter_exclusive());
+        let mut exclusive = is_exclusive.unwrap_or_else(|| replication.gate.enter_exclusive());
         match &loaded {
             Ok(loaded) => {
                 self.keep_own_indexes(sync);
@@ -235,7 +235,7 @@ impl LinkAttempt<'_> {
             // A partly loaded dataset is removed.
             Err(_) => replication.data.empty(&sole),
         }
-        replication.data.loading.end_alone(exclusive.proof(), sole);
+        replication.data.loading().end_alone(exclusive.proof(), sole);
         // After a failure, the AOF keeps the old dataset.
         if !replication.data.is_incomplete() {
             replication.disk.aof.resume(exclusive.proof());
@@ -253,7 +253,7 @@ impl LinkAttempt<'_> {
 
     /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, does not have the dialect of the folder.
     fn keep_dialect(&self, loaded: &Loaded) {
-        let (saves, settings) = (&self.replication.disk.saves, self.replication.data.settings());
+        let (saves, settings) = (&self.replication.disk.saves, self.replication.settings());
         let own = saves.dialect.get(&settings);
         // If this node has started without a file, it has taken the dialect of its master.
         let is_foreign = loaded.producer != own
@@ -272,7 +272,7 @@ impl LinkAttempt<'_> {
     fn give_up_dataset(&self, exclusive: &mut Exclusive<'_>) -> SoleAccess<'_> {
         let (replication, data) = (self.replication, &self.replication.data);
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
-        let sole = data.loading.begin_alone(exclusive.proof());
+        let sole = data.loading().begin_alone(exclusive.proof());
         replication.disk.aof.switch_off(exclusive.proof());
         replication.disk.snapshots.cancel_save();
         replication.close_feeds(exclusive.proof());
@@ -290,7 +290,7 @@ impl LinkAttempt<'_> {
         data.empty(sole);
         self.replication.disk.scripts.libraries.replace(sole, LibrarySet::default());
         if waits {
-            lazyfree::finish_and_purge(&data.mailboxes);
+            lazyfree::finish_and_purge(&self.replication.mailboxes);
         }
     }
 
@@ -303,11 +303,11 @@ impl LinkAttempt<'_> {
         sync: &FullSync,
     ) -> io::Result<Vec<u8>> {
         let replication = self.replication;
-        let own = replication.data.history.ids().replid;
+        let own = replication.data.history().ids().replid;
         let is_served = sync.position.as_ref().is_some_and(|(replid, _)| *replid == own);
-        replication.data.loading.begin_second(self.enter_exclusive()?.proof(), is_served);
+        replication.data.loading().begin_second(self.enter_exclusive()?.proof(), is_served);
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
-        let flushes = replication.data.settings().repl_diskless_load == DisklessLoad::FlushFirst;
+        let flushes = replication.settings().repl_diskless_load == DisklessLoad::FlushFirst;
         let mut is_flushed = false;
         let mut after_head = || {
             if flushes {
@@ -319,7 +319,7 @@ impl LinkAttempt<'_> {
         };
         let read = read_staged(self, wire, &payload_end, &mut after_head)
             .and_then(|read| self.check_keys(sync, !read.0.keyspace.is_empty()).map(|()| read));
-        let mut exclusive = replication.data.gate.enter_exclusive();
+        let mut exclusive = replication.gate.enter_exclusive();
         // After a promotion, the old dataset may have new writes.
         let read = if is_flushed { read } else { self.still_follows().and(read) };
         let result = match read {
@@ -328,9 +328,9 @@ impl LinkAttempt<'_> {
                 replication.disk.snapshots.cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
-                replication.data.restore.replace(loaded.restore_note.take());
-                replication.data.indexes.replace(loaded.indexes.clone());
-                replication.data.indexes.set_loaded_graphs(std::mem::take(&mut loaded.graphs));
+                replication.data.restore().replace(loaded.restore_note.take());
+                replication.data.indexes().replace(loaded.indexes.clone());
+                replication.data.indexes().set_loaded_graphs(std::mem::take(&mut loaded.graphs));
                 self.keep_own_indexes(sync);
                 replication.disk.scripts.libraries.replace(&exclusive.proof().into(), staged.libraries);
                 self.take_over_history(&mut exclusive, sync, &loaded);
@@ -344,7 +344,7 @@ impl LinkAttempt<'_> {
                 Err(error)
             }
         };
-        replication.data.loading.end(exclusive.proof());
+        replication.data.loading().end(exclusive.proof());
         result
     }
 
@@ -353,13 +353,13 @@ impl LinkAttempt<'_> {
     /// Requires: exclusive access.
     fn keep_own_indexes(&self, sync: &FullSync) {
         if !sync.is_balas && !sync.own_indexes.is_empty() {
-            self.replication.data.indexes.add_loaded(sync.own_indexes.clone());
+            self.replication.data.indexes().add_loaded(sync.own_indexes.clone());
             self.replication.replace_dump_soon();
         }
     }
 
     pub(crate) fn report_lost_indexes(&self, sync: &FullSync) {
-        let set = self.replication.data.indexes.current();
+        let set = self.replication.data.indexes().current();
         for (name, _) in sync.own_indexes.iter(Kind::Index).filter(|(name, _)| set.get(name).is_none()) {
             let name = String::from_utf8_lossy(name);
             log::warning(&format!(
@@ -429,7 +429,6 @@ fn read_staged(
 /// Releases replies that wait for offsets of the old history, because a new one begins at `offset`.
 pub(crate) fn forget_offsets(exclusive: &mut Exclusive<'_>, offset: u64) {
     for (_, conn) in exclusive.threads.iter_mut().flat_map(|state| state.iter_mut()) {
-        conn.held_until = conn.held_until.min(offset);
-        conn.session.last_write_offset = conn.session.last_write_offset.min(offset);
+        conn.forget_offsets(offset);
     }
 }

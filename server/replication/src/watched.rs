@@ -8,7 +8,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::LinkEnd;
 use sentinel::{Address, Hello, Notice, RestartRules, StartRole, Watch, WatchState};
-use session::{Conn, HoldOwner, Session, SessionFlags};
+use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -69,7 +69,7 @@ impl Watched<'_> {
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
         let recorder = &self.replication.recorder;
-        let candidates = if recorder.last.is_cache || self.replication.data.history.is_restored() {
+        let candidates = if recorder.last.is_cache || self.replication.data.history().is_restored() {
             Some(Vec::new())
         } else {
             (recorder.last.has_final_replicas && recorder.is_complete())
@@ -110,7 +110,7 @@ impl Watched<'_> {
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
         let is_needed =
-            (1..replication.replica_count()).contains(&replication.data.settings().min_replicas_to_write);
+            (1..replication.replica_count()).contains(&replication.settings().min_replicas_to_write);
         self.set_leaving(true);
         while !is_done() && is_possible() && clock::steady_ms() < until_ms && !is_aborted() {
             if replication.failover_awaits_replica() || has_new_master() && self.watch.lock().has_links() {
@@ -140,16 +140,16 @@ impl Watched<'_> {
 
     /// A client has named itself as a Sentinel.
     pub fn link_opened(&self, session: &mut Session) {
-        session.flags.insert(SessionFlags::RESET_ON_CLOSE);
+        session.switch(ClientMode::ResetOnClose, true);
         session.endpoints().inspect(|&link| self.watch.lock().link_opened(link));
     }
 
     /// The connection of a Sentinel has ended, or is about to be closed.
     pub(crate) fn link_ended(&self, conn: &Conn) {
         // Fails only for a socket that is closed.
-        let _ = conn.socket.reset_on_close();
-        let end = if self.replication.is_replica() { LinkEnd::Broken } else { conn.end };
-        if let Some(link) = conn.session.endpoints() {
+        let _ = conn.socket().reset_on_close();
+        let end = if self.replication.is_replica() { LinkEnd::Broken } else { conn.end() };
+        if let Some(link) = conn.session().endpoints() {
             self.change(|watch| watch.link_ended(clock::steady_ms(), link, end));
         }
     }
@@ -187,7 +187,7 @@ impl Watched<'_> {
 
     /// Whether writes wait for the Sentinels.
     pub fn is_holding(&self) -> bool {
-        self.replication.data.holds.has(HoldOwner::Sentinels)
+        self.replication.data.holds().has(HoldOwner::Sentinels)
     }
 
     /// See [`Watch::may_be_replaced`].
@@ -202,7 +202,7 @@ impl Watched<'_> {
     pub fn state(&self, acl: &Acl) -> WatchState {
         let saved = self.replication.recorder.saved_rules();
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
-        let (replication, settings) = (self.replication, self.replication.data.settings());
+        let (replication, settings) = (self.replication, self.replication.settings());
         // The writes that a successor accepts alone are lost if it fails, too. With `appendfsync always`, that is worse than
         // waiting for this server, which may be back in a moment.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
@@ -217,7 +217,7 @@ impl Watched<'_> {
             || is_loading && !replication.is_replica() && !settings.appendonly;
         watch_state.started_empty =
             watch_state.may_lack_data && !is_loading && !replication.lineage().has_keys;
-        watch_state.offset = self.replication.data.log.end();
+        watch_state.offset = self.replication.data.log().end();
         let standing = replication.standing();
         if replication.is_link_down() && standing.was_in_sync && !standing.awaits_restart {
             watch_state.stream_ended_ms =
@@ -228,7 +228,7 @@ impl Watched<'_> {
 
     /// Whether this server could connect to another one with the same settings. If not, each failover costs a replica.
     fn can_become_replica(&self, acl: &Acl) -> bool {
-        let settings = self.replication.data.settings();
+        let settings = self.replication.settings();
         let can_log_in = !settings.masterauth.is_empty()
             || self.replication.logs_in_with_own_password(&settings)
             || acl.default.rules().needs_no_login();
@@ -273,7 +273,7 @@ impl Watched<'_> {
         let is_holding = now_ms < until_ms;
         let was_holding = self.is_holding();
         let awaited = watch.awaited_replicas(now_ms);
-        self.replication.data.holds.set_writes_held(HoldOwner::Sentinels, is_holding);
+        self.replication.data.holds().set_writes_held(HoldOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {
             (false, true) => {
                 log::notice("Writes wait until the Sentinels have confirmed that this server is the master");

@@ -14,12 +14,12 @@ const KEEP_ALIVE: Duration = Duration::from_millis(500);
 impl Patience for LinkAttempt<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.still_follows()?;
-        Duration::from_secs(self.replication.data.config.settings().repl_timeout_seconds).left(silence)
+        Duration::from_secs(self.replication.config.settings().repl_timeout_seconds).left(silence)
     }
 
     fn note_read(&self, bytes: usize) {
         self.stats.repl_in_bytes.add(bytes as u64);
-        self.replication.data.stats.transfer.note_read(bytes);
+        self.replication.stats.transfer.note_read(bytes);
     }
 }
 
@@ -30,8 +30,7 @@ impl LinkAttempt<'_> {
     pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
         let result = Arc::new(Mutex::new(None));
         let (replication, master, done) = (self.replication.clone(), self.master.clone(), result.clone());
-        let (generation, stats, settings) =
-            (self.generation, self.stats.clone(), replication.data.settings());
+        let (generation, stats, settings) = (self.generation, self.stats.clone(), replication.settings());
         std::thread::Builder::new().name("connect".into()).spawn(move || {
             let attempt = LinkAttempt { replication: &replication, generation, master, stats };
             let route = Route::to_node(&attempt.master.host, attempt.master.port, &settings);

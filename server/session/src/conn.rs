@@ -3,109 +3,88 @@
 //! An idle connection has no buffers. Its thread reads and writes with its own buffers. Only the rest of
 //! incomplete commands and unsent replies moves into the connection.
 
-use crate::addresses::AddressCount;
-use crate::feed::Feed;
-use crate::large_arguments::{LARGE_ARGUMENT_BYTES, LargeInput};
-use crate::output::Output;
+mod input;
+mod output;
+mod waiting;
+
+pub use waiting::Waiting;
+
+use crate::large_arguments::LargeInput;
+use crate::master_link::MasterLink;
 use crate::uncommitted::Uncommitted;
-use crate::wait::Wait;
-use crate::{Exclusive, Session, SessionFlags};
-use acl::Delay;
-use foldhash::HashMap;
-use os::{Shrink, Socket};
+use crate::{AddressCount, Feed, Output, Session, SessionFlags};
+use os::Socket;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
-use threads::ProvesExclusive;
-use transport::Received;
+
+/// The minimum capacity of a thread's buffer for replies.
+pub const REPLIES_BYTES: usize = 64 * 1024;
 
 /// Replies up to this size do not count for output buffer limits, as in Redis, where each client has a fixed
 /// buffer of this size.
 pub const SMALL_REPLIES_BYTES: usize = 16 * 1024;
 
-/// How much is read beyond the end of a large argument. Often, another one follows, and [`Conn::receive_large`] reads
-/// the rest of it without a copy.
-const BEYOND_LARGE_BYTES: usize = 1024;
-
 /// Transferring this many bytes takes about as long as a simple command.
 const BYTES_PER_COMMAND: u64 = 1024;
 
 pub struct Conn {
-    pub socket: Socket,
-    pub session: Box<Session>,
-    /// The place in its thread's [`IoState`], which the events of the socket name, too.
-    pub token: usize,
+    socket: Socket,
+    pub(crate) session: Box<Session>,
+    /// The place in its thread's [`IoState`](crate::IoState), which the events of the socket name, too.
+    pub(crate) token: usize,
     /// The query buffer: bytes that were read, but have not run yet.
-    pub input: Vec<u8>,
+    pub(crate) input: Vec<u8>,
     /// A pipeline was interrupted for other work. Its commands in `input` must run before more is read.
-    pub is_interrupted: bool,
+    is_interrupted: bool,
     /// The state of parsing the command at the beginning of `input`.
-    pub progress: Option<Box<Progress>>,
-    /// Its large arguments, which are not in `input`.
-    pub large: Option<Box<LargeInput>>,
+    pub(crate) progress: Option<Box<Progress>>,
+    /// The large arguments of that command, which are not in `input`.
+    pub(crate) large: Option<Box<LargeInput>>,
     /// The output buffer: replies that wait for the socket, the AOF or replicas.
-    pub output: Output,
+    pub(crate) output: Output,
     /// `output` must not be sent before the AOF has the log up to this offset. 0 if nothing waits.
-    pub held_until: u64,
-    pub uncommitted: Uncommitted,
+    held_until: u64,
+    uncommitted: Uncommitted,
     /// Set while the client waits for something other than its socket.
-    pub waiting: Option<Waiting>,
-    /// Set if the client is a replica.
-    pub feed: Option<Arc<Feed>>,
-    /// Set if this is the connection to the master.
-    pub master: Option<Box<MasterLink>>,
+    waiting: Option<Waiting>,
+    peer: Peer,
     /// The time when the output buffer exceeded its soft limit.
-    pub soft_limit_since_ms: Option<i64>,
+    soft_limit_since_ms: Option<i64>,
     /// The memory of this connection that [`ClientMemory`](crate::memory::ClientMemory) has counted.
-    pub counted_bytes: u64,
+    pub(crate) counted_bytes: u64,
     /// Counts this connection for its address. `None` for a Unix socket, and for a connection that this node has opened.
-    pub address_count: Option<AddressCount>,
+    _address_count: Option<AddressCount>,
     /// The client has closed the connection, or its side of it. What it sent before may still have to be read.
-    pub peer_closed: bool,
+    peer_closed: bool,
     /// [`LinkEnd::Closed`] after a read or write has shown that the peer has closed the connection in order.
-    pub end: LinkEnd,
-    pub close_asap: bool,
-    /// It has been served by another thread before.
-    pub has_moved: bool,
+    end: LinkEnd,
+    /// Its thread closes the connection without running or sending anything more.
+    is_closing: bool,
+    /// Another thread has served the connection before.
+    pub(crate) has_moved: bool,
     /// The part of [`Conn::work`] that is not recent.
-    pub(crate) old_work: u64,
+    old_work: u64,
 }
 
-/// The state of the connection to the master.
-#[derive(Default)]
-pub struct MasterLink {
-    /// The bytes of an unfinished transaction.
-    pub held: Vec<u8>,
-    /// The commands in `held` that stay out of the AOF.
-    pub unstored: Vec<std::ops::Range<usize>>,
-    /// The number of commands in `held`.
-    pub held_commands: usize,
-    /// The master has sent REPLCONF GETACK, the only command to which it gets a reply.
-    pub reply_wanted: bool,
-}
-
-/// The reason why a client waits.
-pub struct Waiting {
-    pub wait: Wait,
-    /// The timeout, as in its thread's list.
-    pub deadline_ms: Option<i64>,
-    /// Counts the client as delayed ([`Wait::Delayed`]).
-    pub delay: Option<Delay>,
-    /// The reply to a wrong password ([`Wait::LoginFailed`]).
-    pub late_reply: Vec<u8>,
-    /// The client is in the lists of its thread.
-    pub is_watched: bool,
-}
-
-impl Waiting {
-    pub fn new(wait: Wait, deadline_ms: Option<i64>) -> Waiting {
-        Waiting { wait, deadline_ms, delay: None, late_reply: Vec::new(), is_watched: false }
-    }
+/// The other end of a connection. The only change is from `Client` to `Replica`.
+enum Peer {
+    Client,
+    Replica(Arc<Feed>),
+    Master(Box<MasterLink>),
 }
 
 impl Conn {
-    pub fn new(socket: Socket, session: Session) -> Conn {
+    reader!(socket: &Socket);
+    reader!(session: &Session);
+    reader!(token: usize);
+    reader!(counted_bytes: u64);
+    reader!(peer_closed: bool);
+    reader!(end: LinkEnd);
+    reader!(is_closing: bool);
+
+    pub(crate) fn new(socket: Socket, session: Session) -> Conn {
         Conn {
             socket,
             session: Box::new(session),
@@ -118,17 +97,88 @@ impl Conn {
             held_until: 0,
             uncommitted: Uncommitted::default(),
             waiting: None,
-            feed: None,
-            master: None,
+            peer: Peer::Client,
             soft_limit_since_ms: None,
             counted_bytes: 0,
-            address_count: None,
+            _address_count: None,
             peer_closed: false,
             end: LinkEnd::Broken,
-            close_asap: false,
+            is_closing: false,
             has_moved: false,
             old_work: 0,
         }
+    }
+
+    pub fn accepted(socket: Socket, session: Session, address_count: Option<AddressCount>) -> Conn {
+        Conn { _address_count: address_count, ..Conn::new(socket, session) }
+    }
+
+    /// Creates the connection to the master. `input` is the part of its stream that was read already.
+    pub fn to_master(socket: Socket, mut session: Session, input: Vec<u8>) -> Conn {
+        session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;
+        Conn { input, peer: Peer::Master(Box::default()), ..Conn::new(socket, session) }
+    }
+
+    /// Makes the client a replica, to whose socket `feed` writes from now on.
+    pub fn become_replica(&mut self, feed: Arc<Feed>) {
+        debug_assert!(!self.is_master(), "the master becomes a replica");
+        self.session.flags.insert(SessionFlags::REPLICA);
+        self.peer = Peer::Replica(feed);
+    }
+
+    /// Returns the stream of a replica.
+    #[inline]
+    pub fn feed(&self) -> Option<&Feed> {
+        if let Peer::Replica(feed) = &self.peer { Some(feed) } else { None }
+    }
+
+    #[inline]
+    pub fn is_master(&self) -> bool {
+        matches!(self.peer, Peer::Master(_))
+    }
+
+    #[inline]
+    pub fn master_link(&mut self) -> Option<(&mut MasterLink, &Session)> {
+        if let Peer::Master(link) = &mut self.peer { Some((link, &self.session)) } else { None }
+    }
+
+    #[inline]
+    pub fn session_mut(&mut self) -> &mut Session {
+        &mut self.session
+    }
+
+    /// Returns the socket, for requesting its events.
+    pub fn source(&mut self) -> &mut dyn mio::event::Source {
+        self.socket.source()
+    }
+
+    /// Restarts the idle time.
+    #[inline]
+    pub fn note_use(&mut self, now_ms: i64) {
+        self.session.last_used_ms = now_ms;
+    }
+
+    /// Ends the connection when its thread next serves it. Nothing more runs or is sent.
+    pub fn close_asap(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Like [`Conn::close_asap`], and frees the buffers at once.
+    pub fn abort(&mut self) {
+        self.close_asap();
+        (self.input, self.large, self.output) = Default::default();
+    }
+
+    /// Notes that the peer has closed its side, and how, if a read has shown that.
+    pub fn note_peer_closed(&mut self, end: Option<LinkEnd>) {
+        (self.peer_closed, self.end) = (true, end.unwrap_or(self.end));
+    }
+
+    /// Discards the output after a failed write. The commands that were read can still run.
+    pub fn abandon_output(&mut self) {
+        // If the error was temporary, later replies would take the place of the discarded ones.
+        self.socket.shutdown();
+        (self.peer_closed, self.output) = (true, Output::default());
     }
 
     /// Whether this server may end its output in order. If not, only dropping the connection ends it.
@@ -136,7 +186,14 @@ impl Conn {
         !self.session.is(SessionFlags::RESET_ON_CLOSE)
     }
 
-    /// Notes why a write has failed. After a reset without an orderly close, the error is another one.
+    /// Ends the output in order, if that is allowed.
+    pub fn end_output(&mut self) {
+        if self.may_close_in_order() {
+            self.socket.end_output();
+        }
+    }
+
+    /// Notes why a write has failed. Only a peer that has closed in order causes EPIPE; a bare reset causes ECONNRESET.
     pub fn note_write_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::BrokenPipe {
             self.end = LinkEnd::Closed;
@@ -145,7 +202,7 @@ impl Conn {
 
     /// Whether another thread can serve this connection. The link to the master stays with the first thread.
     pub fn is_movable(&self) -> bool {
-        self.master.is_none() && !self.close_asap
+        !self.is_master() && !self.is_closing
     }
 
     /// Estimates the work that the client has caused, in simple commands of about a microsecond.
@@ -164,175 +221,14 @@ impl Conn {
         self.old_work += self.recent_work().div_ceil(2);
     }
 
-    /// Reads directly into a large argument that is arriving. Returns `None` if this is not possible.
-    pub fn receive_large(&mut self) -> Option<io::Result<Received>> {
-        let large = self.large.as_mut()?;
-        match &self.socket {
-            Socket::Tcp(stream) => large.read_from(stream),
-            Socket::Unix(stream) => large.read_from(stream),
-            Socket::Tls(..) => None,
-        }
-    }
-
-    /// Reads from the socket into `buffer`.
-    #[inline]
-    pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
-        let mut len = buffer.len();
-        if let Some(missing) = self.large.as_ref().and_then(|large| large.missing_at(self.input.len()))
-            && !matches!(self.socket, Socket::Tls(..))
-        {
-            len = len.min(missing + BEYOND_LARGE_BYTES);
-        }
-        self.socket.receive(&mut buffer[..len])
-    }
-
-    /// Keeps bytes that were read, for a large argument that is arriving or behind the others.
-    pub fn keep(&mut self, bytes: &[u8]) {
-        let rest = match &mut self.large {
-            Some(large) => large.receive(bytes),
-            None => bytes,
-        };
-        self.input.extend_from_slice(rest);
-    }
-
-    /// Keeps bytes that are no whole command yet, behind those that are kept already. If a large argument has begun there, it
-    /// is moved to memory of its own.
-    pub fn keep_incomplete(&mut self, rest: &[u8]) {
-        let begun = self.progress.as_mut().and_then(|progress| {
-            let len = progress.take_large(LARGE_ARGUMENT_BYTES)?;
-            Some((progress.understood(), len))
-        });
-        let Some((at, len)) = begun else { return self.input.extend_from_slice(rest) };
-        self.large.get_or_insert_default().begin(at, len);
-        if self.input.is_empty() {
-            self.input = rest[..at].to_vec();
-            self.keep(&rest[at..]);
-        } else {
-            self.input.extend_from_slice(rest);
-            let argument = self.input.split_off(at);
+    /// Frees the spare room in the buffers if the client `is_idle`, and in any case the sent part of a long reply.
+    pub fn shrink(&mut self, is_idle: bool) {
+        self.output.trim();
+        if is_idle {
             self.input.shrink_to_fit();
-            self.keep(&argument);
+            self.large.iter_mut().for_each(|large| large.shrink());
+            self.output.shrink_to_fit();
+            self.uncommitted.shrink_to_fit();
         }
-    }
-
-    /// Bytes read and not run yet.
-    #[inline]
-    pub fn unread_bytes(&self) -> usize {
-        self.input.len() + self.large.as_ref().map_or(0, |large| large.total_bytes())
-    }
-
-    /// Lets the client wait as its command has asked. It runs no other command meanwhile.
-    pub fn start_waiting(&mut self, wait: Wait) {
-        debug_assert!(self.waiting.is_none(), "a waiting client has run a command");
-        let deadline_ms = match wait {
-            Wait::Keys => self.session.blocked.as_ref().and_then(|waiter| waiter.deadline_ms),
-            Wait::Replicas { deadline_ms, .. } => deadline_ms,
-            _ => None,
-        };
-        self.waiting = Some(Waiting::new(wait, deadline_ms));
-    }
-
-    /// Whether the socket has accepted everything.
-    #[inline]
-    pub fn is_sent(&self) -> bool {
-        self.output.is_empty() && !self.socket.has_unsent()
-    }
-
-    /// Writes the output buffer, as far as the socket accepts it. Only for a client that becomes a replica: its socket
-    /// then belongs to its [`Feed`].
-    pub fn flush(&mut self) -> io::Result<usize> {
-        self.socket.flush()?;
-        self.output.write_to(&mut self.socket, usize::MAX)
-    }
-}
-
-/// The connections of one IO thread. They are protected by its lock of the gate.
-#[derive(Default)]
-pub struct IoState {
-    /// The connections by token. A connection is removed while it is being served.
-    conns: Vec<Option<Box<Conn>>>,
-    free: Vec<usize>,
-    by_id: HashMap<u64, usize>,
-}
-
-impl IoState {
-    /// Reserves a token for a connection. The caller must then [`IoState::put`] it.
-    pub fn reserve(&mut self, id: u64) -> usize {
-        let token = self.free.pop().unwrap_or_else(|| {
-            self.conns.push(None);
-            self.conns.len() - 1
-        });
-        self.by_id.insert(id, token);
-        token
-    }
-
-    /// Removes a connection to serve it.
-    #[inline]
-    pub fn take(&mut self, token: usize) -> Option<Box<Conn>> {
-        self.conns.get_mut(token)?.take()
-    }
-
-    #[inline]
-    pub fn put(&mut self, token: usize, conn: Box<Conn>) {
-        debug_assert!(self.conns[token].is_none(), "two connections have one token");
-        self.conns[token] = Some(conn);
-    }
-
-    /// Frees the token of a connection that was removed.
-    pub fn release(&mut self, token: usize, id: u64) {
-        self.by_id.remove(&id);
-        self.free.push(token);
-    }
-
-    /// Frees the room of closed connections, if they are most.
-    pub fn shrink(&mut self) {
-        if self.free.len() > 8 * self.by_id.len() {
-            self.free.sort_unstable();
-            while self.free.pop_if(|token| *token + 1 == self.conns.len()).is_some() {
-                self.conns.pop();
-            }
-            // The lowest tokens are used first.
-            self.free.reverse();
-            self.free.shrink_if_sparse();
-            self.conns.shrink_if_sparse();
-            self.by_id.shrink_if_sparse();
-        }
-    }
-
-    pub fn get(&self, token: usize) -> Option<&Conn> {
-        self.conns.get(token)?.as_deref()
-    }
-
-    pub fn get_mut(&mut self, id: u64) -> Option<&mut Conn> {
-        let token = self.token_of(id)?;
-        self.conns[token].as_deref_mut()
-    }
-
-    pub fn token_of(&self, id: u64) -> Option<usize> {
-        self.by_id.get(&id).copied()
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = &Conn> {
-        self.conns.iter().filter_map(|conn| conn.as_deref())
-    }
-
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (usize, &mut Conn)> {
-        self.conns.iter_mut().enumerate().filter_map(|(token, conn)| Some((token, conn.as_deref_mut()?)))
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
-    }
-}
-
-/// Exclusive access for commands with the flag [`EXCLUSIVE`](command_table::Flags::EXCLUSIVE).
-pub trait ExclusiveAccess: ProvesExclusive {
-    /// Returns the connections of all IO threads.
-    fn threads(&mut self) -> Vec<&mut IoState>;
-}
-
-impl ExclusiveAccess for Exclusive<'_> {
-    fn threads(&mut self) -> Vec<&mut IoState> {
-        self.threads.iter_mut().map(|guard| &mut **guard).collect()
     }
 }

@@ -27,9 +27,9 @@ pub struct Debugger {
     input: Vec<u8>,
     lines: Vec<Vec<u8>>,
     breakpoints: BTreeSet<usize>,
-    pub current_line: usize,
+    current_line: usize,
     /// Stop at the next line, and show the commands that the script calls.
-    pub is_stepping: bool,
+    is_stepping: bool,
     /// Stop at the next line for this reason.
     stop_reason: Option<&'static str>,
     /// When the script last began to run. `None` while it is stopped.
@@ -61,6 +61,14 @@ pub enum Act {
 }
 
 impl Debugger {
+    reader!(current_line: usize);
+    reader!(is_stepping: bool);
+
+    /// Chooses between stopping at each line and only at breakpoints.
+    pub fn set_stepping(&mut self, is_stepping: bool) {
+        self.is_stepping = is_stepping;
+    }
+
     pub fn new(socket: Socket) -> Debugger {
         Debugger {
             socket,

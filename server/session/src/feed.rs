@@ -43,7 +43,7 @@ pub enum FeedState {
 
 pub struct Feed {
     /// The client ID of the connection.
-    pub client: u64,
+    client: u64,
     stream: Mutex<Stream>,
 }
 
@@ -63,6 +63,8 @@ struct Stream {
 }
 
 impl Feed {
+    reader!(client: u64);
+
     /// Creates the stream of a replica that continues at `cursor`, or waits for a snapshot.
     pub fn new(client: u64, socket: Socket, cursor: Option<Cursor>) -> Feed {
         let state = if cursor.is_some() { FeedState::Online } else { FeedState::Waits };

@@ -135,7 +135,7 @@ impl LargeArguments {
     }
 
     /// Appends the complete command to `out`. `bytes` are its other bytes.
-    pub fn append_command(&self, bytes: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn append_command(&self, bytes: &[u8], out: &mut Vec<u8>) {
         let mut at = 0;
         for argument in &self.arguments {
             out.extend_from_slice(&bytes[at..argument.at]);
@@ -148,8 +148,8 @@ impl LargeArguments {
 
 /// What a connection has received of the large arguments of the command at the front of its input.
 #[derive(Default)]
-pub struct LargeInput {
-    pub whole: LargeArguments,
+pub(crate) struct LargeInput {
+    pub(crate) whole: LargeArguments,
     arriving: Option<Arriving>,
 }
 
@@ -161,12 +161,12 @@ struct Arriving {
 
 impl LargeInput {
     /// Begins an argument of `len` bytes, which belongs at `at` among the command's other bytes.
-    pub fn begin(&mut self, at: usize, len: usize) {
+    pub(crate) fn begin(&mut self, at: usize, len: usize) {
         self.arriving = Some(Arriving { bytes: Vec::new(), len, at });
     }
 
     /// Adds bytes to the argument that is arriving. Returns those behind it.
-    pub fn receive<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
+    pub(crate) fn receive<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let Some(arriving) = &mut self.arriving else { return bytes };
         let (own, rest) = bytes.split_at(bytes.len().min(arriving.len - arriving.bytes.len()));
         arriving.push(own);
@@ -176,7 +176,7 @@ impl LargeInput {
 
     /// Reads from a socket directly into the argument that is arriving. Returns `None` if there is no argument, or not enough
     /// is missing: it is then faster to read the rest together with what follows it.
-    pub fn read_from(&mut self, socket: impl AsFd) -> Option<io::Result<Received>> {
+    pub(crate) fn read_from(&mut self, socket: impl AsFd) -> Option<io::Result<Received>> {
         let arriving = self.arriving.as_mut()?;
         if arriving.len - arriving.bytes.len() < LARGE_ARGUMENT_BYTES {
             return None;
@@ -209,7 +209,7 @@ impl LargeInput {
     }
 
     /// Frees memory that is not used yet.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if let Some(arriving) = &mut self.arriving {
             arriving.bytes.shrink_to_fit();
         }
@@ -221,7 +221,7 @@ impl LargeInput {
     }
 
     /// Returns the size of everything received.
-    pub fn total_bytes(&self) -> usize {
+    pub(crate) fn total_bytes(&self) -> usize {
         self.whole.total_bytes() + self.arriving_bytes().0
     }
 }
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn little_is_read_beyond_an_argument() {
         let (ours, mut client) = UnixStream::pair().expect("two sockets");
-        let mut conn = Conn { socket: Socket::Unix(ours), ..connection() };
+        let mut conn = Conn::new(Socket::Unix(ours), Session::default());
         conn.keep(b"*9\r\n$4\r\nMSET\r\n$40000\r\n");
         take_commands(&mut conn, &mut Vec::new());
         client.write_all(&[0; 30_000]).unwrap();

@@ -1,10 +1,13 @@
 //! The messages between threads.
 
-use crate::Conn;
-use crate::receipt::Receipt;
-use crate::subscriptions::Delivery;
-use crate::tracking::{Invalidation, Receipts};
+use crate::output::{Output, SharedString};
+use crate::receipt::{Receipt, Receipts};
+use crate::subscriptions::SubscriptionKind;
 use crate::uncommitted::Ticket;
+use crate::{Conn, Session};
+use keyspace::SharedObject;
+use os::work_memory::{Charge, QUEUED};
+use protocol::Resp;
 use std::sync::{Arc, Weak};
 
 /// A message to an IO thread.
@@ -87,4 +90,81 @@ pub enum Reassignment {
     Share { to: usize, percent: u64 },
     /// It distributes all of them among the first threads. If it is not one of these, it parks.
     Distribute { threads: usize },
+}
+
+/// A message for the subscribers of one thread.
+#[derive(Clone)]
+pub struct Delivery {
+    pub thread: usize,
+    pub clients: Arc<Vec<u64>>,
+    pub space: SubscriptionKind,
+    /// The channel or pattern of the subscription.
+    pub name: Arc<[u8]>,
+    /// A string with the message in RESP2. In RESP3, only the first byte is different.
+    pub message: SharedObject,
+    /// Not empty while an event that no client has caused waits in a mailbox. Evicting keys for it would cause more events.
+    pub charge: Charge,
+    /// The writes that the message tells of.
+    pub ticket: Ticket,
+}
+
+impl Delivery {
+    /// Counts the message as work in progress, with its place in a mailbox.
+    pub fn charge(&mut self) {
+        let message_bytes = self.message.unshared_bytes() + size_of::<keyspace::Object>();
+        self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<Mail>());
+    }
+
+    /// Appends the message to a client's replies, if it is still subscribed.
+    pub fn give(&self, session: &Session, out: &mut Vec<u8>) {
+        if session.is_subscribed_to(self.space, &self.name) {
+            let at = out.len();
+            out.extend_from_slice(self.bytes());
+            out[at] = first_byte(session.resp);
+        }
+    }
+
+    /// Like [`Delivery::give`], but a long message is not copied.
+    pub fn share(&self, session: &Session, output: &mut Output) {
+        let len = self.bytes().len();
+        if len < session.min_shared_bytes() {
+            self.give(session, output.for_appending());
+        } else if session.is_subscribed_to(self.space, &self.name) {
+            output.extend_from_slice(&[first_byte(session.resp)]);
+            output.append_string(SharedString { object: self.message.clone(), range: 1..len });
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        self.message.as_contiguous().expect("a message is a string")
+    }
+}
+
+/// Returns the first byte of a message, which is an array or a push.
+fn first_byte(resp: Resp) -> u8 {
+    if resp == Resp::V3 { b'>' } else { b'*' }
+}
+
+/// An invalidation message.
+#[derive(Clone)]
+pub struct Invalidation {
+    /// The keys as a RESP array; `None` means that all keys are invalid.
+    pub keys: Option<Arc<[u8]>>,
+    /// For BCAST, the same keys one by one. The client has not read them, so its user may lack the permission.
+    pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
+    pub receipts: Receipts,
+    _charge: Charge,
+}
+
+impl Invalidation {
+    pub fn new(
+        keys: Option<Arc<[u8]>>,
+        unread: Option<Arc<Vec<Arc<[u8]>>>>,
+        receipts: Receipts,
+    ) -> Invalidation {
+        /// The message in a mailbox, whose capacity doubles, and the beginning of its blocks.
+        const OVERHEAD_BYTES: usize = 2 * size_of::<Mail>() + 64;
+        let key_bytes = keys.as_ref().map_or(0, |keys| keys.len()) * (1 + usize::from(unread.is_some()));
+        Invalidation { keys, unread, receipts, _charge: QUEUED.charge(OVERHEAD_BYTES + key_bytes) }
+    }
 }

@@ -3,14 +3,15 @@
 //! A sender names the thread on which it has last seen a client. If the connection has moved since, the message goes to
 //! its present thread. Messages to one client keep their order during a move.
 
-use crate::subscriptions::Delivery;
+use crate::Delivery;
+use crate::receipt::{Confirm, Receipt};
 use crate::{Conn, Mail, Mailbox, Session};
 use foldhash::{HashMap, HashSet};
 use os::Shrink;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use threads::{ExclusiveProof, MAX_IO_THREADS};
 
 pub struct Mailboxes {
@@ -34,7 +35,27 @@ impl Default for Mailboxes {
     }
 }
 
+impl Confirm for Mailboxes {
+    fn confirm(&self, thread: usize, client: u64) {
+        self.post(thread, Mail::Confirmed { client });
+    }
+}
+
 impl Mailboxes {
+    pub fn new_receipt(self: &Arc<Self>, session: &Session) -> Arc<Receipt> {
+        Arc::new(Receipt { to: self.clone(), client: session.id, thread: session.thread })
+    }
+
+    /// Returns the receipt that a client waits for, which may be a new one. Nobody reads the replies to the master and the AOF.
+    pub fn receipt_of(self: &Arc<Self>, session: &mut Session) -> Option<Arc<Receipt>> {
+        if session.must_obey() {
+            return None;
+        }
+        let receipt = session.receipt().and_then(Weak::upgrade).unwrap_or_else(|| self.new_receipt(session));
+        session.await_receipt(Arc::downgrade(&receipt));
+        Some(receipt)
+    }
+
     /// Sets the mailbox of a thread.
     ///
     /// Requires: called once for each thread, in their order.

@@ -9,8 +9,8 @@
 //! Without a limit, memory is counted only once a second, for INFO. Replicas and masters never count, because
 //! their data is in the write log.
 
+use crate::ClientType;
 use crate::subscriptions::SubscriptionKind;
-use crate::view::ClientType;
 use crate::{Conn, IoState, Session};
 use crossbeam_utils::CachePadded;
 use stats::Counter;
@@ -103,10 +103,12 @@ pub struct ClientMemory {
     /// The number of threads that were started.
     started: AtomicUsize,
     /// The number of clients that were disconnected because of the limit.
-    pub evicted: AtomicU64,
+    evicted: AtomicU64,
 }
 
 impl ClientMemory {
+    reader!(atomic evicted: u64);
+
     pub fn new(threads: usize) -> ClientMemory {
         let threads = (0..threads).map(|_| CachePadded::default()).collect();
         ClientMemory { threads, started: AtomicUsize::new(0), evicted: AtomicU64::new(0) }
@@ -124,8 +126,19 @@ impl ClientMemory {
     /// Updates the memory of a connection of `thread`. Only the holder of a thread's connections changes its account.
     pub fn count(&self, thread: usize, conn: &mut Conn) {
         let counts = matches!(ClientType::of(&conn.session), ClientType::Normal | ClientType::Pubsub);
-        let bytes = if counts && !conn.close_asap { Footprint::of(conn).total as u64 } else { 0 };
+        let bytes = if counts && !conn.is_closing() { Footprint::of(conn).total as u64 } else { 0 };
         self.recount(thread, conn, bytes);
+    }
+
+    /// Frees the buffers of a client that is disconnected because of a limit, without waiting for its thread.
+    pub fn evict(&self, thread: usize, conn: &mut Conn) {
+        conn.abort();
+        self.forget(thread, conn);
+        self.evicted.fetch_add(1, Relaxed);
+    }
+
+    pub fn reset_stats(&self) {
+        self.evicted.store(0, Relaxed);
     }
 
     /// Subtracts the memory of a connection that is being closed.

@@ -1,6 +1,5 @@
 //! The output buffer of a connection.
 
-use crate::{Session, SessionFlags};
 use keyspace::SharedObject;
 use os::write_some;
 use std::collections::VecDeque;
@@ -13,7 +12,7 @@ const MAX_PARTS: usize = 65;
 /// The size of the blocks of a large buffer.
 const BLOCK_BYTES: usize = 32 * 1024;
 /// A buffer whose replies were moved to an [`Output`] is used again up to this capacity.
-const REUSED_BYTES_MAX: usize = 1 << 20;
+pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
 /// Replies that wait for the socket: `pieces`, and then `tail`.
 ///
@@ -36,13 +35,6 @@ pub struct Output {
 pub struct SharedString {
     pub object: SharedObject,
     pub range: Range<usize>,
-}
-
-/// Returns the length from which it is faster to send a [`SharedString`] than to copy it.
-#[inline]
-pub fn min_shared_bytes(session: &Session) -> usize {
-    // With TLS, the lines before and after the string need system calls of their own.
-    if session.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
 }
 
 enum Piece {
@@ -212,7 +204,7 @@ impl Output {
     }
 
     /// Writes up to `max_bytes`, as far as the socket accepts them. Returns the number of bytes.
-    pub fn write_to(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
+    pub(crate) fn write_to(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
         let mut written = 0;
         while !self.is_empty() && written < max_bytes {
             let mut left = max_bytes - written;

@@ -7,9 +7,10 @@
 //! ```
 
 use crate::large_arguments::LargeArguments;
-use command_table::{Command, Target};
-use protocol::Argv;
+use command_table::{Command, DbSlot, Flags, Target, collect_places};
 use protocol::args::{Range, large_range};
+use protocol::{Argv, Slot};
+use std::cell::Cell;
 
 #[derive(Default)]
 pub struct Queue {
@@ -104,5 +105,111 @@ impl Queue {
             + self.ranges.len() * size_of::<Range>()
             + self.bytes.len()
             + self.large.total_bytes()
+    }
+}
+
+/// A transaction being queued.
+pub struct Multi {
+    queue: Queue,
+    /// A buffer for EXEC, which collects the slots of all keys.
+    places: Vec<DbSlot>,
+    /// A command was refused, so EXEC will fail.
+    pub(crate) aborted: bool,
+    /// A queued command needs exclusive access.
+    needs_exclusive: bool,
+    /// The flags that at least one queued command has.
+    flags: Flags,
+    /// The flags that all queued commands have.
+    common_flags: Flags,
+    /// The database of the last queued SELECT.
+    selected_db: Option<usize>,
+}
+
+impl Default for Multi {
+    fn default() -> Multi {
+        Multi {
+            queue: Queue::default(),
+            places: Vec::new(),
+            aborted: false,
+            needs_exclusive: false,
+            flags: Flags::empty(),
+            common_flags: Flags::all(),
+            selected_db: None,
+        }
+    }
+}
+
+/// Larger buffers are freed after the transaction.
+const KEPT_BYTES: usize = 16 * 1024;
+
+thread_local! {
+    /// The buffers of the last transaction, for the next one. They belong to the thread, so that idle
+    /// connections need no memory for them.
+    static SPARE: Cell<Option<Box<Multi>>> = const { Cell::new(None) };
+}
+
+impl Multi {
+    reader!(queue: &Queue);
+    reader!(aborted: bool);
+    reader!(flags: Flags);
+    reader!(common_flags: Flags);
+    reader!(selected_db: Option<usize>);
+    reader!(needs_exclusive: bool);
+
+    /// Starts a transaction.
+    pub(crate) fn begin() -> Box<Multi> {
+        SPARE.take().unwrap_or_default()
+    }
+
+    /// Queues a command that has passed its checks. `flags` are those that apply to these arguments.
+    #[inline]
+    pub fn push(
+        &mut self,
+        queued: Queued<'_>,
+        large: Option<&LargeArguments>,
+        flags: Flags,
+        needs_exclusive: bool,
+    ) {
+        self.needs_exclusive |= needs_exclusive;
+        self.flags |= flags;
+        self.common_flags &= flags;
+        self.queue.push(queued.command, queued.argv, queued.target, large);
+    }
+
+    /// Notes the database of a queued SELECT.
+    pub fn select(&mut self, db: usize) {
+        self.selected_db = Some(db);
+    }
+
+    /// Returns the places of the `watched` keys, and of all keys that the queued commands name in `db`.
+    #[inline]
+    pub fn places(&mut self, db: usize, watched: &[(usize, Box<[u8]>)]) -> &mut Vec<DbSlot> {
+        self.places.clear();
+        for Queued { command, argv, target } in self.queue.iter() {
+            match target {
+                Target::None => {}
+                Target::One(slot) => self.places.push((db, slot)),
+                Target::Keys => collect_places(command, argv, db, &mut self.places),
+            }
+        }
+        self.places.extend(watched.iter().map(|(db, key)| (*db, Slot::of(key))));
+        &mut self.places
+    }
+
+    /// Ends a transaction, and keeps its buffers.
+    pub fn end(mut self: Box<Multi>) {
+        if self.memory_bytes() > KEPT_BYTES {
+            return;
+        }
+        let (mut queue, mut places) = (std::mem::take(&mut self.queue), std::mem::take(&mut self.places));
+        queue.clear();
+        places.clear();
+        *self = Multi { queue, places, ..Multi::default() };
+        SPARE.set(Some(self));
+    }
+
+    /// Returns the memory in use.
+    pub fn memory_bytes(&self) -> usize {
+        self.queue.memory_bytes() + self.places.capacity() * size_of::<DbSlot>()
     }
 }

@@ -6,43 +6,25 @@
 //!                                    the reply leaves ◀─ Mail::Confirmed ◀─ the last reference is dropped ◀─╯
 //! ```
 
-use crate::{Mail, Mailboxes, Session};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+
+/// Tells the thread of a client that its replies may leave.
+pub(crate) trait Confirm: Send + Sync {
+    fn confirm(&self, thread: usize, client: u64);
+}
 
 /// Holds the output of a client for as long as it exists.
 pub struct Receipt {
-    mailboxes: Arc<Mailboxes>,
-    client: u64,
-    thread: usize,
-}
-
-impl Receipt {
-    pub fn new(mailboxes: &Arc<Mailboxes>, session: &Session) -> Arc<Receipt> {
-        Arc::new(Receipt { mailboxes: mailboxes.clone(), client: session.id, thread: session.thread })
-    }
-
-    /// Returns the receipt that a client waits for, which may be a new one. Nobody reads the replies to the master and the AOF.
-    pub fn of(mailboxes: &Arc<Mailboxes>, session: &mut Session) -> Option<Arc<Receipt>> {
-        if session.must_obey() {
-            return None;
-        }
-        let known = session.receipt.as_ref().and_then(Weak::upgrade);
-        let receipt = known.unwrap_or_else(|| Receipt::new(mailboxes, session));
-        session.receipt = Some(Arc::downgrade(&receipt));
-        Some(receipt)
-    }
+    pub(crate) to: Arc<dyn Confirm>,
+    pub(crate) client: u64,
+    pub(crate) thread: usize,
 }
 
 impl Drop for Receipt {
     fn drop(&mut self) {
-        self.mailboxes.post(self.thread, Mail::Confirmed { client: self.client });
+        self.to.confirm(self.thread, self.client);
     }
 }
 
-impl Session {
-    /// Whether invalidation messages for the client's writes have not been sent yet.
-    #[inline]
-    pub fn awaits_receipt(&self) -> bool {
-        self.receipt.as_ref().is_some_and(|receipt| receipt.strong_count() > 0)
-    }
-}
+/// The receipts of the clients whose writes a message is about. They must be kept until it has been sent.
+pub type Receipts = Option<Arc<[Arc<Receipt>]>>;

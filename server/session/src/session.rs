@@ -1,16 +1,25 @@
 //! The state of a client that commands can use.
 
-use crate::output::SharedString;
-use crate::queue::Queue;
-use crate::subscriptions::Subscriptions;
+mod ending;
+mod login;
+mod interests;
+
+pub use ending::ReplyMode;
+
+use crate::{
+    BlockedOn, Debugger, Multi, Receipt, ReplicaHandshake, Request, SharedString, Subscriptions, Ticket,
+    TrackingOptions,
+};
 use acl::{Acl, Membership, User};
-use command_table::{Command, DbSlot, Flags};
-use protocol::Resp;
-use std::cell::Cell;
-use std::sync::Arc;
-use write_log::Cursor;
+use command_table::{Command, DbSlot};
+use os::Socket;
+use protocol::{ArgVec, Resp};
+use std::os::fd::{AsFd, AsRawFd};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 
 bitflags::bitflags! {
+    /// A summary of a session in one word, so that a command needs one test for all rare cases.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub struct SessionFlags: u32 {
         const AUTHENTICATED = 1 << 0;
@@ -53,11 +62,11 @@ bitflags::bitflags! {
         const RESERVED = 1 << 20;
         /// The client has named itself as Sentinels do, and its user may change the role of this server.
         const SENTINEL = 1 << 24;
-        /// The client has used keys under the name of a Sentinel, so it is none.
+        /// The client has used keys. Sentinels never do, so its name cannot make it one.
         const NO_SENTINEL = 1 << 26;
         /// A command has changed the cluster. nodes.conf must have the change before the reply is sent.
         const CHANGED_CLUSTER = 1 << 27;
-        /// The client is or was a Sentinel that watches this server. It takes an orderly close for the end of the process.
+        /// The client is or was a Sentinel that watches this server. After an orderly close, it would assume that the process has ended.
         const RESET_ON_CLOSE = 1 << 25;
         /// SCRIPT DEBUG YES: no script of EVAL may run on the dataset.
         const DEBUGS_ON_COPY = 1 << 21;
@@ -70,61 +79,78 @@ bitflags::bitflags! {
     }
 }
 
+/// The [flags](SessionFlags) that depend on no other state of a session, so that other crates may [switch](Session::switch) them.
+#[derive(Clone, Copy)]
+#[repr(u32)]
+pub enum ClientMode {
+    Asking = SessionFlags::ASKING.bits(),
+    Readonly = SessionFlags::READONLY.bits(),
+    NoTouch = SessionFlags::NO_TOUCH.bits(),
+    NoEvict = SessionFlags::NO_EVICT.bits(),
+    FollowsRedirects = SessionFlags::FOLLOWS_REDIRECTS.bits(),
+    ImportSource = SessionFlags::IMPORT_SOURCE.bits(),
+    Restores = SessionFlags::RESTORES.bits(),
+    DebugsOnCopy = SessionFlags::DEBUGS_ON_COPY.bits(),
+    BetweenNodes = SessionFlags::BETWEEN_NODES.bits(),
+    ChangedCluster = SessionFlags::CHANGED_CLUSTER.bits(),
+    ResetOnClose = SessionFlags::RESET_ON_CLOSE.bits(),
+}
+
 /// The state of a client that commands can use.
 #[derive(Default)]
 pub struct Session {
-    pub id: u64,
+    pub(crate) id: u64,
     /// The IO thread that owns the connection.
-    pub thread: usize,
-    pub flags: SessionFlags,
+    pub(crate) thread: usize,
+    pub(crate) flags: SessionFlags,
     /// The authenticated user; `None` for the master and the AOF, which may do everything.
-    pub user: Option<std::sync::Arc<User>>,
+    pub(crate) user: Option<Arc<User>>,
     /// The [fingerprint](acl::Hash::fingerprint) of the password of the last AUTH.
-    pub password_fingerprint: Option<u32>,
+    password_fingerprint: Option<u32>,
     /// Counts the connection for its user. `None` before authentication.
-    pub membership: Option<Membership>,
-    pub db: usize,
-    pub resp: Resp,
-    pub name: String,
-    pub lib_name: String,
-    pub lib_version: String,
+    pub(crate) membership: Option<Membership>,
+    pub(crate) db: usize,
+    pub(crate) resp: Resp,
+    pub(crate) name: String,
+    pub(crate) lib_name: String,
+    pub(crate) lib_version: String,
     /// The address of the client, as `ip:port`.
-    pub peer: String,
+    pub(crate) peer: String,
     /// The address of this server, as `ip:port`.
-    pub local: String,
+    pub(crate) local: String,
     /// The file descriptor, for CLIENT LIST.
-    pub fd: i32,
-    pub created_ms: i64,
-    pub last_used_ms: i64,
-    pub last_command: Option<&'static Command>,
-    pub totals: Totals,
-    pub multi: Option<Box<Multi>>,
+    pub(crate) fd: i32,
+    pub(crate) created_ms: i64,
+    pub(crate) last_used_ms: i64,
+    pub(crate) last_command: Option<&'static Command>,
+    pub(crate) totals: Totals,
+    pub(crate) multi: Option<Box<Multi>>,
     /// Watched keys, with their databases.
-    pub watched: Vec<(usize, Box<[u8]>)>,
+    pub(crate) watched: Vec<(usize, Box<[u8]>)>,
     /// A watched key has changed, so EXEC will fail.
-    pub watch_broken: std::sync::Arc<std::sync::atomic::AtomicBool>,
+    watch_broken: Arc<AtomicBool>,
     /// `None` without subscriptions.
-    pub subscriptions: Option<Box<Subscriptions>>,
+    pub(crate) subscriptions: Option<Box<Subscriptions>>,
     /// `None` without CLIENT TRACKING.
-    pub tracking: Option<Box<crate::tracking::TrackingOptions>>,
+    pub(crate) tracking: Option<Box<TrackingOptions>>,
     /// The client's output waits while this exists.
-    pub receipt: Option<std::sync::Weak<crate::receipt::Receipt>>,
+    receipt: Option<Weak<Receipt>>,
     /// Set while the client is blocked on keys.
-    pub blocked: Option<std::sync::Arc<crate::wait::Waiter>>,
+    pub(crate) blocked: Option<Arc<Waiter>>,
     /// Tells a search in another thread that the client still waits.
-    pub presence: Option<std::sync::Arc<()>>,
+    presence: Option<Arc<()>>,
     /// The offset in the write log after the client's last write, for WAIT and held replies.
-    pub last_write_offset: u64,
+    pub(crate) last_write_offset: u64,
     /// The writes that the new replies must wait for, on a synchronous master.
-    pub ticket: super::uncommitted::Ticket,
+    pub(crate) ticket: Ticket,
     /// The options that a replica has sent with REPLCONF.
-    pub replica: Option<Box<ReplicaHandshake>>,
+    replica: Option<Box<ReplicaHandshake>>,
     /// Set if the next script will be debugged.
-    pub debugger: Option<Box<crate::debugger::Debugger>>,
+    debugger: Option<Box<Debugger>>,
     /// The part of the last command that needs the connection.
-    pub request: Option<Box<Request>>,
-    /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller takes them.
-    pub failures: Vec<Failure>,
+    request: Option<Box<Request>>,
+    /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller must take them.
+    failures: Vec<Failure>,
 }
 
 /// The error of a command from the AOF, the master, a replica or the source of a migration.
@@ -144,7 +170,7 @@ impl Failure {
 
 /// What a client has sent, received and run since it connected.
 #[derive(Default)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub in_bytes: u64,
     pub out_bytes: u64,
     pub commands: u64,
@@ -152,139 +178,76 @@ pub struct Totals {
     pub slow_micros: u64,
 }
 
-/// The part of a command that needs the connection.
-pub enum Request {
-    /// Makes the client a replica that continues at the cursor.
-    Feed(Cursor),
-    /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
-    /// before it. `expects_fullresync`: the replica has sent PSYNC, so it expects `+FULLRESYNC`.
-    FullSync { needs_length: bool, expects_fullresync: bool },
-    /// Handles REPLCONF ACK of a replica. Only `safe` counts for synchronous replication.
-    Ack { offset: u64, on_disk: Option<u64>, safe: u64 },
-    /// Handles SCRIPT DEBUG YES and SYNC.
-    Debug,
-    /// Gets another handle for the socket. The client must wait with [`Wait::HandedOver`](super::wait::Wait::HandedOver).
-    ShareSocket(Box<dyn FnOnce(os::Socket) + Send + Sync>),
-    /// Handles REPLCONF GETACK of the master, which gets a reply.
-    AckMaster,
-    /// The client has another user from now on.
-    UserChanged,
-    /// Sends large strings within the reply. Each belongs before the byte with this index in the buffer for replies.
-    SendStrings(Vec<(usize, SharedString)>),
-    /// Delays the reply, because the address of the client has sent too many wrong passwords.
-    LoginFailed { delay_ms: u64 },
-    /// Lets the client wait for the search indexes. The function gets the reply, and sends it by mail afterwards.
-    AwaitIndexes(Box<dyn FnOnce(Vec<u8>) + Send + Sync>),
-}
-
-impl Request {
-    /// Whether the client becomes a replica.
-    pub fn is_sync(&self) -> bool {
-        matches!(self, Request::Feed(_) | Request::FullSync { .. })
-    }
-}
-
-/// The options that a replica has sent with REPLCONF before PSYNC.
-#[derive(Default, Clone, Debug)]
-pub struct ReplicaHandshake {
-    pub listening_port: u16,
-    pub ip_address: String,
-    pub eof: bool,
-    pub psync2: bool,
-    /// The replica needs only the functions, not the keys.
-    pub functions_only: bool,
-    /// A tool that needs only the snapshot, not the writes after it.
-    pub snapshot_only: bool,
-    /// The tool also takes the snapshot of a replica that has no link to its master.
-    pub accepts_stale: bool,
-    /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
-    pub dialect: Option<persistence::Dialect>,
-    pub is_balas: bool,
-    /// It understands the mark with which a master announces its orderly stop.
-    pub knows_stop_mark: bool,
-    /// It has neither save points nor an AOF.
-    pub persists_nothing: bool,
-    /// The modules that it has named. Only Balas does so.
-    pub modules: protocol::Modules,
-    /// Its ID in a cluster.
-    pub node_id: Option<String>,
-}
-
-/// A transaction being queued.
-pub struct Multi {
-    pub queue: Queue,
-    /// A buffer for EXEC, which collects the slots of all keys.
-    pub places: Vec<DbSlot>,
-    /// A command was refused, so EXEC will fail.
-    pub aborted: bool,
-    /// A queued command needs exclusive access.
-    pub needs_exclusive: bool,
-    /// The flags that at least one queued command has.
-    pub flags: Flags,
-    /// The flags that all queued commands have.
-    pub common_flags: Flags,
-    /// The database of the last queued SELECT.
-    pub selected_db: Option<usize>,
-}
-
-impl Default for Multi {
-    fn default() -> Multi {
-        Multi {
-            queue: Queue::default(),
-            places: Vec::new(),
-            aborted: false,
-            needs_exclusive: false,
-            flags: Flags::empty(),
-            common_flags: Flags::all(),
-            selected_db: None,
-        }
-    }
-}
-
-/// Larger buffers are freed after the transaction.
-const KEPT_BYTES: usize = 16 * 1024;
-
-thread_local! {
-    /// The buffers of the last transaction, for the next one. They belong to the thread, so that idle
-    /// connections need no memory for them.
-    static SPARE: Cell<Option<Box<Multi>>> = const { Cell::new(None) };
-}
-
-impl Multi {
-    /// Starts a transaction.
-    pub fn begin() -> Box<Multi> {
-        SPARE.take().unwrap_or_default()
-    }
-
-    /// Ends a transaction, and keeps its buffers.
-    pub fn end(mut self: Box<Multi>) {
-        if self.memory_bytes() > KEPT_BYTES {
-            return;
-        }
-        let (mut queue, mut places) = (std::mem::take(&mut self.queue), std::mem::take(&mut self.places));
-        queue.clear();
-        places.clear();
-        *self = Multi { queue, places, ..Multi::default() };
-        SPARE.set(Some(self));
-    }
-
-    /// Returns the memory in use.
-    pub fn memory_bytes(&self) -> usize {
-        self.queue.memory_bytes() + self.places.capacity() * size_of::<DbSlot>()
-    }
-}
-
 impl Session {
-    /// Adds to [`Session::failures`], unless the client reads its replies.
-    #[cold]
-    pub fn note_failure(&mut self, command: Option<&'static Command>, error: &protocol::ReplyError) {
-        if self.must_obey() || self.is(SessionFlags::REPLICA) {
-            self.failures.push(Failure { command, error: error.clone() });
-        }
-    }
+    reader!(id: u64);
+    reader!(thread: usize);
+    reader!(flags: SessionFlags);
+    reader!(user: Option<&Arc<User>>);
+    reader!(membership: Option<&Membership>);
+    reader!(db: usize);
+    reader!(resp: Resp);
+    reader!(name: &str);
+    reader!(lib_name: &str);
+    reader!(lib_version: &str);
+    reader!(peer: &str);
+    reader!(local: &str);
+    reader!(created_ms: i64);
+    reader!(last_used_ms: i64);
+    reader!(last_write_offset: u64);
+    reader!(ticket: Ticket);
+    reader!(receipt: Option<&Weak<Receipt>>);
+    reader!(replica: Option<&ReplicaHandshake>);
+    reader!(debugger: Option<&Debugger>);
+    reader!(request: Option<&Request>);
+    reader!(failures: &[Failure]);
 
+    /// Creates a session without a user or a connection.
     pub fn new(id: u64, peer: String, local: String, now_ms: i64) -> Session {
         Session { id, peer, local, fd: -1, created_ms: now_ms, last_used_ms: now_ms, ..Session::default() }
+    }
+
+    /// Creates the session that runs the commands of the AOF.
+    pub fn for_aof(now_ms: i64) -> Session {
+        let flags = SessionFlags::AOF_REPLAY | SessionFlags::AUTHENTICATED;
+        Session { flags, ..Session::new(u64::MAX, String::new(), String::new(), now_ms) }
+    }
+
+    /// Creates the session that runs the commands which this client sends as the source of a slot migration.
+    pub fn for_import(&self, now_ms: i64) -> Session {
+        let flags = SessionFlags::AOF_REPLAY | SessionFlags::IMPORT | SessionFlags::AUTHENTICATED;
+        let session = Session::new(self.id, self.peer.clone(), self.local.clone(), now_ms);
+        Session { flags, thread: self.thread, ..session }
+    }
+
+    /// Makes this the session of an accepted socket, with the default user. `is_reserved`: `maxclients` was reached.
+    pub fn accept(&mut self, socket: &Socket, acl: &Acl, is_reserved: bool) {
+        self.fd = socket.as_fd().as_raw_fd();
+        self.log_out(acl);
+        self.flags.set(SessionFlags::UNIX_SOCKET, matches!(socket, Socket::Unix(_)));
+        self.flags.set(SessionFlags::TLS, matches!(socket, Socket::Tls(..)));
+        self.flags.set(SessionFlags::RESERVED, is_reserved);
+    }
+
+    /// Gives a new session its first IO thread. Later moves go through the [`Mailboxes`](crate::Mailboxes), so that mail follows.
+    pub fn start_on(&mut self, thread: usize) {
+        self.thread = thread;
+    }
+
+    /// RESET. It changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and IMPORT-SOURCE.
+    ///
+    /// Requires: the client does not watch, track, subscribe or monitor.
+    pub fn reset(&mut self, acl: &Acl) {
+        self.flags &= SessionFlags::UNIX_SOCKET
+            | SessionFlags::TLS
+            | SessionFlags::NO_SENTINEL
+            | SessionFlags::CHANGED_CLUSTER
+            | SessionFlags::DEBUGS_ON_COPY
+            | SessionFlags::FOLLOWS_REDIRECTS
+            | SessionFlags::IMPORT_SOURCE;
+        (self.multi, self.resp) = (None, Resp::V2);
+        self.name.clear();
+        self.log_out(acl);
+        self.ask(Request::UserChanged);
     }
 
     /// Returns a copy for another thread that runs a command of this client. It contains everything that
@@ -308,6 +271,18 @@ impl Session {
         self.flags.contains(flag)
     }
 
+    #[inline]
+    pub fn is_any(&self, flags: SessionFlags) -> bool {
+        self.flags.intersects(flags)
+    }
+
+    /// Returns the length from which it is faster to send a [`SharedString`] than to copy it.
+    #[inline]
+    pub fn min_shared_bytes(&self) -> usize {
+        // With TLS, the lines before and after the string need system calls of their own.
+        if self.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
+    }
+
     /// Whether commands are accepted without checks, because they come from the master or the AOF.
     #[inline]
     pub fn must_obey(&self) -> bool {
@@ -321,106 +296,130 @@ impl Session {
     }
 }
 
-/// The user of the session.
+/// What the client chooses.
 impl Session {
-    pub fn user_name(&self) -> &[u8] {
-        self.user.as_ref().map_or(b"(superuser)", |user| &user.name)
-    }
-
-    pub fn is_user(&self, user: &Arc<User>) -> bool {
-        self.user.as_ref().is_some_and(|own| Arc::ptr_eq(own, user))
-    }
-
-    /// Gives the session a user. Returns false if the user must not have more connections. Then nothing changes.
-    pub fn log_in(&mut self, user: Arc<User>) -> bool {
-        if !self.join(&user) {
-            return false;
-        }
-        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN);
-        self.flags.insert(SessionFlags::AUTHENTICATED);
-        self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
-        self.user = Some(user);
-        self.recognize_sentinel();
-        true
-    }
-
-    /// Whether a new connection with the same credentials would be refused.
-    pub fn has_outdated_login(&self) -> bool {
-        let Some(user) = &self.user else { return false };
-        let rules = user.rules();
-        let is_accepted = match self.password_fingerprint {
-            Some(own) => rules.passwords.iter().any(|hash| hash.fingerprint() == own),
-            // Without AUTH, only a certificate leads to another user.
-            None => *user.name != *b"default",
-        };
-        !(rules.is_on && (rules.needs_no_password || is_accepted))
-    }
-
-    /// Updates [`SessionFlags::SENTINEL`] after a change of the name, the user or its rules.
-    pub fn recognize_sentinel(&mut self) {
-        let has_name = self.name.starts_with("sentinel-")
-            && (self.name.ends_with("-cmd") || self.name.ends_with("-pubsub"));
-        let is_sentinel = has_name
-            && !self.is(SessionFlags::NO_SENTINEL)
-            && self.user.as_ref().is_some_and(|user| user.may_set_role());
-        self.flags.set(SessionFlags::SENTINEL, is_sentinel);
-    }
-
-    /// Returns how this server sees a connection that it has accepted. `None` for a Unix socket.
-    pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
-        Some(protocol::link::Endpoints::new(self.peer.parse().ok()?, self.local.parse().ok()?))
-    }
-
-    /// Returns the usage for which the present command counts.
     #[inline]
-    pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
-        let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));
-        self.membership.as_ref().filter(|_| !is_exempt).map(|membership| &membership.usage)
+    pub fn switch(&mut self, mode: ClientMode, is_on: bool) {
+        self.flags.set(SessionFlags::from_bits_retain(mode as u32), is_on);
     }
 
-    /// Counts the connection for a user instead of its present one. Returns false if the user must not have more
-    /// connections.
-    fn join(&mut self, user: &User) -> bool {
-        if !self.membership.as_ref().is_some_and(|own| Arc::ptr_eq(&own.usage, &user.usage)) {
-            let Some(membership) = Membership::begin(&user.usage) else { return false };
-            self.membership = Some(membership);
+    #[inline]
+    pub fn select(&mut self, db: usize) {
+        self.db = db;
+    }
+
+    pub fn speak(&mut self, resp: Resp) {
+        self.resp = resp;
+    }
+
+    pub fn set_lib_name(&mut self, name: String) {
+        self.lib_name = name;
+    }
+
+    pub fn set_lib_version(&mut self, version: String) {
+        self.lib_version = version;
+    }
+
+    /// Begins or continues the handshake of a replica.
+    pub fn handshake(&mut self) -> &mut ReplicaHandshake {
+        self.replica.get_or_insert_default()
+    }
+
+    /// Lets the next script run in a debugger.
+    pub fn attach_debugger(&mut self, debugger: Box<Debugger>) {
+        self.debugger = Some(debugger);
+    }
+
+    #[inline]
+    pub fn take_debugger(&mut self) -> Option<Box<Debugger>> {
+        self.debugger.take()
+    }
+}
+
+/// What a command leaves for the IO thread.
+impl Session {
+    /// Ends the connection when its output has been sent. No further command runs.
+    pub fn close_after_reply(&mut self) {
+        self.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    }
+
+    /// Asks the IO thread to finish the running command.
+    pub fn ask(&mut self, request: Request) {
+        self.request = Some(Box::new(request));
+    }
+
+    #[inline]
+    pub fn take_request(&mut self) -> Option<Request> {
+        self.request.take().map(|request| *request)
+    }
+
+    /// Sends a large string before the byte at index `at` in the buffer for replies.
+    #[inline]
+    pub fn send_string(&mut self, at: usize, string: SharedString) {
+        match self.request.as_deref_mut() {
+            Some(Request::SendStrings(strings)) => strings.push((at, string)),
+            _ => self.ask(Request::SendStrings(vec![(at, string)])),
         }
-        self.flags.set(SessionFlags::LIMITED, user.usage.is_limited());
-        true
     }
 
-    /// Gives a client that has not authenticated the rights of the default user, if that needs no password and may have
-    /// another connection.
-    fn join_default(&mut self, acl: &Acl) -> bool {
-        let is_open = acl.default.rules().needs_no_login() && self.join(&acl.default);
-        if !is_open {
-            self.membership = None;
-            self.flags.remove(SessionFlags::LIMITED);
+    /// Notes where the client's writes end in the log, if it has written.
+    #[inline]
+    pub fn note_write(&mut self, end: Option<u64>) {
+        self.last_write_offset = end.unwrap_or(self.last_write_offset);
+    }
+
+    /// Lets the new replies wait for the writes of a ticket, too.
+    #[inline]
+    pub fn await_commit(&mut self, ticket: Ticket) {
+        self.ticket.add(ticket);
+    }
+
+    /// Holds the client's output until the receipt is dropped.
+    pub fn await_receipt(&mut self, receipt: Weak<Receipt>) {
+        self.receipt = Some(receipt);
+    }
+
+    /// Whether invalidation messages for the client's writes have not been sent yet.
+    #[inline]
+    pub fn awaits_receipt(&self) -> bool {
+        self.receipt().is_some_and(|receipt| receipt.strong_count() > 0)
+    }
+
+    pub fn forget_receipt(&mut self) {
+        self.receipt = None;
+    }
+
+    /// Returns a reference that can be upgraded until the session ends.
+    pub fn presence(&mut self) -> Weak<()> {
+        Arc::downgrade(self.presence.get_or_insert_default())
+    }
+
+    /// Adds to [`Session::failures`], unless the client reads its replies.
+    #[cold]
+    pub fn note_failure(&mut self, command: Option<&'static Command>, error: &protocol::ReplyError) {
+        if self.must_obey() || self.is(SessionFlags::REPLICA) {
+            self.failures.push(Failure { command, error: error.clone() });
         }
-        is_open
     }
 
-    /// Resets the session to that of a client that has not authenticated.
-    pub fn log_out(&mut self, acl: &Acl) {
-        let rules = acl.default.rules();
-        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::SENTINEL);
-        let is_open = self.join_default(acl);
-        self.flags.set(SessionFlags::AUTHENTICATED, is_open);
-        self.flags.set(SessionFlags::RESTRICTED, !rules.is_unrestricted());
-        self.user = Some(acl.default.clone());
+    /// Removes the failures that follow the first `kept` ones.
+    #[inline]
+    pub fn take_failures(&mut self, kept: usize) -> Vec<Failure> {
+        self.failures.split_off(kept)
     }
+}
 
-    /// Updates the flags after a change of ACL rules.
-    pub fn refresh_rights(&mut self, acl: &Acl) {
-        let Some(user) = self.user.clone() else { return };
-        self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
-        self.recognize_sentinel();
-        // A client that has not authenticated is accepted as long as the default user needs no password.
-        if self.is(SessionFlags::ACCEPTED_WITHOUT_LOGIN) || !self.is(SessionFlags::AUTHENTICATED) {
-            let is_open = self.join_default(acl);
-            self.flags.set(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::AUTHENTICATED, is_open);
-        } else {
-            self.flags.set(SessionFlags::LIMITED, user.usage.is_limited());
-        }
-    }
+/// A blocked command.
+pub struct Waiter {
+    /// The client that sent it.
+    pub session: Session,
+    pub command: &'static Command,
+    pub argv: ArgVec,
+    pub awaits: BlockedOn,
+    /// The keys that it waits for, in database `session.db`.
+    pub keys: Vec<Box<[u8]>>,
+    /// The partitions of all keys of the command, each as its first slot, sorted.
+    pub places: Vec<DbSlot>,
+    /// The end of the timeout.
+    pub deadline_ms: Option<i64>,
 }

@@ -14,7 +14,7 @@ pub struct Ticket {
     pub offset: u64,
     /// The term of `store::Commits` in which the offset counts.
     pub term: u32,
-    /// It confirms a write, so `min-sync-replicas` applies.
+    /// The reply confirms a write, so `min-sync-replicas` applies.
     pub confirms_write: bool,
 }
 
@@ -55,7 +55,7 @@ impl Uncommitted {
     }
 
     /// Holds the output that follows its first `free_bytes`.
-    pub fn hold(&mut self, free_bytes: usize, ticket: Ticket) {
+    pub(crate) fn hold(&mut self, free_bytes: usize, ticket: Ticket) {
         let position = self.sent_bytes + free_bytes as u64;
         match self.tickets.back_mut() {
             Some((at, last)) if *at == position => last.add(ticket),
@@ -68,7 +68,7 @@ impl Uncommitted {
         self.tickets.front().map(|(_, ticket)| *ticket)
     }
 
-    pub fn release_first(&mut self) {
+    pub(crate) fn release_first(&mut self) {
         self.tickets.pop_front();
     }
 
@@ -79,11 +79,11 @@ impl Uncommitted {
     }
 
     #[inline]
-    pub fn note_sent(&mut self, bytes: usize) {
+    pub(crate) fn note_sent(&mut self, bytes: usize) {
         self.sent_bytes += bytes as u64;
     }
 
-    pub fn shrink_to_fit(&mut self) {
+    pub(crate) fn shrink_to_fit(&mut self) {
         self.tickets.shrink_to_fit();
     }
 }

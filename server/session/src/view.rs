@@ -2,60 +2,10 @@
 
 use crate::memory::Footprint;
 use crate::subscriptions::SubscriptionKind;
-use crate::{Conn, Session, SessionFlags};
-use config::{BufferLimit, Identity, Settings};
+use crate::{ClientType, Conn, Session, SessionFlags};
+use config::Identity;
 use os::one_line;
 use protocol::Argv;
-use std::sync::atomic::Ordering::Relaxed;
-
-/// The type of a client for CLIENT LIST TYPE and `client-output-buffer-limit`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::EnumString)]
-#[strum(ascii_case_insensitive)]
-pub enum ClientType {
-    Normal,
-    #[strum(serialize = "replica", serialize = "slave")]
-    Replica,
-    Pubsub,
-    #[strum(serialize = "master", serialize = "primary")]
-    Master,
-}
-
-impl ClientType {
-    pub fn named(name: &[u8]) -> Option<ClientType> {
-        str::from_utf8(name).ok()?.parse().ok()
-    }
-
-    pub fn of(session: &Session) -> ClientType {
-        match () {
-            () if session.is(SessionFlags::MASTER) => ClientType::Master,
-            () if session.is(SessionFlags::REPLICA) && !session.is(SessionFlags::MONITOR) => {
-                ClientType::Replica
-            }
-            () if session.is(SessionFlags::SUBSCRIBED) => ClientType::Pubsub,
-            () => ClientType::Normal,
-        }
-    }
-
-    /// Returns the `client-output-buffer-limit` of this type.
-    pub fn output_limit(self, settings: &Settings) -> &BufferLimit {
-        const NONE: &BufferLimit = &BufferLimit { hard_bytes: 0, soft_bytes: 0, soft_seconds: 0 };
-        match self {
-            ClientType::Normal => &settings.buffer_limits.normal,
-            ClientType::Replica => &settings.buffer_limits.replica,
-            ClientType::Pubsub => &settings.buffer_limits.pubsub,
-            ClientType::Master => NONE,
-        }
-    }
-}
-
-/// Whether a client can be disconnected because of the size of its output.
-pub fn has_memory_limit(session: &Session, settings: &Settings) -> bool {
-    let limit = ClientType::of(session).output_limit(settings);
-    limit.hard_bytes > 0
-        || limit.soft_bytes > 0
-        || settings.client_memory_limit_bytes > 0
-        || session.is(SessionFlags::LIMITED)
-}
 
 /// The information about one connection.
 pub struct View<'a> {
@@ -111,7 +61,7 @@ impl<'a> View<'a> {
     pub fn append_line(&self, now_ms: i64, identity: Identity, out: &mut String) {
         let (s, held) = (self.session, &self.held);
         let is_valkey = identity == Identity::Valkey;
-        let multi = s.multi.as_ref().map_or(-1, |multi| multi.queue.len() as i64);
+        let multi = s.multi.as_ref().map_or(-1, |multi| multi.queue().len() as i64);
         let subscribed =
             |space: SubscriptionKind| s.subscriptions.as_ref().map_or(0, |own| own.of(space).len());
         let events = if held.output > 0 { "rw" } else { "r" };
@@ -163,8 +113,8 @@ impl<'a> View<'a> {
     /// Returns a letter for each flag.
     pub fn flags(&self) -> String {
         let s = self.session;
-        let waits = self.conn.is_some_and(|conn| conn.waiting.is_some());
-        let close_asap = self.conn.is_some_and(|conn| conn.close_asap);
+        let waits = self.conn.is_some_and(Conn::is_waiting);
+        let close_asap = self.conn.is_some_and(Conn::is_closing);
         let options = s.tracking.as_deref();
         let letters = [
             ('O', s.is(SessionFlags::MONITOR)),
@@ -176,7 +126,7 @@ impl<'a> View<'a> {
             ('t', options.is_some()),
             ('R', options.is_some_and(|options| options.is_redirect_broken)),
             ('B', options.is_some_and(|options| options.is_broadcast)),
-            ('d', s.watch_broken.load(Relaxed)),
+            ('d', s.is_watch_broken()),
             ('c', s.is(SessionFlags::CLOSE_AFTER_REPLY)),
             ('A', close_asap),
             ('U', s.is(SessionFlags::UNIX_SOCKET)),

@@ -1,9 +1,6 @@
 //! The reasons why a client waits.
 
-use crate::Session;
-use command_table::{Command, DbSlot};
 use keyspace::Type;
-use protocol::ArgVec;
 
 /// All variants can be copied and need not be dropped, because every command returns this type.
 #[derive(Clone, Copy)]
@@ -17,7 +14,7 @@ pub enum Wait {
         disks: Option<Disks>,
         is_required: bool,
     },
-    /// A BGSAVE begins: this many snapshots were taken before. The reply follows then, so that the file contains nothing
+    /// BGSAVE waits until more than `taken` snapshots have begun. It replies only then, so that the file contains nothing
     /// that was written after it.
     Snapshot { taken: u64 },
     /// There is a [hold](super::holds) for the command. Afterwards, the command runs as if it had just arrived.
@@ -27,7 +24,7 @@ pub enum Wait {
     Stalled,
     /// The command needs exclusive access, and then runs again. It has not changed anything.
     Exclusive,
-    /// The client is blocked on the keys of its [`Waiter`]. The thread that makes a key ready runs the
+    /// The client is blocked on the keys of its [`Waiter`](crate::Waiter). The thread that makes a key ready runs the
     /// command and sends the reply.
     Keys,
     /// The client's user has used up one of its rates (`limit:ops=…` and others). Afterwards, the next command runs.
@@ -112,19 +109,4 @@ impl BlockedOn {
             BlockedOn::Group => true,
         }
     }
-}
-
-/// A blocked command.
-pub struct Waiter {
-    /// The client that sent it.
-    pub session: Session,
-    pub command: &'static Command,
-    pub argv: ArgVec,
-    pub awaits: BlockedOn,
-    /// The keys that it waits for, in database `session.db`.
-    pub keys: Vec<Box<[u8]>>,
-    /// The partitions of all keys of the command, each as its first slot, sorted.
-    pub places: Vec<DbSlot>,
-    /// The end of the timeout.
-    pub deadline_ms: Option<i64>,
 }

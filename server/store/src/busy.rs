@@ -5,6 +5,7 @@
 
 use parking_lot::Mutex;
 use protocol::{ArgVec, ReplyError};
+use session::reader;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
@@ -12,16 +13,36 @@ use std::time::Instant;
 /// A slow run of a script or function.
 pub struct SlowRun {
     /// The SHA1 of a script or the name of a function.
-    pub name: String,
+    name: String,
     /// True for EVAL and EVALSHA, false for FCALL.
-    pub is_eval: bool,
-    pub from_master: bool,
-    /// It has called a command that writes, so ending it would leave only a part of its writes.
-    pub wrote: AtomicBool,
-    pub killed: AtomicBool,
+    is_eval: bool,
+    from_master: bool,
+    /// The script has called a command that writes, so ending it would leave only a part of its writes.
+    wrote: AtomicBool,
+    killed: AtomicBool,
     /// The command that runs it.
-    pub argv: ArgVec,
-    pub started: Instant,
+    argv: ArgVec,
+    started: Instant,
+}
+
+impl SlowRun {
+    reader!(name: &str);
+    reader!(is_eval: bool);
+    reader!(argv: &ArgVec);
+    reader!(started: Instant);
+
+    pub fn new(name: String, is_eval: bool, from_master: bool, argv: ArgVec, started: Instant) -> SlowRun {
+        SlowRun { name, is_eval, from_master, wrote: false.into(), killed: false.into(), argv, started }
+    }
+
+    /// Makes [`Busy::kill`] refuse this run.
+    pub fn note_write(&self) {
+        self.wrote.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_killed(&self) -> bool {
+        self.killed.load(Ordering::Relaxed)
+    }
 }
 
 #[derive(Default)]

@@ -9,7 +9,7 @@
 //!
 //! A consumer is called in [`Dataset::record_change`], and asked in [`Dataset::is_observed`].
 
-use crate::effects::Effects;
+use crate::effects::{ChangeKind, Effects};
 use crate::{Dataset, lazyfree};
 use keyspace::{Db, Keyspace, SlotGuard};
 use protocol::Slot;
@@ -28,17 +28,6 @@ pub(crate) enum Change<'k> {
     Filled {
         now_ms: i64,
     },
-}
-
-/// What has happened to a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChangeKind {
-    /// A command has created, changed or removed it.
-    Written,
-    /// A command has changed a part of its value that clients are not told about, such as a consumer group.
-    Quiet,
-    /// The server has removed it, or fields of it.
-    Removed,
 }
 
 impl Dataset {

@@ -46,9 +46,9 @@ pub struct Commits {
     /// The offset after the last write to each slot, in any database. It is set and read while the slot is locked.
     by_slot: OnceLock<Box<[AtomicU64]>>,
     /// The connections whose output waits.
-    pub waiting_clients: AtomicI64,
+    waiting_clients: AtomicI64,
     /// The connections that were closed because a fate was unknown.
-    pub errors: AtomicU64,
+    errors: AtomicU64,
 }
 
 impl Default for Commits {
@@ -71,6 +71,17 @@ impl Default for Commits {
 }
 
 impl Commits {
+    session::reader!(atomic waiting_clients: i64);
+    session::reader!(atomic errors: u64);
+
+    pub fn count_waiting(&self, change: i64) {
+        self.waiting_clients.fetch_add(change, Relaxed);
+    }
+
+    pub fn count_error(&self) {
+        self.errors.fetch_add(1, Relaxed);
+    }
+
     /// Returns the number of the present term, if this node is a synchronous master.
     #[inline]
     pub fn term(&self) -> Option<u32> {

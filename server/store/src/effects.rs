@@ -1,6 +1,5 @@
 //! The effects of a command besides its reply: statistics, commands for the write log, and notifications.
 
-use crate::changes::ChangeKind;
 use os::Shrink;
 use protocol::reply::write_command;
 use protocol::{Argv, Reply, Resp, Slot};
@@ -11,6 +10,17 @@ use write_log::{Audience, Part, WriteLog};
 
 /// A larger buffer is freed after use.
 const KEPT_BYTES: usize = 64 * 1024;
+
+/// What has happened to a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    /// A command has created, changed or removed it.
+    Written,
+    /// A command has changed a part of its value that clients are not told about, such as a consumer group.
+    Quiet,
+    /// The server has removed it, or fields of it.
+    Removed,
+}
 
 /// Write access of the running command to a key.
 pub(crate) struct WriteAccess {

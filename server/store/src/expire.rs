@@ -6,7 +6,6 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use crate::own_expiry::NotedKey;
 use keyspace::expire::{ExpireCycle, FieldCycle, Step, StreamCycle};
 use keyspace::{Db, Entry, SlotGuard};
 use os::clock;
@@ -29,6 +28,9 @@ const BACKLOG_PERCENT: usize = 10;
 
 /// A step removes at most this many fields of a hash, and takes no further hash when it has removed as many.
 const STEP_FIELDS: usize = 256;
+
+/// A key with its database.
+pub(crate) type NotedKey = (usize, Box<[u8]>);
 
 /// Where the cycles continue in their next turn.
 pub struct Cycles {

@@ -49,7 +49,7 @@ pub struct Rules {
 }
 
 pub struct Keys<'a> {
-    pub data: &'a Dataset,
+    data: &'a Dataset,
     pub rng: &'a mut fastrand::Rng,
     pub db: usize,
     guards: Guards<'a>,

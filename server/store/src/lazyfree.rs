@@ -112,8 +112,8 @@ pub fn close_files(files: Vec<std::fs::File>) {
 }
 
 /// Frees a search index in the background.
-pub(crate) fn drop_index(index: Arc<super::indexes::LiveIndex>) {
-    let charge = QUEUED.charge(index.memory_bytes());
+pub(crate) fn drop_index(index: impl Send + 'static, bytes: usize) {
+    let charge = QUEUED.charge(bytes);
     send(0, move || drop((index, charge)));
 }
 

@@ -1,34 +1,42 @@
 //! The dataset, and everything that is notified of its changes: the write log, clients that watch, cache or
 //! wait for keys, and subscribers of keyspace notifications.
+//!
+//! | state | who changes it |
+//! |---|---|
+//! | keys | a command through its [`Keys`], and the server through the methods of [`Dataset`] |
+//! | the role | replication, and the start of the process: [`History::set_replica`] needs exclusive access |
+//! | `maxmemory` | `Config`, with exclusive access: for CONFIG SET, and for the memory monitor if it is a percentage. This crate only reads it |
+//! | the limits that follow from the container | the memory monitor, which passes each plan of the [`memory_policy`] to [`MemoryLimits::set`] |
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
-mod at_limit;
-mod budget;
 mod throttle;
+mod budget;
+pub mod lazyfree;
 mod busy;
-mod changes;
 mod commits;
-mod defrag;
-mod effects;
-mod evict;
-mod expire;
-mod headroom;
 mod history;
 mod imports;
-mod indexes;
-mod keys;
-pub mod lazyfree;
-mod limits;
-pub mod memory_policy;
-mod notify;
-mod own_expiry;
-mod own_writes;
-mod pubsub;
-mod removed;
 mod restore;
-mod room;
-pub mod tracking;
+mod pubsub;
+mod notify;
+mod tracking;
 mod waiters;
+mod at_limit;
+mod headroom;
+pub mod memory_policy;
+mod defrag;
+mod limits;
+mod indexes;
+mod effects;
+mod changes;
+mod own_writes;
+mod removed;
+mod expire;
+mod own_expiry;
+mod evict;
+mod room;
+mod index_feed;
+mod keys;
 mod watch;
 
 pub use at_limit::{AtLimit, import_overshoot_bytes};
@@ -39,21 +47,22 @@ pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
-pub use indexes::{
-    Access, Contents, Fields, IndexSet, LiveIndex, Payer, WrittenKeys, nanos_of_writers, with_source,
-};
+pub use index_feed::{Access, Fields, with_source};
+pub use indexes::{Contents, IndexSet, LiveIndex, Payer, WrittenKeys, nanos_of_writers};
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
+pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};
 pub use removed::{RemovalReason, SlotDeletion};
 pub use restore::{Restore, RestoreState, Unsaved};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
 pub use throttle::Throttle;
+pub use tracking::{Invalidations, give_invalidation, give_redirected, redirect_broke};
 pub use waiters::{Waiters, error_reply, timeout_reply};
 
 use config::{Config, Settings};
 use keyspace::{Keyspace, Partitions};
-use session::{Gate, Holds, Mailboxes, PauseScope};
+use session::{Gate, Holds, Mailboxes, PauseScope, Session, Shared, reader};
 use stats::Stats;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -65,42 +74,55 @@ const AOF_BEHIND_MAX_BYTES: u64 = 64 << 20;
 
 /// The keys and the parts that belong to them. Operations that concern several parts are methods of this type.
 pub struct Dataset {
-    pub keyspace: Keyspace,
-    pub log: WriteLog,
-    pub history: history::History,
-    pub commits: commits::Commits,
-    pub watches: watch::Watches,
-    pub tracking: tracking::Tracking,
-    pub waiters: waiters::Waiters,
-    pub pubsub: pubsub::PubSub,
-    pub eviction: evict::Eviction,
-    pub limits: limits::MemoryLimits,
-    pub defrag: defrag::Defrag,
-    pub own_expiries: own_expiry::OwnExpiries,
-    pub imports: imports::SlotImports,
-    pub restore: Restore,
-    pub indexes: indexes::Indexes,
+    keyspace: Keyspace,
+    log: WriteLog,
+    history: History,
+    commits: Commits,
+    watches: watch::Watches,
+    tracking: tracking::Tracking,
+    waiters: Waiters,
+    pubsub: pubsub::PubSub,
+    eviction: evict::Eviction,
+    limits: MemoryLimits,
+    defrag: defrag::Defrag,
+    own_expiries: own_expiry::OwnExpiries,
+    imports: SlotImports,
+    restore: Restore,
+    indexes: indexes::Indexes,
     /// The slow scripts that are running.
-    pub busy: busy::Busy,
-    pub holds: Holds,
-    pub loading: LoadState,
+    busy: busy::Busy,
+    holds: Holds,
+    loading: LoadState,
     batch_clocks: BatchClocks,
     /// The offset up to which the log has been read for the AOF. `u64::MAX` without an AOF.
     aof_offset: AtomicU64,
-    pub gate: Arc<Gate>,
-    pub config: Arc<Config>,
-    pub stats: Arc<Stats>,
-    pub mailboxes: Arc<Mailboxes>,
+    gate: Arc<Gate>,
+    config: Arc<Config>,
+    stats: Arc<Stats>,
+    mailboxes: Arc<Mailboxes>,
 }
 
 impl Dataset {
-    pub fn new(
-        config: Arc<Config>,
-        stats: Arc<Stats>,
-        mailboxes: Arc<Mailboxes>,
-        gate: Arc<Gate>,
-        replid: &str,
-    ) -> Dataset {
+    reader!(keyspace: &Keyspace);
+    reader!(log: &WriteLog);
+    reader!(history: &History);
+    reader!(commits: &Commits);
+    reader!(watches: &watch::Watches);
+    reader!(tracking: &tracking::Tracking);
+    reader!(waiters: &Waiters);
+    reader!(pubsub: &pubsub::PubSub);
+    reader!(eviction: &evict::Eviction);
+    reader!(limits: &MemoryLimits);
+    reader!(defrag: &defrag::Defrag);
+    reader!(own_expiries: &own_expiry::OwnExpiries);
+    reader!(imports: &SlotImports);
+    reader!(restore: &Restore);
+    reader!(indexes: &indexes::Indexes);
+    reader!(busy: &busy::Busy);
+    reader!(holds: &Holds);
+    reader!(loading: &LoadState);
+
+    pub fn new(Shared { config, stats, gate, mailboxes }: &Shared, replid: &str) -> Dataset {
         let settings = config.settings_shared();
         let log = WriteLog::new(settings.repl_backlog_bytes);
         log.set_backlog(Backlog::Absent);
@@ -113,7 +135,7 @@ impl Dataset {
         Dataset {
             keyspace: Keyspace::with_partitions(settings.databases, partitions),
             log,
-            history: history::History::new(replid),
+            history: History::new(replid),
             commits: Default::default(),
             watches: Default::default(),
             tracking: Default::default(),
@@ -131,14 +153,23 @@ impl Dataset {
             loading: Default::default(),
             batch_clocks: BatchClocks::new(threads::MAX_IO_THREADS),
             aof_offset: AtomicU64::new(u64::MAX),
-            gate,
-            config,
-            stats,
-            mailboxes,
+            gate: gate.clone(),
+            config: config.clone(),
+            stats: stats.clone(),
+            mailboxes: mailboxes.clone(),
         }
     }
 
-    pub fn settings(&self) -> Arc<Settings> {
+    /// Ends the WATCH, the subscriptions and the tracking of a client.
+    ///
+    /// Requires: no slot is locked.
+    pub fn forget_client(&self, session: &mut Session) {
+        self.unwatch(session);
+        self.pubsub.forget(session);
+        self.tracking.end(session);
+    }
+
+    fn settings(&self) -> Arc<Settings> {
         self.config.settings_shared()
     }
 
@@ -165,7 +196,7 @@ impl Dataset {
     }
 
     /// Returns which commands must wait. Beside the [holds](Holds), writes wait for an AOF or in-sync replicas that are far
-    /// behind, and at the limits of memory. These follow from figures that change with each write.
+    /// behind, and at the limits of memory. These waits are computed here, because their figures change with each write.
     #[inline]
     pub fn paused(&self) -> PauseScope {
         let is_behind = self.aof_behind_bytes() > AOF_BEHIND_MAX_BYTES

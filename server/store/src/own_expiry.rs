@@ -7,14 +7,11 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::Effects;
-use crate::expire::{End, STEP, Turn, continue_round};
+use crate::expire::{End, NotedKey, STEP, Turn, continue_round};
 use keyspace::expire::Step;
 use parking_lot::Mutex;
 use protocol::Slot;
 use std::collections::BTreeSet;
-
-/// A key with its database.
-pub(crate) type NotedKey = (usize, Box<[u8]>);
 
 #[derive(Default)]
 pub struct OwnExpiries {

@@ -17,7 +17,7 @@ use os::Shrink;
 use os::work_memory::QUEUED;
 use parking_lot::RwLock;
 use protocol::{Reply, Slot, glob};
-use session::{Delivery, Mail, Mailboxes, Session, SessionFlags, SubscriptionKind, Subscriptions};
+use session::{Delivery, Mail, Mailboxes, Session, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -86,7 +86,7 @@ impl PubSub {
 
     /// Whether no client would get a message that is published to any channel.
     #[inline]
-    pub fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.count(SubscriptionKind::Channels) + self.count(SubscriptionKind::Patterns) == 0
     }
 
@@ -130,10 +130,7 @@ impl PubSub {
 
     /// Adds a subscription. Returns false if the client has it already.
     pub fn subscribe(&self, session: &mut Session, space: SubscriptionKind, name: &[u8]) -> bool {
-        let own =
-            session.subscriptions.get_or_insert_with(|| Box::new(Subscriptions::new(self.clients.clone())));
-        session.flags.insert(SessionFlags::SUBSCRIBED);
-        if own.of(space).contains(name) {
+        if session.is_subscribed_to(space, name) {
             return false;
         }
         let mut names = self.space(space).write();
@@ -141,43 +138,39 @@ impl PubSub {
             Some((known, _)) => known.clone(),
             None => Arc::from(name),
         };
-        names.entry(name.clone()).or_default().add(session.thread, session.id);
+        names.entry(name.clone()).or_default().add(session.thread(), session.id());
         self.counts[space as usize].store(names.len(), Ordering::Relaxed);
-        own.add(space, name);
+        session.subscribe(space, name, &self.clients);
         true
     }
 
     /// Removes a subscription.
     pub fn unsubscribe(&self, session: &mut Session, space: SubscriptionKind, name: &[u8]) {
-        if let Some(own) = &mut session.subscriptions
-            && own.remove(space, name)
-        {
-            self.remove_subscriber(space, name, session.thread, session.id);
+        if session.unsubscribe(space, name) {
+            self.remove_subscriber(space, name, session.thread(), session.id());
         }
-        update_subscribed_flag(session);
     }
 
     /// Removes all subscriptions of a client.
     pub fn forget(&self, session: &mut Session) {
-        let Some(own) = session.subscriptions.take() else { return };
+        let Some(own) = session.unsubscribe_all() else { return };
         for space in SubscriptionKind::ALL {
             for name in own.of(space) {
-                self.remove_subscriber(space, name, session.thread, session.id);
+                self.remove_subscriber(space, name, session.thread(), session.id());
             }
         }
-        session.flags.remove(SessionFlags::SUBSCRIBED);
     }
 
     /// Addresses further messages for a client to thread `to`, instead of the thread in its session.
     pub fn move_subscriber(&self, session: &Session, to: usize) {
-        let Some(own) = &session.subscriptions else { return };
+        let Some(own) = session.subscriptions() else { return };
         for space in SubscriptionKind::ALL {
             let mut names = self.space(space).write();
             for name in own.of(space) {
                 if let Some(listeners) = names.get_mut(name)
-                    && listeners.remove(session.thread, session.id)
+                    && listeners.remove(session.thread(), session.id())
                 {
-                    listeners.add(to, session.id);
+                    listeners.add(to, session.id());
                 }
             }
         }
@@ -212,29 +205,19 @@ impl PubSub {
     }
 }
 
-/// Ends the subscribed mode of a client without subscriptions.
-fn update_subscribed_flag(session: &mut Session) {
-    if session.subscriptions.as_ref().is_none_or(|own| own.is_empty()) {
-        session.subscriptions = None;
-        session.flags.remove(SessionFlags::SUBSCRIBED);
-    }
-}
-
 /// Removes a subscription that [`PubSub::drop_shard_channels`] has ended from the session, and notifies the
 /// client.
 pub fn shard_channel_gone(session: &mut Session, name: &[u8], out: &mut Vec<u8>) {
-    let Some(own) = &mut session.subscriptions else { return };
-    if !own.remove(SubscriptionKind::Shard, name) {
+    if !session.unsubscribe(SubscriptionKind::Shard, name) {
         return;
     }
-    let left = own.count(SubscriptionKind::Shard);
+    let left = session.subscriptions().map_or(0, |own| own.count(SubscriptionKind::Shard));
     confirm_subscription(
-        &mut Reply::new(out, session.resp),
+        &mut Reply::new(out, session.resp()),
         SubscriptionKind::Shard.unsubscribed(),
         Some(name),
         left,
     );
-    update_subscribed_flag(session);
 }
 
 /// Writes the confirmation of SUBSCRIBE, UNSUBSCRIBE and their variants.
@@ -271,10 +254,11 @@ fn deliver(
 mod tests {
     use super::*;
     use protocol::Resp;
+    use session::SessionFlags;
 
     fn session(id: u64, thread: usize) -> Session {
         let mut session = Session::new(id, String::new(), String::new(), 0);
-        session.thread = thread;
+        session.start_on(thread);
         session
     }
 
@@ -283,8 +267,8 @@ mod tests {
         let receivers = pubsub.address(false, channel, b"m", &mut deliveries);
         let mut received = Vec::new();
         for delivery in deliveries {
-            for session in sessions.iter().filter(|s| s.thread == delivery.thread) {
-                if delivery.clients.contains(&session.id) {
+            for session in sessions.iter().filter(|s| s.thread() == delivery.thread) {
+                if delivery.clients.contains(&session.id()) {
                     let mut out = Vec::new();
                     delivery.give(session, &mut out);
                     received.push(String::from_utf8(out).unwrap());
@@ -298,7 +282,7 @@ mod tests {
     fn messages_reach_channels_and_patterns_on_two_threads() {
         let pubsub = PubSub::default();
         let (mut a, mut b) = (session(1, 0), session(2, 1));
-        b.resp = Resp::V3;
+        b.speak(Resp::V3);
         assert!(pubsub.subscribe(&mut a, SubscriptionKind::Channels, b"news"));
         assert!(!pubsub.subscribe(&mut a, SubscriptionKind::Channels, b"news"));
         assert!(pubsub.subscribe(&mut b, SubscriptionKind::Patterns, b"n*"));
@@ -315,7 +299,7 @@ mod tests {
         pubsub.forget(&mut a);
         assert_eq!(receive(&pubsub, &[&a, &b], b"news").0, 1);
         pubsub.unsubscribe(&mut b, SubscriptionKind::Patterns, b"n*");
-        assert!(pubsub.is_silent() && !b.flags.contains(SessionFlags::SUBSCRIBED));
+        assert!(pubsub.is_silent() && !b.flags().contains(SessionFlags::SUBSCRIBED));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! node.
 
 use crate::Dataset;
-use crate::changes::{Change, ChangeKind};
-use crate::effects::Effects;
+use crate::changes::Change;
+use crate::effects::{ChangeKind, Effects};
 use crate::lazyfree::{self, deletion};
 use config::Classes;
 use keyspace::table::Item;
@@ -69,6 +69,14 @@ fn remove_fields<'a, T: Timed>(entry: EntryMut<'a>, key: &'a [u8], names: &mut V
 }
 
 impl Dataset {
+    /// Removes a key of database 0. Requires: exclusive access.
+    pub fn remove_document(&self, key: &[u8], why: RemovalReason) {
+        let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
+        self.write_slot(slot, &mut Effects::default(), |slot, effects| {
+            _ = self.remove(slot, key, why, effects)
+        });
+    }
+
     /// Removes an expired key.
     pub(crate) fn remove_expired(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         slot.ensure_saved();

@@ -17,8 +17,6 @@
 mod broadcast;
 mod table;
 
-pub use broadcast::Round;
-
 use broadcast::Broadcasts;
 use foldhash::HashMap;
 use keyspace::SlotGuard;
@@ -117,25 +115,23 @@ impl Tracking {
             self.broadcast_all(mailboxes);
         }
         let mut options = Box::new(options);
-        if let Some(before) = session.tracking.take() {
-            self.broadcasts.leave(session.id, &before);
+        if let Some(before) = session.end_tracking() {
+            self.broadcasts.leave(session.id(), &before);
             options.prefixes.extend(before.prefixes);
         }
-        self.clients.write().insert(session.id, (session.thread, options.is_broadcast));
-        session.flags.insert(SessionFlags::TRACKING);
+        self.clients.write().insert(session.id(), (session.thread(), options.is_broadcast));
         options.prefixes.sort_unstable();
         options.prefixes.dedup();
         self.broadcasts.join(session, &options);
-        session.tracking = Some(options);
+        session.begin_tracking(options);
     }
 
     /// Turns tracking off for a client. Its entries in side tables are removed [later](Tracking::tidy).
     pub fn end(&self, session: &mut Session) {
-        let Some(options) = session.tracking.take() else { return };
-        session.flags.remove(SessionFlags::TRACKING);
-        self.clients.write().remove(&session.id);
+        let Some(options) = session.end_tracking() else { return };
+        self.clients.write().remove(&session.id());
         self.clients.write().shrink_if_sparse();
-        self.broadcasts.leave(session.id, &options);
+        self.broadcasts.leave(session.id(), &options);
         if !options.is_broadcast {
             self.table.note_departure();
         }
@@ -170,22 +166,22 @@ impl Tracking {
         own: &mut Vec<u8>,
     ) {
         let mut changes = std::mem::take(changes);
-        let no_loop = session.tracking.as_ref().is_some_and(|options| options.no_loop);
-        let messages = self.address(&changes, no_loop.then_some(session.id));
+        let no_loop = session.tracking().is_some_and(|options| options.no_loop);
+        let messages = self.address(&changes, no_loop.then_some(session.id()));
         if messages.is_empty() && changes.all.is_empty() {
             return;
         }
-        let receipt = Receipt::of(mailboxes, session);
+        let receipt = mailboxes.receipt_of(session);
         let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
         for (client, thread, keys) in messages {
             let invalidation = Invalidation::new(keys, None, receipts.clone());
-            if client == session.id {
-                give(mailboxes, session, &invalidation, own);
+            if client == session.id() {
+                give_invalidation(mailboxes, session, &invalidation, own);
             } else {
                 mailboxes.post(thread, Mail::Invalidate { client, invalidation });
             }
         }
-        self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id), receipt);
+        self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id()), receipt);
     }
 
     /// Sends all invalidation messages for `changes` by mail. They keep `receipt` until they have been sent.
@@ -233,11 +229,16 @@ fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
 
 /// Sends an invalidation to a client with tracking, or to the client that it redirects to. It names only keys
 /// that the client's user has read or may read.
-pub fn give(mailboxes: &Mailboxes, session: &mut Session, invalidation: &Invalidation, out: &mut Vec<u8>) {
-    let Some(options) = &session.tracking else { return };
-    let null = if session.resp == Resp::V3 { b"_\r\n".as_slice() } else { b"$-1\r\n" };
+pub fn give_invalidation(
+    mailboxes: &Mailboxes,
+    session: &mut Session,
+    invalidation: &Invalidation,
+    out: &mut Vec<u8>,
+) {
+    let Some(options) = session.tracking() else { return };
+    let null = if session.resp() == Resp::V3 { b"_\r\n".as_slice() } else { b"$-1\r\n" };
     let mut keys = invalidation.keys.clone();
-    if let (Some(unread), Some(user)) = (&invalidation.unread, &session.user)
+    if let (Some(unread), Some(user)) = (&invalidation.unread, session.user())
         && session.is(SessionFlags::RESTRICTED)
     {
         let rules = user.rules();
@@ -250,12 +251,12 @@ pub fn give(mailboxes: &Mailboxes, session: &mut Session, invalidation: &Invalid
     }
     if let Some((target, thread)) = options.redirect {
         let keys = keys.unwrap_or_else(|| null.into());
-        let origin = (session.id, session.thread);
+        let origin = (session.id(), session.thread());
         mailboxes.post(
             thread,
             Mail::Redirected { client: target, origin, keys, receipts: invalidation.receipts.clone() },
         );
-    } else if session.resp == Resp::V3 {
+    } else if session.resp() == Resp::V3 {
         write_push(out, keys.as_deref().unwrap_or(null));
     }
 }
@@ -269,7 +270,7 @@ fn write_push(out: &mut Vec<u8>, keys: &[u8]) {
 
 /// Writes an invalidation to the target of a redirection. With RESP2, it must be in subscribed mode.
 pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
-    if session.resp == Resp::V3 {
+    if session.resp() == Resp::V3 {
         write_push(out, keys);
     } else if session.is(SessionFlags::SUBSCRIBED) {
         let mut reply = Reply::new(out, Resp::V2);
@@ -282,15 +283,11 @@ pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
 
 /// Records that the target of a client's redirection has disconnected, and tells the client.
 pub fn redirect_broke(session: &mut Session, target: u64, out: &mut Vec<u8>) {
-    let Some(options) = &mut session.tracking else { return };
-    if options.redirect.is_some_and(|(redirect, _)| redirect == target) {
-        options.is_redirect_broken = true;
-        if session.resp == Resp::V3 {
-            let mut reply = Reply::new(out, Resp::V3);
-            reply.push(2);
-            reply.bulk(b"tracking-redir-broken");
-            reply.integer(target as i64);
-        }
+    if session.break_redirect(target) && session.resp() == Resp::V3 {
+        let mut reply = Reply::new(out, Resp::V3);
+        reply.push(2);
+        reply.bulk(b"tracking-redir-broken");
+        reply.integer(target as i64);
     }
 }
 
@@ -304,11 +301,11 @@ mod tests {
         let mut out = Vec::new();
         give_redirected(&session, b"*1\r\n$1\r\nk\r\n", &mut out);
         assert!(out.is_empty());
-        session.flags.insert(SessionFlags::SUBSCRIBED);
+        session.subscribe(session::SubscriptionKind::Channels, b"c"[..].into(), &Arc::default());
         give_redirected(&session, b"*1\r\n$1\r\nk\r\n", &mut out);
         assert_eq!(out, b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\nk\r\n");
         out.clear();
-        session.resp = Resp::V3;
+        session.speak(Resp::V3);
         give_redirected(&session, b"*1\r\n$1\r\nk\r\n", &mut out);
         assert_eq!(out, b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n");
     }

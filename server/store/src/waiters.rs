@@ -82,7 +82,7 @@ impl Counts {
         }
         let of_groups = (waiter.awaits == BlockedOn::Group).then_some(&mut self.by_group_key);
         for table in of_groups.into_iter().chain([&mut self.by_key]) {
-            for key in waiter.keys.iter().map(|key| (waiter.session.db, keyspace::hash::hash(key))) {
+            for key in waiter.keys.iter().map(|key| (waiter.session.db(), keyspace::hash::hash(key))) {
                 let count = table.entry(key).or_default();
                 *count = count.saturating_add_signed(change);
                 if *count == 0 {
@@ -98,7 +98,7 @@ impl Waiters {
     /// Requires: the slots of the waiter's keys are locked.
     pub fn add(&self, stats: &Stats, waiter: Arc<Waiter>) {
         self.counts.lock().add(&waiter, 1);
-        self.by_client.lock().insert(waiter.session.id, waiter);
+        self.by_client.lock().insert(waiter.session.id(), waiter);
         stats.blocked.fetch_add(1, Relaxed);
     }
 
@@ -137,8 +137,8 @@ impl Waiters {
     pub fn keys(&self) -> Vec<(usize, Box<[u8]>)> {
         let by_client = self.by_client.lock();
         let mut waiters: Vec<_> = by_client.values().collect();
-        waiters.sort_unstable_by_key(|waiter| waiter.session.id);
-        waiters.iter().flat_map(|w| w.keys.iter().map(|key| (w.session.db, key.clone()))).collect()
+        waiters.sort_unstable_by_key(|waiter| waiter.session.id());
+        waiters.iter().flat_map(|w| w.keys.iter().map(|key| (w.session.db(), key.clone()))).collect()
     }
 
     pub fn summary(&self) -> Summary {
@@ -171,17 +171,17 @@ impl Dataset {
     ///
     /// Requires: no slot is locked.
     pub fn forget_waiter(&self, session: &mut Session) -> bool {
-        let Some(waiter) = session.blocked.take() else { return false };
+        let Some(waiter) = session.unblock() else { return false };
         let lock = |&(db, slot): &DbSlot| Some(((db, slot), self.keyspace.db(db)?.lock(slot)));
         let mut slots: Vec<_> = waiter.places.iter().filter_map(lock).collect();
-        if !self.waiters.remove(&self.stats, session.id) {
+        if !self.waiters.remove(&self.stats, session.id()) {
             return false;
         }
         for key in &waiter.keys {
-            let place = (waiter.session.db, self.keyspace.partitions().first_slot(Slot::of(key)));
+            let place = (waiter.session.db(), self.keyspace.partitions().first_slot(Slot::of(key)));
             if let Ok(at) = slots.binary_search_by_key(&place, |(place, _)| *place) {
                 let slot = &mut slots[at].1;
-                slot.side_mut().blocked.remove(key, session.id);
+                slot.side_mut().blocked.remove(key, session.id());
                 slot.trim();
             }
         }
@@ -194,7 +194,7 @@ impl Dataset {
         if let Some(&first) = side.blocked.get(key).first()
             && let Some(waiter) = self.waiters.get(first)
         {
-            self.mailboxes.post(waiter.session.thread, Mail::KeyReady { db, key: key.into() });
+            self.mailboxes.post(waiter.session.thread(), Mail::KeyReady { db, key: key.into() });
         }
     }
 
@@ -204,7 +204,7 @@ impl Dataset {
         self.waiters.retries_ms.lock().retain(|&client, &mut at_ms| {
             let Some(waiter) = self.waiters.get(client) else { return false };
             if let Some(key) = waiter.keys.first().filter(|_| at_ms <= now_ms) {
-                due.insert((waiter.session.db, key.clone()), waiter.session.thread);
+                due.insert((waiter.session.db(), key.clone()), waiter.session.thread());
             }
             at_ms > now_ms
         });
@@ -223,7 +223,7 @@ impl Dataset {
         if settings.slowlog_slower_than_micros == 0 {
             // The waiting time does not count for the slow log.
             let command = (waiter.command, waiter.argv.as_argv());
-            let client = (&*waiter.session.peer, &*waiter.session.name);
+            let client = (waiter.session.peer(), waiter.session.name());
             self.stats.commandlog.note(&settings, clock::now_ms(), command, client, (LogKind::Slow, 0));
         }
         if let Some(error) = error {
@@ -242,14 +242,14 @@ impl Dataset {
         conn: &mut Conn,
         error: Option<&ReplyError>,
     ) -> bool {
-        let Some(waiter) = conn.session.blocked.clone() else { return false };
-        if !self.forget_waiter(&mut conn.session) {
+        let Some(waiter) = conn.session().blocked().cloned() else { return false };
+        if !self.forget_waiter(conn.session_mut()) {
             return false;
         }
         self.count_unblocked(stats, &waiter, error);
-        let reply = error.map_or_else(|| timeout_reply(conn.session.resp), error_reply);
-        let client = conn.session.id;
-        self.mailboxes.post(conn.session.thread, Mail::unblock(client, reply));
+        let reply = error.map_or_else(|| timeout_reply(conn.session().resp()), error_reply);
+        let client = conn.session().id();
+        self.mailboxes.post(conn.session().thread(), Mail::unblock(client, reply));
         true
     }
 
@@ -271,48 +271,47 @@ impl Dataset {
         let proof = ExclusiveProof::of(&exclusive);
         for state in exclusive.threads() {
             for (_, conn) in state.iter_mut() {
-                if are_routed && conn.session.blocked.is_some() {
+                if are_routed && conn.session().blocked().is_some() {
                     continue;
                 }
                 if let (Some(waiter), Some(_), true) =
-                    (&conn.session.blocked, redirect, conn.session.is(SessionFlags::FOLLOWS_REDIRECTS))
+                    (conn.session().blocked(), redirect, conn.session().is(SessionFlags::FOLLOWS_REDIRECTS))
                 {
-                    if waiter.command.has(Flags::WRITE) || !conn.session.is(SessionFlags::READONLY) {
+                    if waiter.command.has(Flags::WRITE) || !conn.session().is(SessionFlags::READONLY) {
                         self.unblock(proof, stats, conn, redirect);
                     }
                     continue;
                 }
-                let client = conn.session.id;
+                let client = conn.session().id();
                 let error =
-                    (!is_silent || conn.session.is(SessionFlags::FOLLOWS_REDIRECTS)).then_some(&error);
-                if let Some(waiting) = conn.waiting.as_mut().filter(|waiting| waiting.wait.is_for_replicas())
-                {
-                    waiting.wait = session::Wait::Answered;
-                } else if let Some(waiter) = conn.session.blocked.clone()
-                    && self.forget_waiter(&mut conn.session)
+                    (!is_silent || conn.session().is(SessionFlags::FOLLOWS_REDIRECTS)).then_some(&error);
+                if conn.wait().is_some_and(|wait| wait.is_for_replicas()) {
+                    conn.answer_wait();
+                } else if let Some(waiter) = conn.session().blocked().cloned()
+                    && self.forget_waiter(conn.session_mut())
                 {
                     self.count_unblocked(stats, &waiter, error);
                 } else {
                     continue;
                 }
                 let reply = error.map(error_reply).unwrap_or_default();
-                self.mailboxes.post(conn.session.thread, Mail::unblock(client, reply));
-                conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+                self.mailboxes.post(conn.session().thread(), Mail::unblock(client, reply));
+                conn.session_mut().close_after_reply();
             }
         }
     }
 
     /// Makes the thread of a connection close it.
     pub fn close_asap(&self, _: ExclusiveProof<'_>, thread: usize, conn: &mut Conn) {
-        conn.close_asap = true;
+        conn.close_asap();
         // No element may be popped for this client, and no message published to it, any more.
-        self.forget_waiter(&mut conn.session);
-        self.pubsub.forget(&mut conn.session);
-        if let Some(feed) = &conn.feed {
+        self.forget_waiter(conn.session_mut());
+        self.pubsub.forget(conn.session_mut());
+        if let Some(feed) = conn.feed() {
             // The log does not keep data for this replica any more.
             feed.close();
             self.log.trim();
         }
-        self.mailboxes.post(thread, Mail::Kill { client: conn.session.id });
+        self.mailboxes.post(thread, Mail::Kill { client: conn.session().id() });
     }
 }

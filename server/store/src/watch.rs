@@ -51,20 +51,17 @@ impl Watches {
 
     /// Adds the flag of a client that is about to watch keys. The caller adds the client to the side tables.
     pub fn register(&self, session: &Session) {
-        self.changed.lock().insert(session.id, session.watch_broken.clone());
+        self.changed.lock().insert(session.id(), session.watch_flag());
     }
 
-    /// Removes the flag of a client that does not watch keys any more, and gives the session a new one. The
-    /// caller removes the client from the side tables.
-    pub fn forget(&self, session: &mut Session) {
-        if !session.watched.is_empty() {
+    /// Ends the WATCH of a client, and returns its keys. The caller removes the client from their side tables.
+    pub fn forget(&self, session: &mut Session) -> Vec<(usize, Box<[u8]>)> {
+        if !session.watched().is_empty() {
             let mut changed = self.changed.lock();
-            changed.remove(&session.id);
+            changed.remove(&session.id());
             changed.shrink_if_sparse();
         }
-        if !session.watched.is_empty() || session.watch_broken.load(Ordering::Acquire) {
-            session.watch_broken = Arc::default();
-        }
+        session.unwatch()
     }
 
     /// Makes EXEC fail for all clients that watch `key`.
@@ -98,10 +95,9 @@ impl Dataset {
     ///
     /// Requires: no slot is locked.
     pub fn unwatch(&self, session: &mut Session) {
-        self.watches.forget(session);
-        for (db, key) in std::mem::take(&mut session.watched) {
+        for (db, key) in self.watches.forget(session) {
             if let Ok(mut slot) = lock_slot(self, (db, Slot::of(&key)), false) {
-                self.watches.remove(slot.side_mut(), &key, session.id);
+                self.watches.remove(slot.side_mut(), &key, session.id());
                 slot.trim();
             }
         }

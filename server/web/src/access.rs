@@ -5,7 +5,7 @@ use crate::message::{Request, Response, text};
 use acl::{Acl, Context, DatabaseScope, User};
 use base64ct::{Base64, Encoding};
 use command_table::{Command, table};
-use commands::exec::rights::{WrongPassword, check_password, check_permission_now};
+use commands::{WrongPassword, check_password, check_permission_now};
 use config::Settings;
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
@@ -138,8 +138,7 @@ pub fn check(server: &Server, request: &Request, user: &Arc<User>, command: &[&s
     let words = words_of(command);
     let argv = words.as_argv();
     let found = command_of(argv).ok_or_else(denied)?;
-    let mut session = session_of(request);
-    session.user = Some(user.clone());
+    let session = session_of(request).acting_as(user.clone());
     check_permission_now(server, &session, found, argv).map_err(|_| denied())
 }
 
@@ -159,7 +158,7 @@ fn command_of(argv: Argv<'_>) -> Option<&'static Command> {
 /// Returns a session that describes the sender of a request in logs. It is no client of the node, so its ID is 0.
 fn session_of(request: &Request) -> Session {
     let mut session = Session::new(0, request.peer.to_string(), request.local.to_string(), clock::now_ms());
-    session.name = "http".into();
+    session.rename("http".into());
     session
 }
 

@@ -74,8 +74,8 @@ impl From<Refusal> for Obstacle {
 /// Answers `/healthz`. It fails only if a restart could help, or if Redis would have exited.
 pub fn healthz(server: &Server) -> Response {
     // SCRIPT KILL can end a slow script, and a restart would lose what is being saved.
-    let is_excused = server.data.busy.is_any()
-        || server.data.loading.get() != Loading::No
+    let is_excused = server.data.busy().is_any()
+        || server.data.loading().get() != Loading::No
         || server.disk.snapshots.is_writing_alone()
         || server.shutdown.is_asked();
     verdict(if is_excused { Ok(()) } else { check_stall(&server.stalls) })
@@ -110,7 +110,7 @@ fn check_primary(server: &Server) -> Result<(), Obstacle> {
     if server.replication.is_replica() || server.sentinel.is_some() {
         return Err(Obstacle::NoMaster);
     }
-    if server.data.loading.get() != Loading::No {
+    if server.data.loading().get() != Loading::No {
         return Err(Obstacle::Loading);
     }
     check_role_is_kept(server)?;
@@ -131,7 +131,7 @@ fn check_role_is_kept(server: &Server) -> Result<(), Obstacle> {
         (HoldOwner::Lease, Obstacle::NoLease),
         (HoldOwner::Members, Obstacle::NoLease),
     ] {
-        if server.data.holds.is_in_effect(owner) {
+        if server.data.holds().is_in_effect(owner) {
             return Err(obstacle);
         }
     }
@@ -164,10 +164,10 @@ fn check_node(server: &Server) -> Result<(), Obstacle> {
     if server.shutdown.is_asked() {
         return Err(Obstacle::ShuttingDown);
     }
-    if server.data.loading.is_alone() {
+    if server.data.loading().is_alone() {
         return Err(Obstacle::Loading);
     }
-    if server.data.busy.is_any() {
+    if server.data.busy().is_any() {
         return Err(Obstacle::BusyScript);
     }
     check_stall(&server.stalls)?;
@@ -202,7 +202,7 @@ fn check_replica(
         return Err(Obstacle::MasterLostData);
     }
     let down_since_ms = replication.link_down_since_ms.load(Relaxed);
-    let has_data = down_since_ms > 0 && !data.history.is_unknown();
+    let has_data = down_since_ms > 0 && !data.history().is_unknown();
     let awaits_failover = clock::steady_ms() - down_since_ms < failover_ms(stalls, settings);
     if has_data && awaits_failover && settings.replica_serve_stale_data {
         Ok(())

@@ -4,7 +4,7 @@ use crate::access::{self, Refusal};
 use crate::gzip::Encoding;
 use crate::message::{Request, Response, json, text};
 use crate::prometheus;
-use commands::figures::Figures;
+use commands::Figures;
 use hyper::StatusCode;
 use node::Server;
 use std::sync::Arc;

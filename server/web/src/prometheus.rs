@@ -3,8 +3,7 @@
 //! The crates for this format choose the names and suffixes of metrics themselves, so they cannot produce those of
 //! redis_exporter.
 
-use commands::figures::declare::{Figure, Group, InPrometheus, MetricKind, Value, View};
-use commands::figures::values::Total;
+use commands::{Figure, Group, InPrometheus, MetricKind, Total, Value, View};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};

@@ -22,6 +22,8 @@ const ROOTS: &[&str] = &[
     "tools/top/src/lib.rs",
     "server/transport/src/lib.rs",
     "server/lua/src/lib.rs",
+    "server/session/src/lib.rs",
+    "server/store/src/lib.rs",
     "server/node/src/lib.rs",
     "server/sentinel/src/lib.rs",
     "server/commands/src/lib.rs",
@@ -35,9 +37,10 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// The modules that a file uses with a path that begins with `crate::`. Ignores comments.
+/// The modules that a file uses with a path that begins with `crate::`. Ignores comments and unit tests.
 fn used_modules(text: &str) -> BTreeSet<String> {
-    let code: Vec<&str> = text.lines().filter_map(|line| line.split("//").next()).collect();
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    let code: Vec<&str> = lines.filter_map(|line| line.split("//").next()).collect();
     let code = code.join("\n");
     let mut names = BTreeSet::new();
     for rest in code.split("crate::").skip(1) {
@@ -65,6 +68,14 @@ fn used_modules(text: &str) -> BTreeSet<String> {
     names
 }
 
+/// The module from which a root file re-exports `name`.
+fn exporter<'t>(root: &'t str, name: &str) -> Option<&'t str> {
+    root.split("pub use ").skip(1).find_map(|rest| {
+        let (module, names) = rest.split_once(';')?.0.split_once("::")?;
+        names.split(['{', ',', ':']).any(|item| first_name(item.trim()) == name).then_some(module)
+    })
+}
+
 fn first_name(path: &str) -> String {
     path.chars().take_while(|&c| c.is_ascii_alphanumeric() || c == '_').collect()
 }
@@ -79,7 +90,10 @@ fn a_module_uses_only_the_modules_above_it() {
         let order: Vec<&str> =
             lines.filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';')).collect();
         assert!(order.len() > 1, "{}: only {} modules were found", root.display(), order.len());
-        let place = |name: &str| order.iter().position(|module| *module == name);
+        let place = |name: &str| {
+            let name = if order.contains(&name) { name } else { exporter(&text, name)? };
+            order.iter().position(|module| *module == name)
+        };
         let folder = root.parent().expect("a folder");
         for path in files(folder).iter().filter(|path| path.extension().is_some_and(|end| end == "rs")) {
             let inside = path.strip_prefix(folder).expect("it was found there").with_extension("");
@@ -97,4 +111,13 @@ fn modules_are_found_in_paths_and_groups() {
     let text = "use crate::a::{X, Y};\nuse crate::{b::{self, Z}, c};\n// crate::d\nfn f() { crate::e::g() }";
     let expected: BTreeSet<String> = ["a", "b", "c", "e"].map(str::to_owned).into();
     assert_eq!(used_modules(text), expected);
+}
+
+#[test]
+fn a_re_export_counts_for_its_module() {
+    let root = "pub use a::X;\npub use b::{\n    XY, Z,\n};\npub struct Own;";
+    assert_eq!(
+        ["X", "XY", "Z", "Own"].map(|name| exporter(root, name)),
+        [Some("a"), Some("b"), Some("b"), None]
+    );
 }

@@ -163,7 +163,7 @@ fn acl_users(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn acl_whoami(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.reply.bulk_or_null(cx.session.user.as_ref().map(|user| &*user.name));
+    cx.reply.bulk_or_null(cx.session.user().map(|user| &*user.name));
     Ok(())
 }
 
@@ -511,11 +511,11 @@ pub fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     let server = cx.server.clone();
     cx.session.refresh_rights(&server.acl);
     if receives_forbidden_data(cx.session) {
-        cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        cx.session.close_after_reply();
     }
     cx.each_other_client(proof, |thread, conn| {
-        conn.session.refresh_rights(&server.acl);
-        if receives_forbidden_data(&conn.session) {
+        conn.session_mut().refresh_rights(&server.acl);
+        if receives_forbidden_data(conn.session()) {
             server.data.close_asap(proof, thread, conn);
         }
     });
@@ -530,12 +530,11 @@ fn receives_forbidden_data(session: &Session) -> bool {
         let argv: ArgVec = argv.iter().copied().collect();
         command.is_none_or(|command| {
             session
-                .user
-                .as_ref()
+                .user()
                 .is_none_or(|user| user.check(command, argv.as_argv(), DatabaseScope::FIRST).is_ok())
         })
     };
-    let is_broadcast = session.tracking.as_ref().is_some_and(|tracking| tracking.is_broadcast);
+    let is_broadcast = session.tracking().is_some_and(|tracking| tracking.is_broadcast);
     session.is(SessionFlags::RESTRICTED)
         && (session.is(SessionFlags::MONITOR) && !may_run("monitor", &[b"monitor"])
             || is_broadcast && !may_run("tracking", &[b"client", b"tracking", b"on"]))
@@ -547,11 +546,11 @@ fn disconnect_users(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, removed: &[Arc<U
     let is_removed = |session: &Session| removed.iter().any(|user| session.is_user(user));
     if is_removed(cx.session) {
         // The session keeps its user, so that the rest of a transaction does not get the rights of the default user.
-        cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        cx.session.close_after_reply();
     }
     cx.each_other_client(proof, |thread, conn| {
-        if is_removed(&conn.session) {
-            conn.session.log_out(&server.acl);
+        if is_removed(conn.session()) {
+            conn.session_mut().log_out(&server.acl);
             server.data.close_asap(proof, thread, conn);
         }
     });
@@ -576,7 +575,7 @@ fn disconnect_forbidden_subscribers(
         return;
     }
     let has_forbidden_subscription = |session: &Session| {
-        let Some(subscriptions) = session.subscriptions.as_ref().filter(|_| session.is_user(user)) else {
+        let Some(subscriptions) = session.subscriptions().filter(|_| session.is_user(user)) else {
             return false;
         };
         SubscriptionKind::ALL.into_iter().any(|kind| {
@@ -587,10 +586,10 @@ fn disconnect_forbidden_subscribers(
     };
     let server = cx.server.clone();
     if has_forbidden_subscription(cx.session) {
-        cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        cx.session.close_after_reply();
     }
     cx.each_other_client(proof, |thread, conn| {
-        if has_forbidden_subscription(&conn.session) {
+        if has_forbidden_subscription(conn.session()) {
             server.data.close_asap(proof, thread, conn);
         }
     });

@@ -1,6 +1,6 @@
 //! CLUSTER and its subcommands, and CLUSTERSCAN.
 
-pub mod arguments;
+pub(crate) mod arguments;
 mod keys;
 mod machine;
 mod members;

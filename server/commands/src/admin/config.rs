@@ -1,7 +1,7 @@
 //! CONFIG and its subcommands.
 
 mod apply;
-pub mod search;
+pub(crate) mod search;
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -158,9 +158,9 @@ fn failed(name: &[u8], reason: &str) -> ReplyError {
 fn config_resetstat(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.stats.reset();
     cx.server.acl.users().iter().for_each(|user| user.usage.totals.reset());
-    cx.server.data.eviction.reset();
-    cx.server.data.defrag.reset();
-    cx.server.client_memory.evicted.store(0, Ordering::Relaxed);
+    cx.server.data.eviction().reset();
+    cx.server.data.defrag().reset();
+    cx.server.client_memory.reset_stats();
     cx.server.scripts.cache.evicted.store(0, Ordering::Relaxed);
     let disk = &cx.server.disk;
     for counter in [&disk.saves.saves, &disk.aof.rewrites, &disk.aof.delayed_syncs] {

@@ -164,7 +164,7 @@ fn cluster_link(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn change_repl_id(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     os::log::notice("Changing replication IDs after receiving DEBUG change-repl-id");
-    cx.server.data.history.begin(os::random::hex(40));
+    cx.server.data.history().begin(os::random::hex(40));
     cx.reply.ok();
     Ok(())
 }
@@ -181,7 +181,7 @@ fn config_rewrite_force_all(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult 
 fn dataset_digest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     // Otherwise, the slots that this command has locked so far would be locked twice.
     cx.keys.unlock();
-    cx.reply.simple(&digest::of_dataset(&cx.server.data.keyspace).to_string());
+    cx.reply.simple(&digest::of_dataset(cx.server.data.keyspace()).to_string());
     Ok(())
 }
 
@@ -396,7 +396,7 @@ fn sleep(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// DEBUG REPLICATE: sends a command to replicas without running it here.
 fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let words: Vec<&[u8]> = args.argv().tail(args.position()).iter().collect();
-    cx.keys.effects.rewrite(cx.session.db, &words);
+    cx.keys.effects.rewrite(cx.session.db(), &words);
     cx.reply.ok();
     Ok(())
 }
@@ -431,7 +431,7 @@ fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         os::log::warning(&format!("DEBUG RELOAD: {text}"));
         ReplyError::fixed("ERR Error trying to load the RDB dump, check server logs.")
     })?;
-    cx.keys.effects.ready = server.data.waiters.keys().into();
+    cx.keys.effects.ready = server.data.waiters().keys().into();
     os::log::notice("DB reloaded by DEBUG RELOAD");
     cx.reply.ok();
     Ok(())
@@ -445,7 +445,7 @@ fn loadaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         os::log::warning(&format!("DEBUG LOADAOF: {text}"));
         ReplyError::fixed("ERR Error trying to load the AOF files, check server logs.")
     })?;
-    cx.keys.effects.ready = server.data.waiters.keys().into();
+    cx.keys.effects.ready = server.data.waiters().keys().into();
     os::log::notice("Append Only File loaded by DEBUG LOADAOF");
     cx.reply.ok();
     Ok(())
@@ -453,7 +453,7 @@ fn loadaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 /// Removes all keys, indexes and functions. Nothing is logged, because the same data is loaded afterwards.
 fn empty(cx: &mut Cx<'_>) {
-    cx.server.data.indexes.clear();
+    cx.server.data.indexes().clear();
     for db in 0..cx.settings.databases {
         store::lazyfree::drop_tables(cx.keys.take_all(cx.proof(), db));
     }
@@ -486,7 +486,7 @@ fn table_stats(elements: usize) -> String {
 }
 
 fn htstats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let db = usize::try_from(args.i64()?).ok().and_then(|index| cx.server.data.keyspace.db(index));
+    let db = usize::try_from(args.i64()?).ok().and_then(|index| cx.server.data.keyspace().db(index));
     let db = db.ok_or(ReplyError::fixed("ERR Out of range database"))?;
     let text =
         format!("[Dictionary HT]\n{}[Expires HT]\n{}", table_stats(db.len()), table_stats(db.expires()));

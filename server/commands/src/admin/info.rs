@@ -96,7 +96,7 @@ pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> R
         None => {
             section.names[0] != "sentinel"
                 && (section.names[0] != "migration" || cx.server.migrations.is_some())
-                && (section.names[0] != "search" || cx.server.data.indexes.is_any())
+                && (section.names[0] != "search" || cx.server.data.indexes().is_any())
         }
     };
     for section in SECTIONS.iter().filter(exists).filter(is_shown) {

@@ -33,8 +33,8 @@ fn number(reply: &mut Reply<'_>, name: &str, n: f64) {
 
 fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let usage = Usage::now(cx.server);
-    let dbs: Vec<_> = cx.server.data.keyspace.dbs().iter().filter(|db| !db.is_empty()).collect();
-    let keys = cx.server.data.keyspace.len() as u64;
+    let dbs: Vec<_> = cx.server.data.keyspace().dbs().iter().filter(|db| !db.is_empty()).collect();
+    let keys = cx.server.data.keyspace().len() as u64;
     let replicas = usage.replicas;
     let (scripts, functions) = (cx.server.scripts.cache.bytes(), functions_bytes(&cx.server.scripts));
     let reply = &mut cx.reply;

@@ -1,19 +1,19 @@
 //! Commands for operators: ACL, CLUSTER, CONFIG, DEBUG, INFO.
 
-pub mod acl;
-pub mod cluster;
-pub mod commandlog;
-pub mod config;
-pub mod debug;
-pub mod digest;
-pub mod hotkeys;
-pub mod info;
-pub mod introspection;
-pub mod latency;
-pub mod memory;
-pub mod persistence;
-pub mod replication;
-pub mod restore_state;
-pub mod sentinel;
-pub mod server;
-pub mod slot_sync;
+pub(crate) mod acl;
+pub(crate) mod cluster;
+pub(crate) mod commandlog;
+pub(crate) mod config;
+pub(crate) mod debug;
+mod digest;
+pub(crate) mod hotkeys;
+mod info;
+pub(crate) mod introspection;
+pub(crate) mod latency;
+pub(crate) mod memory;
+pub(crate) mod persistence;
+pub(crate) mod replication;
+pub(crate) mod restore_state;
+pub(crate) mod sentinel;
+pub(crate) mod server;
+pub(crate) mod slot_sync;

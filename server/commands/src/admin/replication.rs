@@ -27,12 +27,12 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         if cx.session.is(SessionFlags::SENTINEL) {
             // The Sentinels have elected a server that is a master already.
-            server.data.history.settle();
+            server.data.history().settle();
         } else {
             server.replication.forget_former_masters();
         }
         server.replication.watched().inspect(|watched| watched.role_was_set());
-        cx.keys.effects.logged = server.data.log.is_active();
+        cx.keys.effects.logged = server.data.log().is_active();
         cx.reply.ok();
         return Ok(());
     }
@@ -77,26 +77,26 @@ fn sync(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let replid = args.bytes()?;
     let offset = args.i64().inspect_err(|_| {
-        let label = replication::replica_label(cx.session.replica.as_deref(), &cx.session.peer);
+        let label = replication::replica_label(cx.session.replica(), cx.session.peer());
         log::warning(&format!("Replica {label} asks for synchronization but with a wrong offset"));
     })?;
     if args.flag("FAILOVER") {
         promote_for_failover(cx, replid)?;
     }
     check_can_sync(cx)?;
-    if cx.server.replication.will_reach(&cx.server.data.log, replid, offset) {
+    if cx.server.replication.will_reach(cx.server.data.log(), replid, offset) {
         // The replica has received more from its last master than this node has. This node will soon catch
         // up, which is faster than a full resynchronization.
         return Err(ReplyError::fixed(
             "NOMASTERLINK Can't PSYNC yet: this replica is behind the offset asked for",
         ));
     }
-    let handshake = cx.session.replica.get_or_insert_default().clone();
-    let label = replication::replica_label(Some(&handshake), &cx.session.peer);
+    let handshake = cx.session.handshake().clone();
+    let label = replication::replica_label(Some(&handshake), cx.session.peer());
     log::notice(&format!("Replica {label} asks for synchronization"));
     let server = cx.server;
     if let Some(cursor) = server.replication.partial_resync(&handshake, &label, replid, offset) {
-        let history = server.data.history.ids();
+        let history = server.data.history().ids();
         if handshake.psync2 {
             cx.reply.simple(&format!("CONTINUE {}", history.replid));
         } else {
@@ -106,9 +106,9 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         log::notice(&format!(
             "Partial resynchronization request from {label} accepted. Sending {} bytes of backlog starting from \
              offset {offset}.",
-            server.data.log.end() as i64 + 1 - offset
+            server.data.log().end() as i64 + 1 - offset
         ));
-        cx.session.request = Some(Box::new(Request::Feed(cursor)));
+        cx.session.ask(Request::Feed(cursor));
         return Ok(());
     }
     check_role_is_known(cx, &label)?;
@@ -118,7 +118,7 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     check_readable(cx)?;
     if replid != b"?" {
         server.stats.sync_partial_err.fetch_add(1, Ordering::Relaxed);
-        let history = server.data.history.ids();
+        let history = server.data.history().ids();
         let asked = String::from_utf8_lossy(replid);
         log::notice(&if asked == history.replid || asked == history.replid2 {
             format!(
@@ -160,15 +160,15 @@ fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
 
 /// Refuses a full sync that would be in vain. After this error, a replica keeps its data, logs the text and tries again.
 fn check_readable(cx: &Cx<'_>) -> HandlerResult {
-    let Some(said) = cx.session.replica.as_deref() else { return Ok(()) };
-    let admitted = cx.server.replication.admit_full_sync(said, &cx.session.peer);
+    let Some(said) = cx.session.replica() else { return Ok(()) };
+    let admitted = cx.server.replication.admit_full_sync(said, cx.session.peer());
     admitted.map_err(|why| ReplyError::new(format!("NOMASTERLINK Can't SYNC: {why}")))
 }
 
 fn full_sync(cx: &mut Cx<'_>, expects_fullresync: bool) {
     cx.server.stats.sync_full.fetch_add(1, Ordering::Relaxed);
-    let needs_length = !cx.session.replica.as_deref().is_some_and(|said| said.eof);
-    cx.session.request = Some(Box::new(Request::FullSync { needs_length, expects_fullresync }));
+    let needs_length = !cx.session.replica().is_some_and(|said| said.eof);
+    cx.session.ask(Request::FullSync { needs_length, expects_fullresync });
 }
 
 /// PSYNC with FAILOVER: makes this replica the master, because its master asks it to.
@@ -178,7 +178,7 @@ fn promote_for_failover(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     if !server.data.is_replica() {
         return Err(ReplyError::fixed("ERR PSYNC FAILOVER can't be sent to a master."));
     }
-    if !replid.eq_ignore_ascii_case(server.data.history.ids().replid.as_bytes()) {
+    if !replid.eq_ignore_ascii_case(server.data.history().ids().replid.as_bytes()) {
         return Err(ReplyError::fixed("ERR PSYNC FAILOVER replid must match my replid."));
     }
     server.replication.promote(cx.proof());
@@ -261,18 +261,18 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     }
     // A full sync is about to replace the dataset.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
-        && cx.session.replica.as_deref().is_some_and(|said| said.snapshot_only && said.accepts_stale);
+        && cx.session.replica().is_some_and(|said| said.snapshot_only && said.accepts_stale);
     if cx.server.replication.is_link_down() && !may_be_stale {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
     let is_backup = |said: &ReplicaHandshake| said.snapshot_only && !said.functions_only;
-    if cx.session.replica.as_deref().is_some_and(is_backup) && cx.server.data.restore.note().is_some() {
+    if cx.session.replica().is_some_and(is_backup) && cx.server.data.restore().note().is_some() {
         return Err(ReplyError::fixed(
             "RESTORING A restore is unfinished, so a backup would lack keys. Finish it, or run 'balas restore --abandon'",
         ));
     }
     let is_filtered = |said: &ReplicaHandshake| said.functions_only && !said.eof;
-    if cx.session.replica.as_deref().is_some_and(is_filtered) {
+    if cx.session.replica().is_some_and(is_filtered) {
         return Err(ReplyError::fixed("ERR Filtered replica requires EOF capability"));
     }
     Ok(())
@@ -292,15 +292,14 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             if cx.session.is(SessionFlags::REPLICA)
                 && let Some(offset) = parse_u64(value)
             {
-                cx.session.request =
-                    Some(Box::new(Request::Ack { offset, on_disk, safe: safe.unwrap_or(offset) }));
+                cx.session.ask(Request::Ack { offset, on_disk, safe: safe.unwrap_or(offset) });
             }
             return Ok(());
         }
         if is("getack") {
             if cx.session.is(SessionFlags::MASTER) {
                 cx.reply.out.extend_from_slice(&cx.server.replication.answer_getack());
-                cx.session.request = Some(Box::new(Request::AckMaster));
+                cx.session.ask(Request::AckMaster);
             }
             return Ok(());
         }
@@ -308,7 +307,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return report_history(cx, value);
         }
         if is("present") {
-            let address = replication::replica_label(cx.session.replica.as_deref(), &cx.session.peer);
+            let address = replication::replica_label(cx.session.replica(), cx.session.peer());
             cx.server.replication.note_present(&address, &String::from_utf8_lossy(value));
             continue;
         }
@@ -318,7 +317,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if is("backup-time") {
             return backup_time(cx, value);
         }
-        let handshake = cx.session.replica.get_or_insert_default();
+        let handshake = cx.session.handshake();
         if is("listening-port") {
             let port = parse_i64(value).and_then(|port| u16::try_from(port).ok());
             handshake.listening_port = port.ok_or(ReplyError::NOT_INTEGER)?;
@@ -350,7 +349,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// REPLCONF HISTORY: tells a replica who this node is, and the lineage of its dataset.
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
-    let address = replication::replica_label(cx.session.replica.as_deref(), &cx.session.peer);
+    let address = replication::replica_label(cx.session.replica(), cx.session.peer());
     cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
     if cx.batch.loading != Loading::No {
         return Err(ReplyError::LOADING);
@@ -366,7 +365,7 @@ fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
 fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let timeout_ms = parse_i64(value).filter(|ms| (0..=replication::BACKUP_PAUSE_MAX_MS).contains(ms));
     let timeout_ms = timeout_ms.ok_or(ReplyError::TIMEOUT_NOT_INTEGER)?;
-    let (server, client) = (cx.server, cx.session.id);
+    let (server, client) = (cx.server, cx.session.id());
     if timeout_ms == 0 {
         cx.reply.integer(server.replication.end_backup_pause(client).into());
         return Ok(());
@@ -387,8 +386,8 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
         return Err(ReplyError::fixed("TRYAGAIN Writes are already paused for a backup"));
     }
     cx.reply.array(2);
-    cx.reply.text(&server.data.history.ids().replid);
-    cx.reply.integer(server.data.log.end() as i64);
+    cx.reply.text(&server.data.history().ids().replid);
+    cx.reply.integer(server.data.log().end() as i64);
     Ok(())
 }
 
@@ -442,13 +441,13 @@ fn role(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         reply.text(&host);
         reply.integer(i64::from(port));
         reply.text(replication.link_state().into_str());
-        reply.integer(if replication.is_link_up() { server.data.log.end() as i64 } else { -1 });
+        reply.integer(if replication.is_link_up() { server.data.log().end() as i64 } else { -1 });
         return Ok(());
     }
     let replicas: Vec<_> = replication.replicas().into_iter().filter(|replica| replica.is_online()).collect();
     reply.array(3);
     reply.text("master");
-    reply.integer(server.data.log.end() as i64);
+    reply.integer(server.data.log().end() as i64);
     reply.array(replicas.len());
     for replica in replicas {
         reply.array(3);
@@ -469,7 +468,7 @@ fn wait(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let replicas = args.i64()?;
     let deadline_ms = wait_deadline_ms(cx, args)?;
-    let offset = cx.session.last_write_offset;
+    let offset = cx.session.last_write_offset();
     let acked = cx.server.replication.acked_by(offset);
     if acked as i64 >= replicas || cx.in_transaction {
         cx.reply.integer(acked as i64);
@@ -489,7 +488,7 @@ fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, d
     if !cx.batch.writes_paused {
         cx.server.replication.request_acks();
     }
-    let offset = cx.session.last_write_offset;
+    let offset = cx.session.last_write_offset();
     cx.wait = Some(Wait::Replicas {
         replicas: replicas.max(0) as usize,
         offset,
@@ -517,7 +516,7 @@ fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if own > 0 && !cx.settings.appendonly {
         return Err(replication::no_aof());
     }
-    let offset = cx.session.last_write_offset;
+    let offset = cx.session.last_write_offset();
     let (own_synced, replicas_synced) = cx.server.replication.on_disks(offset);
     if own_synced as i64 >= own && replicas_synced as i64 >= replicas || cx.in_transaction {
         replication::reply_on_disks(&mut cx.reply, own_synced, replicas_synced);

@@ -6,6 +6,7 @@ use crate::exec::rights;
 use os::log;
 use persistence::aof::wrapped;
 use protocol::ArgVec;
+use session::ClientMode;
 use store::{Restore, Unsaved};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
@@ -22,7 +23,7 @@ fn can_log_note() -> bool {
 }
 
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let note = cx.server.data.restore.note();
+    let note = cx.server.data.restore().note();
     if note.is_none() && !can_log_note() {
         return Err(ReplyError::fixed("ERR The state of a restore needs EVAL, which is renamed"));
     }
@@ -39,18 +40,18 @@ fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn claim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (run, bytes) = (text(args)?, args.u64()?);
-    let claimed = cx.server.data.restore.claim(cx.session.id, run, bytes, cx.settings);
+    let claimed = cx.server.data.restore().claim(cx.session.id(), run, bytes, cx.settings);
     claimed.map_err(|other| {
         ReplyError::new(format!("RESTORING Another restore is running, as client {other}"))
     })?;
-    cx.session.flags.insert(SessionFlags::RESTORES);
+    cx.session.switch(ClientMode::Restores, true);
     cx.reply.ok();
     Ok(())
 }
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (note, restore) = (text(args)?, &cx.server.data.restore);
-    if !cx.session.must_obey() && !restore.is_claimed_by(cx.session.id) {
+    let (note, restore) = (text(args)?, cx.server.data.restore());
+    if !cx.session.must_obey() && !restore.is_claimed_by(cx.session.id()) {
         return Err(ReplyError::fixed("ERR The restore was abandoned, or this client has not claimed it"));
     }
     if restore.set_note(note) && !cx.session.is(SessionFlags::AOF_REPLAY) {
@@ -66,7 +67,7 @@ fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         check_may_claim(cx)?;
     }
     if cx.session.is(SessionFlags::AOF_REPLAY) {
-        cx.server.data.restore.replace(None);
+        cx.server.data.restore().replace(None);
     } else if remove_note(cx) || can_log_note() {
         // A replica can have a note that its master lacks, after a failover to a version that has skipped it.
         propagate(cx, None);
@@ -85,8 +86,9 @@ pub(super) fn abandon(cx: &mut Cx<'_>) {
 /// Returns whether there was one.
 fn remove_note(cx: &Cx<'_>) -> bool {
     let data = &cx.server.data;
-    let had_note =
-        data.restore.end(cx.session.id, Unsaved { changes: data.changes(), log_offset: data.log.end() });
+    let had_note = data
+        .restore()
+        .end(cx.session.id(), Unsaved { changes: data.changes(), log_offset: data.log().end() });
     if had_note {
         log::notice("The restore has ended.");
     }
@@ -102,7 +104,7 @@ fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
 
 fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {
     cx.keys.effects.dirty += 1;
-    cx.keys.effects.rewrite(cx.session.db, &wrapped::restore_note(note));
+    cx.keys.effects.rewrite(cx.session.db(), &wrapped::restore_note(note));
 }
 
 fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {

@@ -75,10 +75,10 @@ fn shutdown(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         (_, true) => SaveMode::No,
         _ => SaveMode::IfConfigured,
     };
-    if cx.server.data.busy.is_any() && how.saving != SaveMode::No {
-        return Err(cx.server.data.busy.refusal());
+    if cx.server.data.busy().is_any() && how.saving != SaveMode::No {
+        return Err(cx.server.data.busy().refusal());
     }
-    cx.server.shutdown.ask(how, Some(cx.session.id));
+    cx.server.shutdown.ask(how, Some(cx.session.id()));
     cx.wait = Some(Wait::SHUTDOWN);
     Ok(())
 }

@@ -20,7 +20,7 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let at = words.iter().position(|word| word.eq_ignore_ascii_case(name.as_bytes()));
         at.map_or(&[][..], |at| &words[at + 1..])
     };
-    let imports = &cx.server.data.imports;
+    let imports = cx.server.data.imports();
     match (after("NAME").first(), after("ASM-TASK").first()) {
         (Some(name), _) if is("ESTABLISH") => {
             let ranges = after("SLOTSRANGE")
@@ -38,7 +38,7 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Deletes the keys of slots outside a cluster, where other slots are in the same tables.
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
-    let (keyspace, selected) = (&cx.server.data.keyspace, cx.keys.db);
+    let (keyspace, selected) = (cx.server.data.keyspace(), cx.keys.db);
     for db in keyspace.dbs() {
         cx.keys.db = db.index();
         for first in keyspace.used_slots(&[db.index()]) {
@@ -67,7 +67,7 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // Each deletion is logged as DEL, which all replicas have.
     cx.keys.unlock();
-    let keys_before = cx.server.data.keyspace.len();
+    let keys_before = cx.server.data.keyspace().len();
     if cx.settings.cluster_enabled {
         for slot in slots {
             cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(Some(slot)));
@@ -76,7 +76,7 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         trim_partitions(cx, &slots);
     }
-    cx.keys.effects.dirty += keys_before.saturating_sub(cx.server.data.keyspace.len()) as u64;
+    cx.keys.effects.dirty += keys_before.saturating_sub(cx.server.data.keyspace().len()) as u64;
     cx.keys.effects.keep_out_of_log();
     cx.reply.ok();
     Ok(())

@@ -1,12 +1,15 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: invalidation messages for clients that cache keys.
 
 use crate::common::prelude::*;
-use session::TrackingOptions;
+use session::{TrackingOpt, TrackingOptions};
 
-/// Reads the options of CLIENT TRACKING, and the values of PREFIX.
-fn parse<'a>(cx: &mut Cx<'_>, args: &mut Args<'a>) -> Result<(TrackingOptions, Vec<&'a [u8]>), ReplyError> {
+/// Reads the options of CLIENT TRACKING. Also returns the values of PREFIX, and whether both OPTIN and OPTOUT were given.
+fn parse<'a>(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'a>,
+) -> Result<(TrackingOptions, Vec<&'a [u8]>, bool), ReplyError> {
     let mut options = TrackingOptions::default();
-    let mut prefixes = Vec::new();
+    let (mut prefixes, mut has_both) = (Vec::new(), false);
     while !args.is_empty() {
         let has_value = args.left() > 1;
         if has_value && args.flag("REDIRECT") {
@@ -17,9 +20,9 @@ fn parse<'a>(cx: &mut Cx<'_>, args: &mut Args<'a>) -> Result<(TrackingOptions, V
         } else if args.flag("BCAST") {
             options.is_broadcast = true;
         } else if args.flag("OPTIN") {
-            options.opts_in = true;
+            has_both |= options.opt.replace(TrackingOpt::In) == Some(TrackingOpt::Out);
         } else if args.flag("OPTOUT") {
-            options.opts_out = true;
+            has_both |= options.opt.replace(TrackingOpt::Out) == Some(TrackingOpt::In);
         } else if args.flag("NOLOOP") {
             options.no_loop = true;
         } else if has_value && args.flag("PREFIX") {
@@ -28,14 +31,14 @@ fn parse<'a>(cx: &mut Cx<'_>, args: &mut Args<'a>) -> Result<(TrackingOptions, V
             return Err(ReplyError::SYNTAX);
         }
     }
-    Ok((options, prefixes))
+    Ok((options, prefixes, has_both))
 }
 
 /// Returns a connected client's id and thread, for REDIRECT.
 fn redirect_target(cx: &mut Cx<'_>, id: i64) -> Result<(u64, usize), ReplyError> {
-    let mut found = (cx.session.id as i64 == id).then_some(cx.session.thread);
+    let mut found = (cx.session.id() as i64 == id).then_some(cx.session.thread());
     cx.each_other_client(cx.proof(), |thread, conn| {
-        if conn.session.id as i64 == id {
+        if conn.session().id() as i64 == id {
             found = Some(thread);
         }
     });
@@ -45,16 +48,16 @@ fn redirect_target(cx: &mut Cx<'_>, id: i64) -> Result<(u64, usize), ReplyError>
 
 fn tracking(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let switch = args.bytes()?;
-    let (mut options, prefixes) = parse(cx, args)?;
+    let (mut options, prefixes, has_both) = parse(cx, args)?;
     if switch.eq_ignore_ascii_case(b"on") {
-        check_options(cx.session.tracking.as_deref(), &options, &prefixes)?;
+        check_options(cx.session.tracking(), &options, &prefixes, has_both)?;
         if options.is_broadcast && prefixes.is_empty() {
             options.prefixes.push(Box::default());
         }
         options.prefixes.extend(prefixes.into_iter().map(Box::from));
-        cx.server.data.tracking.begin(&cx.server.mailboxes, cx.session, options);
+        cx.server.data.tracking().begin(&cx.server.mailboxes, cx.session, options);
     } else if switch.eq_ignore_ascii_case(b"off") {
-        cx.server.data.tracking.end(cx.session);
+        cx.server.data.tracking().end(cx.session);
     } else {
         return Err(ReplyError::SYNTAX);
     }
@@ -67,6 +70,7 @@ fn check_options(
     current: Option<&TrackingOptions>,
     options: &TrackingOptions,
     prefixes: &[&[u8]],
+    has_both: bool,
 ) -> HandlerResult {
     let fail = |text| Err(ReplyError::fixed(text));
     if !options.is_broadcast && !prefixes.is_empty() {
@@ -78,16 +82,13 @@ fn check_options(
              with a different mode.",
         );
     }
-    if options.is_broadcast && (options.opts_in || options.opts_out) {
+    if options.is_broadcast && options.opt.is_some() {
         return fail("ERR OPTIN and OPTOUT are not compatible with BCAST");
     }
-    if options.opts_in && options.opts_out {
+    if has_both {
         return fail("ERR You can't specify both OPTIN mode and OPTOUT mode");
     }
-    let switches = |current: &TrackingOptions| {
-        options.opts_in && current.opts_out || options.opts_out && current.opts_in
-    };
-    if current.is_some_and(switches) {
+    if current.and_then(|current| current.opt).zip(options.opt).is_some_and(|(old, new)| old != new) {
         return fail(
             "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it \
              with a different mode.",
@@ -112,19 +113,19 @@ fn overlapping(prefix: &[u8], which: &[u8], other: &[u8]) -> ReplyError {
 }
 
 fn caching(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let Some(options) = &mut cx.session.tracking else {
+    let Some(options) = cx.session.tracking() else {
         return Err(ReplyError::fixed(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
         ));
     };
     if args.flag("YES") {
-        if !options.opts_in {
+        if options.opt != Some(TrackingOpt::In) {
             return Err(ReplyError::fixed(
                 "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
             ));
         }
     } else if args.flag("NO") {
-        if !options.opts_out {
+        if options.opt != Some(TrackingOpt::Out) {
             return Err(ReplyError::fixed(
                 "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
             ));
@@ -132,7 +133,7 @@ fn caching(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         return Err(ReplyError::SYNTAX);
     }
-    options.caching = true;
+    cx.session.begin_caching();
     cx.reply.ok();
     Ok(())
 }
@@ -144,16 +145,16 @@ fn getredir(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn trackinginfo(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let redirect = session::redirect(cx.session);
-    let options = cx.session.tracking.as_deref();
+    let options = cx.session.tracking();
     let has = |f: fn(&TrackingOptions) -> bool| options.is_some_and(f);
     let flags = [
         ("on", options.is_some()),
         ("off", options.is_none()),
         ("bcast", has(|w| w.is_broadcast)),
-        ("optin", has(|w| w.opts_in)),
-        ("caching-yes", has(|w| w.opts_in && w.caching)),
-        ("optout", has(|w| w.opts_out)),
-        ("caching-no", has(|w| w.opts_out && w.caching)),
+        ("optin", has(|w| w.opt == Some(TrackingOpt::In))),
+        ("caching-yes", has(|w| w.opt == Some(TrackingOpt::In) && w.caching)),
+        ("optout", has(|w| w.opt == Some(TrackingOpt::Out))),
+        ("caching-no", has(|w| w.opt == Some(TrackingOpt::Out) && w.caching)),
         ("noloop", has(|w| w.no_loop)),
         ("broken_redirect", has(|w| w.is_redirect_broken)),
     ];

@@ -5,16 +5,16 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use os::clock;
 use protocol::number::parse_i64;
-use session::{Conn, HoldOwner, Mail, PauseScope, Wait};
+use session::{ClientMode, Conn, HoldOwner, Mail, PauseScope, ReplyMode, Wait};
 use store::error_reply;
 
 fn client_id(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.reply.integer(cx.session.id as i64);
+    cx.reply.integer(cx.session.id() as i64);
     Ok(())
 }
 
 fn client_getname(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    match cx.session.name.as_str() {
+    match cx.session.name() {
         "" => cx.reply.null(),
         name => cx.reply.text(name),
     }
@@ -29,8 +29,7 @@ pub fn check_name(name: &[u8]) -> HandlerResult {
 }
 
 pub fn set_name(cx: &mut Cx<'_>, name: &[u8]) {
-    cx.session.name = String::from_utf8_lossy(name).into_owned();
-    cx.session.recognize_sentinel();
+    cx.session.rename(String::from_utf8_lossy(name).into_owned());
     if cx.session.is(SessionFlags::SENTINEL) {
         cx.server.replication.watched().inspect(|watched| watched.link_opened(cx.session));
     }
@@ -60,29 +59,30 @@ fn client_setinfo(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::new(text));
     }
     let value = String::from_utf8_lossy(value).into_owned();
-    *(if field == "lib-name" { &mut cx.session.lib_name } else { &mut cx.session.lib_version }) = value;
+    if field == "lib-name" {
+        cx.session.set_lib_name(value)
+    } else {
+        cx.session.set_lib_version(value)
+    }
     cx.reply.ok();
     Ok(())
 }
 
 fn client_reply(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let flags = &mut cx.session.flags;
     if args.flag("ON") {
-        flags.remove(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP | SessionFlags::REPLY_SKIP_NEXT);
+        cx.session.set_reply_mode(ReplyMode::On);
         cx.reply.ok();
     } else if args.flag("OFF") {
-        flags.insert(SessionFlags::REPLY_OFF);
+        cx.session.set_reply_mode(ReplyMode::Off);
     } else if args.flag("SKIP") {
-        if !flags.contains(SessionFlags::REPLY_OFF) {
-            flags.insert(SessionFlags::REPLY_SKIP_NEXT);
-        }
+        cx.session.set_reply_mode(ReplyMode::Skip);
     } else {
         return Err(ReplyError::SYNTAX);
     }
     Ok(())
 }
 
-fn client_switch(cx: &mut Cx<'_>, args: &mut Args<'_>, flag: SessionFlags) -> HandlerResult {
+fn client_switch(cx: &mut Cx<'_>, args: &mut Args<'_>, mode: ClientMode) -> HandlerResult {
     let on = if args.flag("ON") {
         true
     } else if args.flag("OFF") {
@@ -90,23 +90,23 @@ fn client_switch(cx: &mut Cx<'_>, args: &mut Args<'_>, flag: SessionFlags) -> Ha
     } else {
         return Err(ReplyError::SYNTAX);
     };
-    cx.session.flags.set(flag, on);
+    cx.session.switch(mode, on);
     cx.reply.ok();
     Ok(())
 }
 
 fn client_no_evict(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    client_switch(cx, args, SessionFlags::NO_EVICT)
+    client_switch(cx, args, ClientMode::NoEvict)
 }
 
 fn client_no_touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    client_switch(cx, args, SessionFlags::NO_TOUCH)
+    client_switch(cx, args, ClientMode::NoTouch)
 }
 
 /// CLIENT CAPA. Unknown capabilities are ignored, because they are those of later versions.
 fn client_capa(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.rest().any(|name| name.eq_ignore_ascii_case(b"redirect")) {
-        cx.session.flags.insert(SessionFlags::FOLLOWS_REDIRECTS);
+        cx.session.switch(ClientMode::FollowsRedirects, true);
     }
     cx.reply.ok();
     Ok(())
@@ -116,7 +116,7 @@ fn client_import_source(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.settings.import_mode && !args.peek().is_some_and(|word| word.eq_ignore_ascii_case(b"OFF")) {
         return Err(ReplyError::fixed("ERR Server is not in import mode"));
     }
-    client_switch(cx, args, SessionFlags::IMPORT_SOURCE)
+    client_switch(cx, args, ClientMode::ImportSource)
 }
 
 /// Fails if a subcommand has more than two arguments.
@@ -140,7 +140,7 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut unblocked = false;
     let (server, stats, proof) = (cx.server.clone(), cx.stats, cx.proof());
     cx.each_other_client(proof, |thread, conn| {
-        if conn.session.id as i64 == id {
+        if conn.session().id() as i64 == id {
             unblocked = server.data.unblock(proof, stats, conn, error.as_ref())
                 || stop_waiting_for_replicas(conn, error.as_ref(), |mail| {
                     server.mailboxes.post(thread, mail)
@@ -152,20 +152,19 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: impl Fn(Mail)) -> bool {
-    let client = conn.session.id;
-    let Some(waiting) = &mut conn.waiting else { return false };
-    let Wait::Replicas { deadline_ms, .. } = &mut waiting.wait else { return false };
-    if *deadline_ms == Some(0) {
+    let client = conn.session().id();
+    let Some(Wait::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
+    if deadline_ms == Some(0) {
         // The client has been unblocked already.
         return false;
     }
     match error {
         None => {
-            *deadline_ms = Some(0);
+            conn.expire_wait();
             post(Mail::Wake);
         }
         Some(error) => {
-            waiting.wait = Wait::Answered;
+            conn.answer_wait();
             post(Mail::unblock(client, error_reply(error)));
         }
     }
@@ -189,13 +188,13 @@ fn client_pause(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.now_ms.checked_add(timeout_ms).is_none() {
         return Err(ReplyError::TIMEOUT_OUT_OF_RANGE);
     }
-    cx.server.data.holds.hold(HoldOwner::ClientPause, scope, clock::steady_ms().saturating_add(timeout_ms));
+    cx.server.data.holds().hold(HoldOwner::ClientPause, scope, clock::steady_ms().saturating_add(timeout_ms));
     cx.reply.ok();
     Ok(())
 }
 
 fn client_unpause(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.server.data.holds.release(HoldOwner::ClientPause);
+    cx.server.data.holds().release(HoldOwner::ClientPause);
     cx.reply.ok();
     Ok(())
 }

@@ -7,12 +7,12 @@ use acl::Context;
 use command_table::secrets::{self, Secrets};
 use config::Identity;
 use protocol::{Argv, Resp};
-use session::Request;
+use session::{ClientMode, Request};
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // A slow script on another thread must show here too: monitoring and Sentinels find it in this way.
-    if cx.server.data.busy.is_any() && cx.may_wait() {
-        return Err(cx.server.data.busy.refusal());
+    if cx.server.data.busy().is_any() && cx.may_wait() {
+        return Err(cx.server.data.busy().refusal());
     }
     if cx.session.is(SessionFlags::SUBSCRIBED) && cx.reply.resp == Resp::V2 {
         // Subscribed clients expect only arrays in RESP2, like those of published messages.
@@ -74,7 +74,7 @@ fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -
         Ok(user) => user,
         Err(WrongPassword { delay_ms }) => {
             if delay_ms > 0 {
-                cx.session.request = Some(Box::new(Request::LoginFailed { delay_ms }));
+                cx.session.ask(Request::LoginFailed { delay_ms });
             }
             return Err(ReplyError::WRONG_PASS);
         }
@@ -83,14 +83,13 @@ fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -
         let text = [b"ERR max number of connections reached for user '", name, b"'"].concat();
         return Err(ReplyError::new(text));
     }
-    cx.session.password_fingerprint = Some(acl::Hash::of(password).fingerprint());
-    cx.session.request = Some(Box::new(Request::UserChanged));
+    cx.session.note_password(password);
     Ok(())
 }
 
 fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // The protocol changes only when all options are valid. Errors are still sent with the old one.
-    let mut resp = cx.session.resp;
+    let mut resp = cx.session.resp();
     if let Some(version) = args.peek() {
         resp = match args.i64() {
             Ok(2) => Resp::V2,
@@ -128,7 +127,7 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(name) = name {
         set_name(cx, name);
     }
-    cx.session.resp = resp;
+    cx.session.speak(resp);
     cx.reply.resp = resp;
     let mode = cx.server.config.mode_name();
     let role = match cx.server.sentinel {
@@ -147,7 +146,7 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.text("proto");
     cx.reply.integer(resp.number());
     cx.reply.text("id");
-    cx.reply.integer(cx.session.id as i64);
+    cx.reply.integer(cx.session.id() as i64);
     cx.reply.text("mode");
     cx.reply.text(mode);
     if let Some(role) = role {
@@ -164,32 +163,17 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn quit(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    cx.session.close_after_reply();
     cx.reply.ok();
     Ok(())
 }
 
 fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.session.multi = None;
-    cx.server.data.unwatch(cx.session);
-    cx.server.data.pubsub.forget(cx.session);
-    cx.server.data.tracking.end(cx.session);
+    cx.server.data.forget_client(cx.session);
     cx.server.monitors.remove(cx.session);
-    // Removes all other flags. RESET changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and
-    // IMPORT-SOURCE.
-    cx.server.data.restore.release(cx.session.id);
-    cx.session.flags &= SessionFlags::UNIX_SOCKET
-        | SessionFlags::TLS
-        | SessionFlags::NO_SENTINEL
-        | SessionFlags::CHANGED_CLUSTER
-        | SessionFlags::DEBUGS_ON_COPY
-        | SessionFlags::FOLLOWS_REDIRECTS
-        | SessionFlags::IMPORT_SOURCE;
-    cx.session.log_out(&cx.server.acl);
-    cx.session.request = Some(Box::new(Request::UserChanged));
-    cx.session.resp = Resp::V2;
+    cx.server.data.restore().release(cx.session.id());
+    cx.session.reset(&cx.server.acl);
     cx.reply.resp = Resp::V2;
-    cx.session.name.clear();
     cx.select(0);
     cx.reply.simple("RESET");
     Ok(())
@@ -197,21 +181,21 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn readonly(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     require_redirects(cx)?;
-    cx.session.flags.insert(SessionFlags::READONLY);
+    cx.session.switch(ClientMode::Readonly, true);
     cx.reply.ok();
     Ok(())
 }
 
 fn readwrite(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     require_redirects(cx)?;
-    cx.session.flags.remove(SessionFlags::READONLY);
+    cx.session.switch(ClientMode::Readonly, false);
     cx.reply.ok();
     Ok(())
 }
 
 fn asking(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     require_cluster_mode(cx)?;
-    cx.session.flags.insert(SessionFlags::ASKING);
+    cx.session.switch(ClientMode::Asking, true);
     cx.reply.ok();
     Ok(())
 }

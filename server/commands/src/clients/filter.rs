@@ -60,16 +60,16 @@ impl<'a> Condition<'a> {
         let is_set_to = |own: &str, wanted: &[u8]| !own.is_empty() && own.as_bytes() == wanted;
         let has_all = |own: &str, wanted: &[u8]| wanted.iter().all(|letter| own.as_bytes().contains(letter));
         match self {
-            Condition::Ids(ids) => ids.binary_search(&session.id).is_ok(),
+            Condition::Ids(ids) => ids.binary_search(&session.id()).is_ok(),
             Condition::Type(wanted) => view.client_type() == *wanted,
-            Condition::Addr(addr) => session.peer.as_bytes() == *addr,
-            Condition::LocalAddr(addr) => session.local.as_bytes() == *addr,
+            Condition::Addr(addr) => session.peer().as_bytes() == *addr,
+            Condition::LocalAddr(addr) => session.local().as_bytes() == *addr,
             Condition::Ip(ip) => ip_of(session).as_bytes() == *ip,
             Condition::User(user) => session.is_user(user),
-            Condition::Name(name) => is_set_to(&session.name, name),
-            Condition::LibName(name) => is_set_to(&session.lib_name, name),
-            Condition::LibVersion(version) => is_set_to(&session.lib_version, version),
-            Condition::Db(db) => session.db == *db,
+            Condition::Name(name) => is_set_to(session.name(), name),
+            Condition::LibName(name) => is_set_to(session.lib_name(), name),
+            Condition::LibVersion(version) => is_set_to(session.lib_version(), version),
+            Condition::Db(db) => session.db() == *db,
             Condition::Flags(letters) => has_all(&view.flags(), letters),
             Condition::Capabilities(letters) => has_all(view.capabilities(), letters),
             Condition::MinAgeSeconds(seconds) => view.age_seconds(now_ms) >= *seconds,
@@ -79,7 +79,7 @@ impl<'a> Condition<'a> {
 }
 
 fn ip_of(session: &Session) -> &str {
-    let ip = session.peer.rsplit_once(':').map_or("", |(ip, _)| ip);
+    let ip = session.peer().rsplit_once(':').map_or("", |(ip, _)| ip);
     ip.trim_start_matches('[').trim_end_matches(']')
 }
 
@@ -170,7 +170,7 @@ impl<'a> Filter<'a> {
             conditions.push((name, condition));
         }
         args.finish()?;
-        Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id), now_ms: cx.now_ms })
+        Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.now_ms })
     }
 
     /// Returns the filter for the clients with one address.
@@ -186,6 +186,6 @@ impl<'a> Filter<'a> {
         let is_met = |(name, condition): &(String, Condition<'_>)| {
             condition.holds(view, self.now_ms) != name.starts_with("NOT-")
         };
-        self.skipped != Some(view.session.id) && self.conditions.iter().all(is_met)
+        self.skipped != Some(view.session.id()) && self.conditions.iter().all(is_met)
     }
 }

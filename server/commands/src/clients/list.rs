@@ -30,7 +30,7 @@ impl Lines {
                 let start = text.len();
                 view.append_line(now_ms, identity, &mut text);
                 text.push('\n');
-                ranges.push((view.session.id, start..text.len()));
+                ranges.push((view.session.id(), start..text.len()));
             }
         });
         ranges.sort_by_key(|(id, _)| *id);
@@ -54,7 +54,7 @@ fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = match (is_by_id && cx.settings.identity == Identity::Redis, ids, filter) {
         // Redis keeps the order of the IDs, and shows a line twice if its ID is given twice.
         (true, Some(ids), _) => {
-            let lines = Lines::of(cx, |view| ids.contains(&(view.session.id as i64)));
+            let lines = Lines::of(cx, |view| ids.contains(&(view.session.id() as i64)));
             ids.iter().filter_map(|id| lines.line_of(*id)).collect()
         }
         (true, None, Err(_)) => return Err(ReplyError::fixed("ERR Invalid client ID")),
@@ -93,7 +93,7 @@ fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
         }
     });
     if filter.matches(&View::own(cx.session)) {
-        cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        cx.session.close_after_reply();
         killed += 1;
     }
     killed

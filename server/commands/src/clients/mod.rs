@@ -1,9 +1,9 @@
 //! Commands about connections: CLIENT, HELLO, MULTI, SUBSCRIBE.
 
-pub mod caching;
-pub mod client;
-pub mod connection;
+mod caching;
+pub(crate) mod client;
+pub(crate) mod connection;
 mod filter;
 mod list;
-pub mod pubsub;
-pub mod transactions;
+pub(crate) mod pubsub;
+pub(crate) mod transactions;

@@ -18,7 +18,7 @@ fn subscribe_to(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -
         return Err(ReplyError::fixed("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
     for name in args.rest() {
-        cx.server.data.pubsub.subscribe(cx.session, space, name);
+        cx.server.data.pubsub().subscribe(cx.session, space, name);
         reply_confirmation(cx, space, space.subscribed(), Some(name));
     }
     Ok(())
@@ -27,14 +27,15 @@ fn subscribe_to(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -
 fn unsubscribe_from(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> HandlerResult {
     if !args.is_empty() {
         for name in args.rest() {
-            cx.server.data.pubsub.unsubscribe(cx.session, space, name);
+            cx.server.data.pubsub().unsubscribe(cx.session, space, name);
             reply_confirmation(cx, space, space.unsubscribed(), Some(name));
         }
         return Ok(());
     }
-    let names: Vec<_> = cx.session.subscriptions.iter().flat_map(|own| own.of(space)).cloned().collect();
+    let names: Vec<_> =
+        cx.session.subscriptions().into_iter().flat_map(|own| own.of(space)).cloned().collect();
     for name in &names {
-        cx.server.data.pubsub.unsubscribe(cx.session, space, name);
+        cx.server.data.pubsub().unsubscribe(cx.session, space, name);
         reply_confirmation(cx, space, space.unsubscribed(), Some(name));
     }
     if names.is_empty() {
@@ -44,7 +45,7 @@ fn unsubscribe_from(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKin
 }
 
 fn reply_confirmation(cx: &mut Cx<'_>, space: SubscriptionKind, kind: &[u8], name: Option<&[u8]>) {
-    let count = cx.session.subscriptions.as_ref().map_or(0, |own| own.count(space));
+    let count = cx.session.subscriptions().map_or(0, |own| own.count(space));
     confirm_subscription(&mut cx.reply, kind, name, count);
 }
 
@@ -122,7 +123,7 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
         return Ok(());
     }
     let receivers =
-        cx.server.data.pubsub.address(is_shard, channel, message, &mut cx.keys.effects.deliveries);
+        cx.server.data.pubsub().address(is_shard, channel, message, &mut cx.keys.effects.deliveries);
     if is_shard && cx.settings.counts_slots() {
         let bytes = command_len([SubscriptionKind::Shard.message_kind(), channel, message].into_iter());
         cx.stats.slots()[Slot::of(channel).index()].add_traffic(0, receivers * bytes);
@@ -138,7 +139,11 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
         Some(cluster) => cluster.with(|machine, bus| machine.publish(bus, channel, message, is_shard)),
         None if goes_to_replicas(cx) => {
             let name: &[u8] = if is_shard { b"SPUBLISH" } else { b"PUBLISH" };
-            cx.keys.effects.also_for_replicas(&cx.server.data.log, cx.session.db, &[name, channel, message]);
+            cx.keys.effects.also_for_replicas(
+                cx.server.data.log(),
+                cx.session.db(),
+                &[name, channel, message],
+            );
         }
         None => {}
     }
@@ -158,14 +163,14 @@ fn goes_to_replicas(cx: &Cx<'_>) -> bool {
         // Sentinels repeat their messages. These do not wait for the end of a pause, during which the log must not grow.
         return cx.server.replication.has_replicas() && !cx.batch.writes_paused;
     }
-    cx.server.data.log.has_backlog()
+    cx.server.data.log().has_backlog()
 }
 
 fn names(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> HandlerResult {
     let pattern = args.next_opt();
     let subcommand = args.argv().get(1);
     args.finish().map_err(|_| ReplyError::subcommand_syntax(b"PUBSUB", subcommand))?;
-    let names = cx.server.data.pubsub.names(space, pattern);
+    let names = cx.server.data.pubsub().names(space, pattern);
     cx.reply.array(names.len());
     names.iter().for_each(|name| cx.reply.bulk(name));
     Ok(())
@@ -175,7 +180,7 @@ fn counts(cx: &mut Cx<'_>, args: &mut Args<'_>, space: SubscriptionKind) -> Hand
     cx.reply.array(args.left() * 2);
     for name in args.rest() {
         cx.reply.bulk(name);
-        let count = cx.server.data.pubsub.listeners(space, name);
+        let count = cx.server.data.pubsub().listeners(space, name);
         cx.reply.integer(count as i64);
     }
     Ok(())
@@ -198,7 +203,7 @@ fn shardnumsub(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn numpat(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let count = cx.server.data.pubsub.count(SubscriptionKind::Patterns);
+    let count = cx.server.data.pubsub().count(SubscriptionKind::Patterns);
     cx.reply.integer(count as i64);
     Ok(())
 }

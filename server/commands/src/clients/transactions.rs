@@ -4,33 +4,30 @@ use crate::common::prelude::*;
 use crate::exec::usage::{self, Sizes};
 use crate::exec::{call, needs_exclusive, rights};
 use acl::Context;
-use command_table::{DbSlot, Flags, Target, collect_places};
+use command_table::Flags;
 use os::clock;
-use protocol::Slot;
-use session::{LargeArguments, Multi, Queue, Queued, Session};
-use std::sync::atomic::Ordering;
+use session::{LargeArguments, Multi, Queued};
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    if cx.session.multi.is_some() {
+    if cx.session.multi().is_some() {
         return Err(refuse_in_transaction(cx, ReplyError::NESTED_MULTI));
     }
-    cx.session.multi = Some(Multi::begin());
+    cx.session.begin_multi();
     cx.reply.ok();
     Ok(())
 }
 
 /// Returns the error for MULTI or WATCH inside of a transaction. Redis continues the transaction, and Valkey aborts it.
 fn refuse_in_transaction(cx: &mut Cx<'_>, of_redis: ReplyError) -> ReplyError {
-    let aborts = cx.settings.identity == Identity::Valkey && !cx.session.must_obey();
-    let Some(multi) = cx.session.multi.as_mut().filter(|_| aborts) else {
+    if cx.settings.identity != Identity::Valkey || cx.session.must_obey() {
         return of_redis;
-    };
-    multi.aborted = true;
+    }
+    cx.session.abort_multi();
     crate::exec::checks::not_in_transaction(Identity::Valkey, cx.command)
 }
 
 fn discard(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let Some(multi) = cx.session.multi.take() else { return Err(ReplyError::DISCARD_WITHOUT_MULTI) };
+    let Some(multi) = cx.session.take_multi() else { return Err(ReplyError::DISCARD_WITHOUT_MULTI) };
     multi.end();
     cx.server.data.unwatch(cx.session);
     cx.reply.ok();
@@ -38,12 +35,12 @@ fn discard(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let Some(mut multi) = cx.session.multi.take() else { return Err(ReplyError::EXEC_WITHOUT_MULTI) };
-    cx.keys.effects.queue_shows_data = !cx.session.watched.is_empty()
-        || multi.queue.iter().any(|queued| crate::exec::shows_data(queued.command));
+    let Some(mut multi) = cx.session.take_multi() else { return Err(ReplyError::EXEC_WITHOUT_MULTI) };
+    cx.keys.effects.queue_shows_data = !cx.session.watched().is_empty()
+        || multi.queue().iter().any(|queued| crate::exec::shows_data(queued.command));
     let done = run(cx, &mut multi);
     if needs_exclusive(&done) {
-        cx.session.multi = Some(multi);
+        cx.session.retry_multi(multi);
     } else {
         multi.end();
     }
@@ -53,43 +50,40 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 /// Runs the queued commands with the slots of all their keys locked. They are one transaction in the write
 /// log.
 fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
-    if multi.aborted {
+    if multi.aborted() {
         cx.server.data.unwatch(cx.session);
         return Err(ReplyError::EXEC_ABORT);
     }
     if cx.exclusive.is_none() {
-        collect_all(cx.session, &multi.queue, &mut multi.places);
-        if cx.keys.lock_many(&mut multi.places).is_err() {
+        if cx.keys.lock_many(multi.places(cx.session.db(), cx.session.watched())).is_err() {
             if cx.session.is(SessionFlags::MASTER) {
                 // A script holds one of the slots. The master's transaction runs again when the script has
                 // ended.
-                multi.places.clear();
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.server.data.unwatch(cx.session);
-            return Err(cx.server.data.busy.refusal());
+            return Err(cx.server.data.busy().refusal());
         }
         if clock::has_waited() {
             if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
                 // The lease has ended meanwhile, for example. The transaction must be admitted again.
-                multi.places.clear();
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.read_clock();
         }
     }
-    let has_changed = cx.session.watch_broken.load(Ordering::Acquire) || watched_key_expired(cx);
+    let has_changed = cx.session.is_watch_broken() || watched_key_expired(cx);
     forget_watched(cx);
     if has_changed {
         cx.reply.null_array();
         return Ok(());
     }
     cx.in_transaction = true;
-    cx.keys.effects.large = multi.queue.large_arguments().clone();
-    cx.reply.array(multi.queue.len());
+    cx.keys.effects.large = multi.queue().large_arguments().clone();
+    cx.reply.array(multi.queue().len());
     let outer = cx.command;
     cx.timer.restart();
-    for Queued { command, argv, target } in multi.queue.iter() {
+    for Queued { command, argv, target } in multi.queue().iter() {
         // The user's permissions may have changed since the command was queued.
         if let Err((denied, _)) =
             rights::check_permission(cx.server, cx.session, command, argv, Context::Multi)
@@ -108,7 +102,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         cx.keys.focus(target.slot());
         let start = cx.reply.out.len();
         call(cx, command, argv);
-        if cx.session.failures.last().is_some_and(|failure| failure.error.kind() != ErrorKind::State) {
+        if cx.session.failures().last().is_some_and(|failure| failure.error.kind() != ErrorKind::State) {
             // The replay ends here. After a failed SELECT, the other commands would change the wrong database.
             break;
         }
@@ -120,7 +114,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     }
     if cx.settings.counts_slots() {
         cx.keys.effects.slot =
-            multi.queue.iter().find_map(|queued| usage::first_slot(queued.command, queued.argv));
+            multi.queue().iter().find_map(|queued| usage::first_slot(queued.command, queued.argv));
     }
     cx.keys.focus(None);
     cx.keys.effects.large = LargeArguments::default();
@@ -131,47 +125,32 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
     Ok(())
 }
 
-/// Collects the places of all keys that the queued commands name or the client watches.
-fn collect_all(session: &Session, queue: &Queue, places: &mut Vec<DbSlot>) {
-    for Queued { command, argv, target } in queue.iter() {
-        match target {
-            Target::None => {}
-            Target::One(slot) => places.push((session.db, slot)),
-            Target::Keys => collect_places(command, argv, session.db, places),
-        }
-    }
-    places.extend(session.watched.iter().map(|(db, key)| (*db, Slot::of(key))));
-}
-
 fn watched_key_expired(cx: &mut Cx<'_>) -> bool {
-    let watched = std::mem::take(&mut cx.session.watched);
-    let expired = watched.iter().any(|(db, key)| cx.keys.is_expired_in(*db, key));
-    cx.session.watched = watched;
-    expired
+    cx.session.watched().iter().any(|(db, key)| cx.keys.is_expired_in(*db, key))
 }
 
 /// Removes the client from the side tables of the keys it watches. Requires: their slots are locked.
 fn forget_watched(cx: &mut Cx<'_>) {
-    let id = cx.session.id;
-    cx.server.data.watches.forget(cx.session);
-    for (db, key) in std::mem::take(&mut cx.session.watched) {
+    let id = cx.session.id();
+    for (db, key) in cx.server.data.watches().forget(cx.session) {
         cx.keys.unwatch_in(db, &key, id);
     }
 }
 
 fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    if cx.session.multi.is_some() {
+    if cx.session.multi().is_some() {
         return Err(refuse_in_transaction(cx, ReplyError::WATCH_INSIDE_MULTI));
     }
-    let (db, id) = (cx.session.db, cx.session.id);
-    cx.server.data.watches.register(cx.session);
+    let (db, id) = (cx.session.db(), cx.session.id());
+    cx.server.data.watches().register(cx.session);
     for key in args.rest() {
         // Removes the key if it has expired. This must not count as a change later.
         cx.keys.exists(key);
         let is_new = cx.keys.watch(key, id);
         // The client may already be in the side table, because `unwatch` skips slots that a script holds.
-        if is_new || !cx.session.watched.iter().any(|(other_db, other)| *other_db == db && **other == *key) {
-            cx.session.watched.push((db, key.into()));
+        if is_new || !cx.session.watched().iter().any(|(other_db, other)| *other_db == db && **other == *key)
+        {
+            cx.session.watch(key);
         }
     }
     cx.reply.ok();

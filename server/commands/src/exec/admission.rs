@@ -11,7 +11,6 @@ use scripting::Scripts;
 use session::{Gate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::sync::atomic::Ordering;
 
 /// A command that was found in the table, and what the checks have found out about it.
 #[derive(Clone, Copy)]
@@ -64,17 +63,17 @@ pub(super) fn admit(
         Ok(command) => command,
         Err((None, _)) if is_http(argv.name()) => return Break(close_http(batch, session)),
         Err((known, error)) => {
-            session.last_command = known;
+            session.begin_command(known);
             return Break(executor.refuse(session, known, &error, out));
         }
     };
-    session.last_command = Some(command);
+    session.begin_command(Some(command));
     let mut found = Found::new(&server.scripts, command, invocation);
     if batch.service != Service::Normal && is_stalled(batch, session, &found) {
         if batch.service != Service::Gone || session.is(SessionFlags::SENTINEL) {
             return Break(Outcome::Stalled);
         }
-        session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        session.close_after_reply();
         let error = server.disk.saves.write_refusal(&batch.settings);
         return Break(executor.refuse(session, Some(command), &error, out));
     }
@@ -96,17 +95,15 @@ pub(super) fn admit(
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
                 if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
-                    session.ticket.add(server.data.commits.ticket_for_all(&server.data.log));
+                    session.await_commit(server.data.commits().ticket_for_all(server.data.log()));
                 }
                 return Break(executor.refuse(session, Some(command), &error, out));
             }
         }
     }
-    if queue::takes(session, command)
-        && let Some(multi) = &mut session.multi
-    {
+    if queue::takes(session, command) {
         // The commands of a transaction that cannot run any more need no memory, and must not decide the reply to EXEC.
-        if !multi.aborted && !session.watch_broken.load(Ordering::Acquire) {
+        if let Some(multi) = session.viable_multi() {
             queue::push(multi, &found, invocation, batch.settings.databases);
         }
         if session.is(SessionFlags::TRACKING) {
@@ -121,10 +118,10 @@ pub(super) fn admit(
         return Break(outcome);
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
-        if session.thread != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
+        if session.thread() != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
             // A slow script prevents the move.
-            return Break(match server.data.busy.is_any() {
-                true => executor.refuse(session, Some(command), &server.data.busy.refusal(), out),
+            return Break(match server.data.busy().is_any() {
+                true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
                 false => Outcome::NeedsFirstThread,
             });
         }
@@ -146,7 +143,7 @@ type FindError = (Option<&'static Command>, ReplyError);
 #[inline]
 fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, FindError> {
     let name = argv.name();
-    let command = match session.last_command {
+    let command = match session.last_command() {
         Some(last) if last.is_called(name) => last,
         _ => table()
             .find(name)
@@ -182,8 +179,7 @@ fn check(
     out: &mut Vec<u8>,
 ) -> Result<bool, ReplyError> {
     if session.is(SessionFlags::SENTINEL) && shows_data(command) && !command.has(Flags::RUNS_QUEUE) {
-        session.flags.insert(SessionFlags::NO_SENTINEL);
-        session.recognize_sentinel();
+        session.deny_sentinel();
     }
     let (evicted, is_out_of_memory) = (Cell::default(), Cell::default());
     let asking = session.is(SessionFlags::ASKING);
@@ -193,7 +189,7 @@ fn check(
     if let Some(mut evicted) = checked.evicted.take() {
         // The invalidation messages must come before the reply, because the client may have cached the
         // evicted keys.
-        server.data.tracking.tell(&server.mailboxes, &mut evicted, session, out);
+        server.data.tracking().tell(&server.mailboxes, &mut evicted, session, out);
     }
     verdict
 }
@@ -202,8 +198,8 @@ fn check(
 /// invalidation messages for this client to `out`.
 #[cold]
 pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut Vec<u8>) {
-    let tracking = &server.data.tracking;
-    let mut given_up = tracking.trim(&server.data.keyspace, batch.settings.tracking_table_max_keys);
+    let tracking = server.data.tracking();
+    let mut given_up = tracking.trim(server.data.keyspace(), batch.settings.tracking_table_max_keys);
     if !given_up.is_empty() {
         tracking.tell(&server.mailboxes, &mut given_up, session, out);
     }
@@ -241,7 +237,7 @@ pub(super) fn pause(batch: &Batch, session: &Session, found: &Found) -> Option<O
     match batch.paused {
         PauseScope::Nothing => None,
         // As in Redis, the acknowledgements of replicas are read.
-        _ if session.flags.intersects(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
+        _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
         PauseScope::All => Some(Outcome::Postponed),
         _ if can_grow_log(session, found) => Some(Outcome::Postponed),
         // It does not wait for the other holds of writes.
@@ -274,10 +270,10 @@ fn calls_library_with_state(scripts: &Scripts, session: &Session, command: &Comm
             && scripts.libraries.find(argv.get(1)).is_some_and(|(library, _)| library.keeps_state)
     };
     match queue::run_by(session, command) {
-        Some(multi) if multi.flags.contains(Flags::RUNS_FUNCTION) => {
+        Some(multi) if multi.flags().contains(Flags::RUNS_FUNCTION) => {
             // A command with exclusive access may load the library first.
-            multi.flags.contains(Flags::EXCLUSIVE)
-                || multi.queue.iter().any(|queued| calls(queued.command, queued.argv))
+            multi.flags().contains(Flags::EXCLUSIVE)
+                || multi.queue().iter().any(|queued| calls(queued.command, queued.argv))
         }
         _ => calls(command, argv),
     }
@@ -285,6 +281,6 @@ fn calls_library_with_state(scripts: &Scripts, session: &Session, command: &Comm
 
 fn needs_exclusive(gate: &Gate, session: &Session, command: &Command) -> bool {
     command.has(Flags::EXCLUSIVE)
-        || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive)
+        || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive())
         || queue::any_has(session, command, Flags::COUNTS_KEYS) && gate.threads() > 1
 }

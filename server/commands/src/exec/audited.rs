@@ -12,7 +12,7 @@ pub fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let command = table().resolve(argv).unwrap_or(cx.command);
     let handler = unaudited_handler_of(command);
     let before = cx.server.audit.file();
-    let user = cx.session.user.clone();
+    let user = cx.session.user().cloned();
     let result = handler(cx, args);
     // The master or the node that has written the AOF has recorded its commands itself.
     if cx.session.must_obey() || needs_exclusive(&result) {

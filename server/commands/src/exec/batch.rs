@@ -72,12 +72,12 @@ impl Batch {
     pub fn begin(server: &Server) -> Batch {
         let now_ms = clock::now_ms();
         let settings = server.config.settings_shared();
-        let (is_replica, loading) = (server.data.is_replica(), server.data.loading.get());
+        let (is_replica, loading) = (server.data.is_replica(), server.data.loading().get());
         let mut conditions = Conditions::empty();
         conditions.set(Conditions::CLUSTER, server.cluster.is_some());
         conditions.set(
             Conditions::MEMORY_LIMIT,
-            settings.maxmemory_bytes > 0 || server.data.limits.ceiling_bytes().is_some(),
+            settings.maxmemory_bytes > 0 || server.data.limits().ceiling_bytes().is_some(),
         );
         conditions.set(
             Conditions::NEEDS_REPLICAS,
@@ -93,17 +93,17 @@ impl Batch {
         let mut batch = Batch {
             now_ms,
             run_calls: super::timer::run_calls(&settings, &server.stats),
-            has_snapshot: server.data.keyspace.is_snapshot_running(),
+            has_snapshot: server.data.keyspace().is_snapshot_running(),
             access: AccessClock::new(&settings, now_ms),
             reply_limit: super::reply_limit::ordinary(&settings),
             routing,
             role_is_replica: is_replica,
             loading,
             conditions,
-            logged: server.data.log.is_active(),
+            logged: server.data.log().is_active(),
             writes_paused: false,
             paused: PauseScope::Nothing,
-            commit_term: server.data.commits.term(),
+            commit_term: server.data.commits().term(),
             service: Service::Normal,
             removes_expired: [false; 2],
             sees_expired,
@@ -158,7 +158,7 @@ impl Batch {
         let writes = may_write(command);
         Rules {
             removes_expired: self.removes_expired[usize::from(writes)],
-            ignores_expiry: session.flags.intersects(self.sees_expired),
+            ignores_expiry: session.is_any(self.sees_expired),
             touches: !session.is(SessionFlags::NO_TOUCH),
             writes,
             ..self.rules_for_writes()

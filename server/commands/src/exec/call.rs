@@ -59,7 +59,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
         reply_limit::end_overflow(cx, start);
     }
     let has_counted = cx.keys.effects.dirty != dirty_before;
-    cx.keys.effects.finish_command(cx.session.db, argv, has_counted || is_always_propagated);
+    cx.keys.effects.finish_command(cx.session.db(), argv, has_counted || is_always_propagated);
     cx.keys.end_command(command, argv, has_counted);
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);
@@ -74,7 +74,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     }
     stats.calls.add(1);
     cx.stats.processed.add(1);
-    cx.session.totals.commands += 1;
+    cx.session.count_command();
     record_time(cx, command, argv, began, start);
 }
 
@@ -109,14 +109,14 @@ fn record_time(
     let event = if command.has(Flags::FAST) { Event::FastCommand } else { Event::Command };
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
-        cx.session.totals.slow_micros += nanos / 1000;
+        cx.session.count_slow(nanos / 1000);
         // The thread that runs a search logs it, with its whole time.
         if matches!(cx.wait, Some(Wait::Search)) && command.has(Flags::READONLY) {
             return;
         }
         // In Redis, a command that a script calls has no client in the slow log.
         let is_anonymous = cx.in_script && cx.settings.identity == config::Identity::Redis;
-        let client = if is_anonymous { ("", "") } else { (&*cx.session.peer, &*cx.session.name) };
+        let client = if is_anonymous { ("", "") } else { (cx.session.peer(), cx.session.name()) };
         cx.server.stats.commandlog.note(
             cx.settings,
             cx.now_ms,

@@ -14,7 +14,7 @@ use protocol::{Argv, ReplyError, Resp};
 use scripting::{ScriptFlags, Scripts};
 use session::{Session, SessionFlags};
 use std::cell::Cell;
-use store::tracking::Invalidations;
+use store::Invalidations;
 use threads::Loading;
 
 /// The input of all checks.
@@ -72,7 +72,7 @@ impl Trigger {
     #[inline(always)]
     fn is_present(self, batch: &Batch, session: &Session, command: &Command) -> bool {
         batch.is(self.conditions)
-            || (session.flags ^ NORMAL_SESSION).intersects(self.session)
+            || (session.flags() ^ NORMAL_SESSION).intersects(self.session)
             || command.spec.flags.intersects(self.command)
     }
 }
@@ -203,7 +203,7 @@ fn authenticated(c: &Checked<'_>) -> Result<(), ReplyError> {
 }
 
 fn allowed_in_multi(c: &Checked<'_>) -> Result<(), ReplyError> {
-    if c.session.multi.is_some() {
+    if c.session.multi().is_some() {
         return Err(not_in_transaction(c.batch.settings.identity, c.command));
     }
     Ok(())
@@ -220,7 +220,7 @@ pub fn not_in_transaction(identity: Identity, command: &Command) -> ReplyError {
 
 #[inline]
 fn permitted(c: &Checked<'_>) -> Result<(), ReplyError> {
-    let context = if c.session.multi.is_some() { Context::Multi } else { Context::Toplevel };
+    let context = if c.session.multi().is_some() { Context::Multi } else { Context::Toplevel };
     rights::check_permission(c.server, c.session, c.command, c.argv, context)
         .map_err(|(_, text)| acl::no_perm(&text))
 }
@@ -289,7 +289,7 @@ fn writable(c: &Checked<'_>) -> Result<(), ReplyError> {
 /// In RESP2, messages look like replies, so a subscribed client may send only a few commands.
 #[inline]
 fn allowed_while_subscribed(c: &Checked<'_>) -> Result<(), ReplyError> {
-    if c.session.resp != Resp::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
+    if c.session.resp() != Resp::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
         return Ok(());
     }
     let name = &c.command.full_name;
@@ -322,7 +322,7 @@ fn allowed_while_loading(c: &Checked<'_>) -> Result<(), ReplyError> {
 #[inline]
 fn allowed_while_busy(c: &Checked<'_>) -> Result<(), ReplyError> {
     if !c.command.has(Flags::ALLOW_BUSY) {
-        return Err(c.server.data.busy.refusal());
+        return Err(c.server.data.busy().refusal());
     }
     Ok(())
 }

@@ -77,7 +77,7 @@ impl<'a> Cx<'a> {
     pub fn each_other_client(&mut self, _: ExclusiveProof<'_>, mut visit: impl FnMut(usize, &mut Conn)) {
         let Some(exclusive) = &mut self.exclusive else { return };
         for (thread, state) in exclusive.threads().into_iter().enumerate() {
-            let alive = state.iter_mut().filter(|(_, conn)| !conn.close_asap);
+            let alive = state.iter_mut().filter(|(_, conn)| !conn.is_closing());
             alive.for_each(|(_, conn)| visit(thread, conn));
         }
     }
@@ -93,7 +93,7 @@ impl<'a> Cx<'a> {
 
     /// Selects another database for the client.
     pub fn select(&mut self, db: usize) {
-        self.session.db = db;
+        self.session.select(db);
         self.keys.db = db;
     }
 
@@ -107,7 +107,7 @@ impl<'a> Cx<'a> {
         !self.in_transaction
             && !self.in_script
             && !self.batch.is(Conditions::BUSY)
-            && !self.session.flags.intersects(OTHERS)
+            && !self.session.is_any(OTHERS)
     }
 
     /// Whether the command may block. It must not in a transaction, or if it comes from the master or the

@@ -5,7 +5,6 @@ use super::batch::may_write;
 use super::call::call_in_run;
 use super::commit::hold_output;
 use super::cx::BusyServer;
-use super::ending::{end_asking, end_command};
 use super::indexes::{await_indexes, note_writer};
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
@@ -150,11 +149,11 @@ impl Executor {
     ) -> Outcome {
         let start = replies.bytes.len();
         let outcome = self.admit_and_run(batch, session, invocation, access, replies);
-        if session.is(SessionFlags::ASKING) {
-            end_asking(session, &outcome);
+        if session.is(SessionFlags::ASKING) && matches!(outcome, Outcome::Done | Outcome::Wait(_)) {
+            session.end_asking();
         }
         if matches!(outcome, Outcome::Done) {
-            end_command(session, &mut replies.bytes, start);
+            session.end_command(&mut replies.bytes, start);
         }
         if !self.pushes.is_empty() {
             replies.bytes.append(&mut self.pushes);
@@ -223,7 +222,7 @@ impl Executor {
         let Found { command, target, is_out_of_memory, .. } = found;
         self.timer.before(command, &self.stats);
         let writes = may_write(command);
-        let (is_own, limit) = if session.flags.intersects(reply_limit::SPECIAL) {
+        let (is_own, limit) = if session.is_any(reply_limit::SPECIAL) {
             (
                 !session.must_obey() || session.is(SessionFlags::IMPORT),
                 reply_limit::of(session, &batch.settings),
@@ -236,10 +235,10 @@ impl Executor {
         self.effects.begin(logged);
         let is_exclusive = exclusive.is_some();
         // A transaction with exclusive access can create the first index.
-        if is_exclusive || self.server.data.indexes.is_any() {
+        if is_exclusive || self.server.data.indexes().is_any() {
             note_writer(&mut self.effects, session);
         }
-        let db = session.db;
+        let db = session.db();
         let locked = match target {
             _ if is_exclusive => Ok(Guards::none()),
             Target::None => Ok(Guards::none()),
@@ -258,7 +257,7 @@ impl Executor {
                 // Commands of the master cannot fail. With exclusive access, they wait for the script.
                 return Outcome::NeedsExclusive;
             }
-            return self.refuse(session, Some(command), &self.server.data.busy.refusal(), out);
+            return self.refuse(session, Some(command), &self.server.data.busy().refusal(), out);
         };
         // The command takes effect now, with its slots locked.
         if clock::has_waited() {
@@ -277,7 +276,7 @@ impl Executor {
                 batch,
                 stats: &self.stats,
                 now_ms: batch.now_ms,
-                reply: Reply::limited(out, session.resp, limit),
+                reply: Reply::limited(out, session.resp(), limit),
                 session,
                 keys: Keys::new(
                     &self.server.data,
@@ -327,7 +326,7 @@ impl Executor {
     ///
     /// A lookup waits three times for memory. After this, all keys have waited together.
     fn prefetch(&mut self, command: &Command, argv: Argv<'_>, db: usize) {
-        let Some(db) = self.server.data.keyspace.db(db) else { return };
+        let Some(db) = self.server.data.keyspace().db(db) else { return };
         let (mut slots, keys) = (self.places.iter().take(PREFETCHED_MAX), &mut self.prefetched);
         keys.clear();
         let _ = command.spec.each_key(argv, |at, _| {
@@ -387,7 +386,7 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
             !cx.batch.role_is_replica || cx.exclusive.is_some(),
             "a replica has logged a command of its own"
         );
-        cx.session.last_write_offset = end;
+        cx.session.note_write(Some(end));
     }
     if let Some(term) = cx.batch.commit_term {
         hold_output(cx, term, end);
@@ -397,14 +396,14 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         deliver(&server.mailboxes, cx.session, &mut effects.deliveries, pushes);
     }
     if !effects.tracked.is_empty() {
-        server.data.tracking.tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
+        server.data.tracking().tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
     }
     if effects.dirty > 0 {
         // On a read-only replica, only PFCOUNT changes something: its cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof.note_unlogged_write();
         }
-        if server.data.indexes.is_any() {
+        if server.data.indexes().is_any() {
             await_indexes(cx);
         }
     }
@@ -438,10 +437,10 @@ fn deliver(
 ) {
     for delivery in deliveries.drain(..) {
         let mut served = Vec::new();
-        if delivery.thread == session.thread && delivery.clients.contains(&session.id) {
+        if delivery.thread == session.thread() && delivery.clients.contains(&session.id()) {
             mailboxes.deliver_posted(session, pushes);
             delivery.give(session, pushes);
-            served.push(session.id);
+            served.push(session.id());
         }
         mailboxes.post(delivery.thread, Mail::Deliver { delivery: Box::new(delivery), served });
     }

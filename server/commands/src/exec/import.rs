@@ -6,7 +6,7 @@ use migration::{Applied, Applier, Migrations};
 use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
-use session::{ExclusiveAccess, Mail, Session, SessionFlags};
+use session::{ExclusiveAccess, Mail, Session};
 use std::sync::{Arc, Weak};
 use store::LiveIndex;
 
@@ -21,9 +21,7 @@ pub struct Importer {
 impl Importer {
     /// `client` is the session of the source's connection.
     pub fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
-        let mut session = Session::new(client.id, client.peer.clone(), client.local.clone(), clock::now_ms());
-        session.flags = SessionFlags::AOF_REPLAY | SessionFlags::IMPORT | SessionFlags::AUTHENTICATED;
-        session.thread = client.thread;
+        let session = client.for_import(clock::now_ms());
         let batch = Batch::begin(&server);
         Importer {
             executor: Executor::with_stats(migrations.borrow_stats(), server, os::random::seed()),
@@ -61,7 +59,9 @@ impl Applier for Importer {
             access,
             &mut self.replies,
         ) {
-            Outcome::Done => std::mem::take(&mut self.session.failures)
+            Outcome::Done => self
+                .session
+                .take_failures(0)
                 .first()
                 .map_or(Applied::Done, |failure| Applied::Failed(failure.error.as_bytes().to_vec())),
             Outcome::NeedsExclusive => Applied::NeedsExclusive,
@@ -70,7 +70,7 @@ impl Applier for Importer {
     }
 
     fn select_first_db(&mut self) {
-        self.session.db = 0;
+        self.session.select(0);
     }
 
     fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>> {
@@ -84,7 +84,7 @@ impl Applier for Importer {
 
 impl Drop for Importer {
     fn drop(&mut self) {
-        let client = self.session.id;
+        let client = self.session.id();
         let Executor { server, stats, .. } = &self.executor;
         server.mailboxes.post_all(|| Mail::Kill { client });
         server.migrations.iter().for_each(|migrations| migrations.return_stats(stats.clone()));

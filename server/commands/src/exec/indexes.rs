@@ -43,7 +43,7 @@ pub(super) fn await_indexes(cx: &mut Cx<'_>) {
     } else {
         cx.may_wait() && (!lagging.is_empty() || cx.server.data.has_too_much_garbage())
     };
-    if must_wait && !cx.is_retry && cx.wait.is_none() && cx.session.request.is_none() {
-        cx.session.request = Some(Box::new(cx.server.searches.await_indexes(lagging, cx.session)));
+    if must_wait && !cx.is_retry && cx.wait.is_none() && cx.session.request().is_none() {
+        cx.session.ask(cx.server.searches.await_indexes(lagging, cx.session));
     }
 }

@@ -6,30 +6,29 @@
 //!               rights, writes     ╰─▶ refusal
 //! ```
 
-pub mod route;
+pub(crate) mod route;
 mod admission;
 mod audited;
 mod batch;
-mod call;
-pub mod checks;
-pub mod cx;
+pub(crate) mod call;
+pub(crate) mod checks;
+pub(crate) mod cx;
 mod commit;
 mod dispatch;
 mod indexes;
-mod ending;
-pub mod handlers;
-pub mod import;
+pub(crate) mod handlers;
+pub(crate) mod import;
 mod monitor;
 mod queue;
 mod refusal;
-pub mod replay;
-pub mod reply_limit;
-pub mod rights;
+pub(crate) mod replay;
+pub(crate) mod reply_limit;
+pub(crate) mod rights;
 mod serve;
-pub mod timer;
-pub mod usage;
-pub mod wait;
-pub mod writes;
+pub(crate) mod timer;
+pub(crate) mod usage;
+pub(crate) mod wait;
+pub(crate) mod writes;
 
 pub use batch::{Batch, Conditions};
 pub use call::call;
@@ -37,4 +36,3 @@ pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;
 pub use cx::Cx;
 pub use dispatch::{Executor, Invocation, Outcome, Replies, SpecialAccess};
-pub use ending::end_command;

@@ -27,7 +27,7 @@ pub fn show(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) {
 fn line(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) -> Vec<u8> {
     let micros = clock::now_micros();
     let mut line = Vec::with_capacity(64);
-    let db = cx.session.db;
+    let db = cx.session.db();
     // Writing to a vector cannot fail.
     let _ = write!(line, "+{}.{:06} [{db} ", micros / 1_000_000, micros % 1_000_000);
     match () {
@@ -35,7 +35,7 @@ fn line(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) -> Vec<u8> {
         () if cx.session.is(SessionFlags::UNIX_SOCKET) => {
             let _ = write!(line, "unix:{}", cx.settings.unixsocket);
         }
-        () => line.extend_from_slice(cx.session.peer.as_bytes()),
+        () => line.extend_from_slice(cx.session.peer().as_bytes()),
     }
     line.push(b']');
     let hidden = secrets::of(command, argv);

@@ -4,7 +4,7 @@ use super::Invocation;
 use super::admission::Found;
 use command_table::{Command, DatabaseSpec, Flags};
 use protocol::number::parse_i64;
-use session::{Multi, Session};
+use session::{Multi, Queued, Session};
 
 /// A transaction with one of these commands does not know its locks in advance.
 const NEED_EXCLUSIVE: Flags = Flags::EXCLUSIVE
@@ -16,34 +16,34 @@ const NEED_EXCLUSIVE: Flags = Flags::EXCLUSIVE
 /// Whether a command is queued instead of being run.
 #[inline]
 pub fn takes(session: &Session, command: &Command) -> bool {
-    session.multi.is_some() && !command.has(Flags::NOT_QUEUED)
+    session.multi().is_some() && !command.has(Flags::NOT_QUEUED)
 }
 
 /// Adds a command that has passed its checks to a transaction.
 pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>, databases: usize) {
-    multi.needs_exclusive |= found.command.spec.flags.intersects(NEED_EXCLUSIVE);
-    multi.flags |= found.flags;
-    multi.common_flags &= found.flags;
-    if let DatabaseSpec::Selects = found.command.spec.databases {
-        let db = parse_i64(invocation.argv.get(1)).and_then(|db| usize::try_from(db).ok());
-        multi.selected_db = db.filter(|&db| db < databases).or(multi.selected_db);
+    let (command, argv) = (found.command, invocation.argv);
+    if let DatabaseSpec::Selects = command.spec.databases
+        && let Some(db) = parse_i64(argv.get(1)).filter(|db| (0..databases as i64).contains(db))
+    {
+        multi.select(db as usize);
     }
-    multi.queue.push(found.command, invocation.argv, found.target, invocation.large);
+    let queued = Queued { command, argv, target: found.target };
+    multi.push(queued, invocation.large, found.flags, command.spec.flags.intersects(NEED_EXCLUSIVE));
 }
 
 /// Returns the transaction that `command` is about to run, if it is EXEC.
 #[inline]
 pub fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s Multi> {
-    if command.has(Flags::RUNS_QUEUE) { session.multi.as_deref() } else { None }
+    if command.has(Flags::RUNS_QUEUE) { session.multi() } else { None }
 }
 
 /// Whether `command` is about to run a queued command that has one of these flags.
 #[inline]
 pub fn any_has(session: &Session, command: &Command, flags: Flags) -> bool {
-    run_by(session, command).is_some_and(|multi| multi.flags.intersects(flags))
+    run_by(session, command).is_some_and(|multi| multi.flags().intersects(flags))
 }
 
 /// Whether all queued commands that `command` is about to run have these flags. True if it is not EXEC.
 pub fn all_have(session: &Session, command: &Command, flags: Flags) -> bool {
-    run_by(session, command).is_none_or(|multi| multi.common_flags.contains(flags))
+    run_by(session, command).is_none_or(|multi| multi.common_flags().contains(flags))
 }

@@ -1,10 +1,9 @@
 //! The replies to commands that do not run.
 
-use super::ending::settle_reply;
 use super::{Batch, Executor, Outcome};
 use command_table::{Command, Flags};
 use protocol::{Reply, ReplyError};
-use session::{Session, SessionFlags};
+use session::Session;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// The minimum time between two warnings about HTTP requests.
@@ -24,11 +23,9 @@ impl Executor {
         if command.is_some_and(|command| command.has(Flags::RUNS_QUEUE)) {
             return self.refuse_exec(session, command, error, out);
         }
-        if let Some(multi) = &mut session.multi {
-            multi.aborted = true;
-        }
+        session.abort_multi();
         self.count_error(command, error);
-        Reply::new(out, session.resp).error(error);
+        Reply::new(out, session.resp()).error(error);
         Outcome::Done
     }
 
@@ -41,11 +38,11 @@ impl Executor {
         error: &ReplyError,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if session.multi.take().is_some() {
+        if session.take_multi().is_some() {
             self.server.data.unwatch(session);
         }
         self.count_error(command, error);
-        let mut reply = Reply::new(out, session.resp);
+        let mut reply = Reply::new(out, session.resp());
         if error.is_about_routing() {
             reply.error(error);
         } else {
@@ -61,9 +58,9 @@ impl Executor {
     pub fn refuse_bytes(&self, session: &mut Session, error: &ReplyError, out: &mut Vec<u8>) {
         self.count_error(None, error);
         let start = out.len();
-        Reply::new(out, session.resp).error(error);
-        settle_reply(session, out, start);
-        session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+        Reply::new(out, session.resp()).error(error);
+        session.settle_reply(out, start);
+        session.close_after_reply();
     }
 
     fn count_error(&self, command: Option<&'static Command>, error: &ReplyError) {
@@ -85,7 +82,7 @@ pub(super) fn is_http(name: &[u8]) -> bool {
 /// protocol scripting).
 #[cold]
 pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
-    session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    session.close_after_reply();
     /// The time of the last warning.
     static WARNED_AT_MS: AtomicI64 = AtomicI64::new(0);
     if batch.now_ms - WARNED_AT_MS.load(Ordering::Relaxed) > HTTP_WARNING_INTERVAL_MS {

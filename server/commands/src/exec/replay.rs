@@ -12,7 +12,7 @@ use persistence::rdb::{Reader, Unsupported, has_magic};
 use persistence::storage::{Disk, Storage};
 use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
-use session::{ExclusiveAccess, Failure, Session, SessionFlags};
+use session::{ExclusiveAccess, Failure, Session};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -177,21 +177,20 @@ impl<'a> Loader<'a> {
         mut exclusive: Option<&mut dyn ExclusiveAccess>,
     ) -> Result<Option<Seal>, LoadError> {
         let mut executor = Executor::new(self.server.clone(), 0);
-        let mut session = Session::new(u64::MAX, String::new(), String::new(), clock::now_ms());
-        session.flags = SessionFlags::AOF_REPLAY | SessionFlags::AUTHENTICATED;
+        let mut session = Session::for_aof(clock::now_ms());
         let mut reader = AofReader::new(source, offset);
         let mut replies = Replies::default();
         let mut batch = Batch::begin(self.server);
         let (mut seal, mut prefetcher) = (None, Prefetcher::default());
         loop {
             let start = reader.offset();
-            if let Some(db) = self.server.data.keyspace.db(session.db) {
+            if let Some(db) = self.server.data.keyspace().db(session.db()) {
                 prefetcher.advance(db, start, reader.ahead());
             }
             let argv = match reader.next() {
                 Ok(None) => return Ok(seal),
                 Ok(Some(Record::Annotation(line))) => {
-                    Seal::read(&mut seal, line, start, session.db);
+                    Seal::read(&mut seal, line, start, session.db());
                     continue;
                 }
                 Ok(Some(Record::Command(command))) => command.iter().collect::<ArgVec>(),
@@ -238,7 +237,7 @@ impl<'a> Loader<'a> {
             if !command.has(Flags::LOGGED_WITHOUT_DATA) {
                 seal.iter_mut().for_each(Seal::note_write);
             }
-            self.server.data.defrag.wait_while_urgent();
+            self.server.data.defrag().wait_while_urgent();
             replies.bytes.clear();
             // A `match` is necessary because of the lifetimes.
             let is_exclusive: Option<&mut dyn ExclusiveAccess> = match &mut exclusive {
@@ -253,7 +252,10 @@ impl<'a> Loader<'a> {
                 let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
-            session.failures.drain(..).try_for_each(|failure| check_failure(&failure, argv, file, start))?;
+            session
+                .take_failures(0)
+                .iter()
+                .try_for_each(|failure| check_failure(failure, argv, file, start))?;
         }
     }
 

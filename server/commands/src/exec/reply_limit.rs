@@ -47,7 +47,7 @@ pub(super) fn of(session: &Session, settings: &Settings) -> ReplyLimit {
 
 #[cold]
 fn of_client(session: &Session, settings: &Settings) -> ReplyLimit {
-    let of_user = session.user.as_ref().map_or(0, |user| user.usage.limit(Resource::Memory));
+    let of_user = session.user().map_or(0, |user| user.usage.limit(Resource::Memory));
     let applies = |&bytes: &u64| bytes > 0 && !session.is(SessionFlags::NO_EVICT);
     let memory_bytes = [of_user, settings.client_memory_limit_bytes].into_iter().filter(applies).min();
     limit(ClientType::of(session).output_limit(settings).hard_bytes, memory_bytes.unwrap_or(0))
@@ -69,8 +69,10 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
         return;
     }
     cx.reply.out.shrink_to(SMALL_REPLIES_BYTES);
-    cx.session.request.take_if(|request| matches!(**request, Request::SendStrings(_)));
-    let is_silent = cx.session.flags.intersects(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
+    if let Some(Request::SendStrings(_)) = cx.session.request() {
+        cx.session.take_request();
+    }
+    let is_silent = cx.session.is_any(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
     let error = ReplyError::fixed(match cx.reply.overflow.take() {
         Some(Overflow::Length) if cx.in_script => "ERR The reply exceeds the limit of 1 GiB for scripts",
         Some(Overflow::Memory) if cx.in_script || cx.command.has(Flags::READONLY) => {
@@ -88,10 +90,10 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
 fn disconnect(cx: &mut Cx<'_>) {
     note_disconnection(cx.stats, &View::own(cx.session), cx.now_ms);
     cx.reply.out.clear();
-    cx.session.request = None;
-    cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+    cx.session.take_request();
+    cx.session.close_after_reply();
     // The flag waits for unread output, and a blocked client's command has only a copy of the session.
-    cx.server.mailboxes.post(cx.session.thread, Mail::Kill { client: cx.session.id });
+    cx.server.mailboxes.post(cx.session.thread(), Mail::Kill { client: cx.session.id() });
 }
 
 /// Logs and counts the end of a client whose output exceeds its limit.

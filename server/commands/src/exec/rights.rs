@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub fn restricted_user(session: &Session) -> Option<&User> {
-    session.user.as_deref().filter(|_| session.is(SessionFlags::RESTRICTED))
+    session.user().filter(|_| session.is(SessionFlags::RESTRICTED)).map(|user| &**user)
 }
 
 /// A login has failed.
@@ -30,7 +30,7 @@ pub fn check_password(
     context: Context,
 ) -> Result<Arc<User>, WrongPassword> {
     // The permissions of a Unix socket's file decide who may use it, so nobody else can guess passwords there.
-    let address = session.peer.parse::<SocketAddr>().ok().map(|peer| peer.ip());
+    let address = session.peer().parse::<SocketAddr>().ok().map(|peer| peer.ip());
     let user = server.acl.authenticate(name, password);
     server.audit.login(&server.acl, session, argv, name, user.is_some());
     if let Some(user) = user {
@@ -77,8 +77,8 @@ pub fn check_permission_now(
 
 /// Returns the databases for the next command of a session. In a transaction, a queued SELECT counts.
 pub fn database_scope(config: &Config, session: &Session) -> DatabaseScope {
-    let queued = session.multi.as_ref().and_then(|multi| multi.selected_db);
-    DatabaseScope { selected: queued.unwrap_or(session.db), count: config.settings().databases }
+    let queued = session.multi().and_then(|multi| multi.selected_db());
+    DatabaseScope { selected: queued.unwrap_or(session.db()), count: config.settings().databases }
 }
 
 #[cold]
@@ -89,7 +89,7 @@ fn check_and_log(
     argv: Argv<'_>,
     context: Context,
 ) -> Result<(), (DenialReason, Vec<u8>)> {
-    let Some(user) = &session.user else { return Ok(()) };
+    let Some(user) = session.user() else { return Ok(()) };
     let Err(denied) = user.check(command, argv, database_scope(&server.config, session)) else {
         return Ok(());
     };

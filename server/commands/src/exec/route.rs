@@ -64,9 +64,9 @@ fn one_slot(routing: &Routing, c: &Checked<'_>) -> Result<Option<Slot>, ReplyErr
 
 /// Calls `f` for the command, or for all commands of the transaction that it runs.
 fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, Target)) {
-    match &c.session.multi {
+    match c.session.multi() {
         Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
-            multi.queue.iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
+            multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
         }
         _ => f(c.command, c.argv, c.target),
     }
@@ -171,11 +171,11 @@ struct Count {
 fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) -> Result<Count, ReplyError> {
     // After a queued SELECT, the keys are counted by EXEC.
     if !c.command.has(Flags::RUNS_QUEUE)
-        && c.session.multi.as_ref().is_some_and(|multi| multi.selected_db.is_some())
+        && c.session.multi().is_some_and(|multi| multi.selected_db().is_some())
     {
         return Ok(Count::default());
     }
-    let (mut count, mut first, mut db, mut is_busy) = (Count::default(), None, c.session.db, false);
+    let (mut count, mut first, mut db, mut is_busy) = (Count::default(), None, c.session.db(), false);
     each_command(c, |command, argv, _| {
         match other_database(c, command, argv).filter(|other| *other != db) {
             Some(selected) if command.spec.databases == DatabaseSpec::Selects => db = selected,
@@ -194,7 +194,7 @@ fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) ->
             }
         });
     });
-    if is_busy { Err(c.server.data.busy.refusal()) } else { Ok(count) }
+    if is_busy { Err(c.server.data.busy().refusal()) } else { Ok(count) }
 }
 
 fn is_stored(c: &Checked<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {

@@ -9,7 +9,7 @@ use command_table::{DbSlot, Target};
 use node::Server;
 use os::clock;
 use protocol::{Reply, ReplyError, Slot};
-use session::{Mail, Receipt, Session, SessionFlags, Ticket, Waiter};
+use session::{Mail, Session, SessionFlags, Ticket, Waiter};
 use stats::ThreadStats;
 use std::sync::Arc;
 use store::{Keys, Waiters};
@@ -34,7 +34,7 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     keys.begin_writes();
     while let Some((db, key)) = keys.effects.ready.pop_front() {
         let mut at = 0;
-        while let Some(waiter) = next(&server.data.waiters, &mut keys, (db, &key), &mut at) {
+        while let Some(waiter) = next(server.data.waiters(), &mut keys, (db, &key), &mut at) {
             let Run { waiter, session, out, next } = Run::push(free, waiter);
             free = next;
             keys.db = db;
@@ -46,7 +46,7 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 batch,
                 stats,
                 now_ms: batch.now_ms,
-                reply: Reply::limited(out, session.resp, super::reply_limit::of(session, &batch.settings)),
+                reply: Reply::limited(out, session.resp(), super::reply_limit::of(session, &batch.settings)),
                 session,
                 keys,
                 command: waiter.command,
@@ -78,7 +78,8 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             let write_offset = keys.append_to_log();
             let mut ticket = Ticket::default();
             if let Some(term) = batch.commit_term {
-                add_shown(&mut ticket, &mut keys, waiter.command, term, write_offset);
+                ticket =
+                    add_shown(ticket, server.data.commits(), &mut keys, waiter.command, term, write_offset);
             }
             server.mailboxes.deliver(std::mem::take(&mut keys.effects.deliveries));
             if wait.is_some() {
@@ -86,21 +87,21 @@ pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 at += 1;
                 continue;
             }
-            let client = waiter.session.id;
+            let client = waiter.session.id();
             for key in &waiter.keys {
                 keys.unblock_in(db, key, client);
             }
-            server.data.waiters.remove(&server.stats, client);
+            server.data.waiters().remove(&server.stats, client);
             let reply = std::mem::take(reply.out);
-            let (thread, tracked) = (waiter.session.thread, &mut keys.effects.tracked);
-            let receipt = (!tracked.is_empty()).then(|| Receipt::new(&server.mailboxes, &waiter.session));
+            let (thread, tracked) = (waiter.session.thread(), &mut keys.effects.tracked);
+            let receipt = (!tracked.is_empty()).then(|| server.mailboxes.new_receipt(&waiter.session));
             if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
                 server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
             }
             server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
             // After the reply, because the client may track the key that its own command has changed.
             if receipt.is_some() {
-                server.data.tracking.post(&server.mailboxes, tracked, receipt);
+                server.data.tracking().post(&server.mailboxes, tracked, receipt);
             }
         }
     }

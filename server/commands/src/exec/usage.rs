@@ -29,7 +29,7 @@ impl Sizes {
 
     /// Adds the strings that the connection sends by itself.
     fn with_sent_strings(mut self, session: &Session) -> Sizes {
-        if let Some(Request::SendStrings(strings)) = session.request.as_deref() {
+        if let Some(Request::SendStrings(strings)) = session.request() {
             self.reply += strings.iter().map(|(_, string)| string.range.len()).sum::<usize>();
         }
         self
@@ -50,7 +50,7 @@ impl Executor {
         sizes: Sizes,
         outcome: &Outcome,
     ) {
-        match (outcome, invocation.slot, session.last_command) {
+        match (outcome, invocation.slot, session.last_command()) {
             // A small command gets here only if slots are counted.
             (Outcome::Done, Some(slot), Some(command))
                 if command.one_key_first && sizes.total() < batch.settings.large_command_bytes =>
@@ -74,7 +74,7 @@ impl Executor {
         let mut sizes = sizes.with_sent_strings(session);
         // A command that is blocked or runs again is recorded when it ends.
         let has_ended = matches!(outcome, Outcome::Done | Outcome::Wait(Wait::Replicas { .. }));
-        let command = session.last_command.filter(|_| has_ended);
+        let command = session.last_command().filter(|_| has_ended);
         if session.must_obey() {
             // The master gets no reply.
             sizes.reply = 0;
@@ -141,7 +141,7 @@ pub fn log_if_large(server: &Server, session: &Session, command: (&'static Comma
     for (kind, bytes, limit) in logs {
         let is_large = usize::try_from(limit).is_ok_and(|limit| bytes >= limit.max(1));
         if is_large && !command.0.has(Flags::SKIP_SLOWLOG) {
-            let client = (&*session.peer, &*session.name);
+            let client = (session.peer(), session.name());
             server.stats.commandlog.note(&settings, clock::now_ms(), command, client, (kind, bytes as u64));
         }
     }

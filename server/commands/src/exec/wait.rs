@@ -14,7 +14,7 @@ pub fn wait(cx: &mut Cx<'_>, awaits: BlockedOn, keys: &[&[u8]], deadline_ms: Opt
     if cx.is_retry {
         return;
     }
-    let (db, client) = (cx.session.db, cx.session.id);
+    let (db, client) = (cx.session.db(), cx.session.id());
     let mut awaited: Vec<Box<[u8]>> = Vec::with_capacity(keys.len());
     for &key in keys {
         if cx.keys.block(key, client) {
@@ -23,13 +23,13 @@ pub fn wait(cx: &mut Cx<'_>, awaits: BlockedOn, keys: &[&[u8]], deadline_ms: Opt
     }
     let mut places = Vec::with_capacity(keys.len());
     collect_places(cx.command, argv.as_argv(), db, &mut places);
-    places.iter_mut().for_each(|(_, slot)| *slot = cx.server.data.keyspace.partitions().first_slot(*slot));
+    places.iter_mut().for_each(|(_, slot)| *slot = cx.server.data.keyspace().partitions().first_slot(*slot));
     places.sort_unstable();
     places.dedup();
     let (session, command) = (cx.session.copy_for_commands(), cx.command);
     let waiter = Arc::new(Waiter { session, command, argv, awaits, keys: awaited, places, deadline_ms });
-    cx.server.data.waiters.add(&cx.server.stats, waiter.clone());
-    cx.session.blocked = Some(waiter);
+    cx.server.data.waiters().add(&cx.server.stats, waiter.clone());
+    cx.session.block(waiter);
 }
 
 /// Whether a blocking command must join the queue although there is an element at `key`: other clients are
@@ -38,10 +38,10 @@ pub fn must_queue(cx: &mut Cx<'_>, awaits: BlockedOn, key: &[u8]) -> bool {
     if cx.is_retry || !cx.may_wait() {
         return false;
     }
-    let db = cx.session.db;
+    let db = cx.session.db();
     let server = cx.server;
     let is_waiting =
-        |&client: &ClientId| server.data.waiters.get(client).is_some_and(|other| other.awaits == awaits);
+        |&client: &ClientId| server.data.waiters().get(client).is_some_and(|other| other.awaits == awaits);
     let queues = cx.keys.waiting_for(db, key).iter().any(is_waiting);
     if queues {
         cx.keys.wake(key);

@@ -58,7 +58,7 @@ fn check_server(server: &Server, batch: &Batch, writer: Writer) -> Result<(), Re
     }
     if batch.is(Conditions::NEEDS_REPLICAS)
         && (server.replication.good_replicas.load(Ordering::Relaxed) < batch.settings.min_replicas_to_write
-            || server.data.commits.lacks_replicas())
+            || server.data.commits().lacks_replicas())
     {
         return Err(Refusal::TooFewReplicas);
     }

@@ -9,8 +9,8 @@ figures! {
         let count_links = |machine: &cluster_bus::Machine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.view(count_links));
         let (input_max, output_max) = server.client_memory.recent_max();
-        let (waiters, pause) = (server.data.waiters.summary(), server.data.holds.summary());
-        let (watchers, watched_keys) = server.data.watches.counts();
+        let (waiters, pause) = (server.data.waiters().summary(), server.data.holds().summary());
+        let (watchers, watched_keys) = server.data.watches().counts();
     } {
         /// Connections of clients, without those of replicas.
         connected_clients: i64 = server.stats.connected.load(Relaxed) - server.replication.replicas().len() as i64
@@ -26,9 +26,9 @@ figures! {
         /// Clients that wait in a blocking command.
         blocked_clients: i64 = server.stats.blocked.load(Relaxed) => gauge("redis_blocked_clients");
         /// Clients with client-side caching.
-        tracking_clients: usize = server.data.tracking.summary().clients => gauge("redis_tracking_clients");
+        tracking_clients: usize = server.data.tracking().summary().clients => gauge("redis_tracking_clients");
         /// Clients with subscriptions.
-        pubsub_clients: usize = server.data.pubsub.clients() => gauge("redis_pubsub_clients");
+        pubsub_clients: usize = server.data.pubsub().clients() => gauge("redis_pubsub_clients");
         /// Clients that watch keys.
         watching_clients: usize = watchers => gauge("redis_watching_clients");
         /// Blocked clients with a timeout.

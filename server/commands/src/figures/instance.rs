@@ -11,7 +11,7 @@ figures! {
         #[serde(skip)]
         up: u8 = 1 => gauge("redis_up");
         /// Whether a script has been running for longer than busy-reply-threshold.
-        script_busy: bool = source.server.data.busy.is_any() => gauge("balas_script_busy");
+        script_busy: bool = source.server.data.busy().is_any() => gauge("balas_script_busy");
         #[serde(skip)]
         description: Description = Description::read(source);
         #[serde(skip)]
@@ -37,7 +37,7 @@ figures! {
         tcp_port: u16 = client_port(settings) => label("tcp_port");
         run_id: String = server.run_id.clone() => label("run_id");
         process_id: u32 = std::process::id() => label("process_id");
-        master_replid: Option<String> = has_data.then(|| server.data.history.ids().replid) => label("master_replid");
+        master_replid: Option<String> = has_data.then(|| server.data.history().ids().replid) => label("master_replid");
         valkey_version: Option<&'static str> = is_valkey.then_some(os::VALKEY_VERSION) => label("valkey_version");
         valkey_release_stage: Option<&'static str> = is_valkey.then_some("ga") => label("valkey_release_stage");
         /// Always 1. The labels describe the node.

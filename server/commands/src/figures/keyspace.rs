@@ -9,7 +9,7 @@ const EMPTY_DATABASES_MAX: usize = 16;
 
 figures! {
     pub struct Keyspace(source: &Source<'_>) with {
-        let all = source.server.data.keyspace.dbs();
+        let all = source.server.data.keyspace().dbs();
         let first = if source.reader == Reader::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };
     } {
         /// The databases with keys.

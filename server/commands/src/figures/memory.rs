@@ -49,7 +49,7 @@ figures! {
         container_memory_limit: u64 = Container::own().last_limit_bytes().unwrap_or(0)
             => gauge("balas_container_memory_limit_bytes");
         /// The allocated memory above which keys are evicted for the container's limit; 0 while maxmemory is enough.
-        container_maxmemory: u64 = server.data.limits.ceiling_bytes().unwrap_or(0)
+        container_maxmemory: u64 = server.data.limits().ceiling_bytes().unwrap_or(0)
             => gauge("balas_container_maxmemory_bytes");
         /// The memory of the Lua states.
         used_memory_lua: u64 = LUA.bytes() => gauge("redis_memory_used_lua_bytes");
@@ -101,7 +101,7 @@ figures! {
         /// The memory that only the running snapshot needs, mostly for keys that have changed since it began.
         mem_snapshot_buffer: u64 = usage.snapshot => gauge("balas_mem_snapshot_buffer_bytes");
         /// The memory of a snapshot above which writes wait for it; 0 for none.
-        snapshot_buffer_limit: u64 = server.data.limits.snapshot_bytes().unwrap_or(0)
+        snapshot_buffer_limit: u64 = server.data.limits().snapshot_bytes().unwrap_or(0)
             => gauge("balas_snapshot_buffer_limit_bytes");
         /// The memory of the replication backlog.
         mem_replication_backlog: u64 = usage.log - usage.log_for_readers => gauge("redis_mem_replication_backlog_bytes");
@@ -117,7 +117,7 @@ figures! {
         mem_aof_buffer: u64 = server.data.aof_behind_bytes() => gauge("redis_mem_aof_buffer_bytes");
         mem_allocator: &'static str = ALLOCATOR;
         /// The percentage of a core that defragmentation may use at present; 0 if it is not running.
-        active_defrag_running: u64 = server.data.defrag.cpu_percent().into() => gauge("redis_active_defrag_running");
+        active_defrag_running: u64 = server.data.defrag().cpu_percent().into() => gauge("redis_active_defrag_running");
         /// Values that wait to be freed in the background.
         lazyfree_pending_objects: usize = lazyfree::pending_objects() => gauge("redis_lazyfree_pending_objects");
         /// Values that were freed in the background.
@@ -155,7 +155,7 @@ impl Usage {
         let stats = &server.stats;
         let peak = stats.peak_memory_bytes.fetch_max(used, Relaxed).max(used);
         let startup = stats.startup_memory_bytes.load(Relaxed).min(used);
-        let (log, log_for_readers) = server.data.log.memory_bytes();
+        let (log, log_for_readers) = server.data.log().memory_bytes();
         let clients = server.client_memory.total();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.links_bytes());
         let snapshot = SNAPSHOT.bytes();

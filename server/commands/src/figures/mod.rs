@@ -13,25 +13,25 @@
 //! **Invariant:** reading figures needs neither the gate nor a slot, so any thread can do it at any time.
 
 #[macro_use]
-pub mod declare;
-pub mod values;
-pub mod clients;
-pub mod cluster;
-pub mod commands;
-pub mod history;
-pub mod keyspace;
-pub mod memory;
-pub mod migration;
-pub mod persistence;
-pub mod replication;
-pub mod search;
-pub mod sentinel;
-pub mod server;
-pub mod setup;
-pub mod stats;
-pub mod tls;
-pub mod users;
-pub mod instance;
+pub(crate) mod declare;
+pub(crate) mod values;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod commands;
+pub(crate) mod history;
+pub(crate) mod keyspace;
+pub(crate) mod memory;
+pub(crate) mod migration;
+pub(crate) mod persistence;
+pub(crate) mod replication;
+pub(crate) mod search;
+pub(crate) mod sentinel;
+pub(crate) mod server;
+pub(crate) mod setup;
+pub(crate) mod stats;
+pub(crate) mod tls;
+pub(crate) mod users;
+mod instance;
 
 use config::Settings;
 use node::Server;
@@ -93,7 +93,7 @@ figures! {
 impl Figures {
     /// Reads all figures, for a client of the HTTP port.
     pub fn of(server: &Server) -> Figures {
-        let (settings, loading) = (server.settings(), server.data.loading.get());
+        let (settings, loading) = (server.settings(), server.data.loading().get());
         Figures::read(&Source {
             server,
             settings: &settings,

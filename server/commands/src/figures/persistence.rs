@@ -10,7 +10,7 @@ figures! {
     pub struct Persistence(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let (saves, aof, progress) = (&server.disk.saves, &server.disk.aof, &server.disk.snapshots.progress);
-        let (snapshot, restore) = (progress.now(), server.data.restore.state());
+        let (snapshot, restore) = (progress.now(), server.data.restore().state());
         let ((rdb_seconds, rdb_copied_bytes), (aof_seconds, aof_copied_bytes)) = (progress.last(false), progress.last(true));
     } {
         /// Whether commands fail because the dataset is being loaded.

@@ -11,12 +11,12 @@ use std::sync::atomic::Ordering::Relaxed;
 figures! {
     pub struct Replication(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (replication, log, history) = (&server.replication, &server.data.log, server.data.history.ids());
+        let (replication, log, history) = (&server.replication, server.data.log(), server.data.history().ids());
         let address = replication.master();
         let connected = Vec::from_iter(replication.replicas().into_iter().filter(|replica| !replica.snapshot_only));
         let needs_replicas = settings.min_replicas_to_write > 0 && settings.min_replicas_max_lag_seconds > 0;
-        let (commits, in_sync) = (&server.data.commits, InSyncReport::read(replication, server.cluster.as_deref()));
-        let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace.is_empty();
+        let (commits, in_sync) = (server.data.commits(), InSyncReport::read(settings, replication, server.cluster.as_deref()));
+        let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
         let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();
         let watch_state = |watched: Watched<'_>| match source.reader == Reader::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
@@ -72,9 +72,9 @@ figures! {
         /// The writes that the in-sync replicas have not acknowledged yet.
         uncommitted_bytes: u64 = commits.pending_bytes(log) => gauge("balas_uncommitted_bytes");
         /// Clients whose replies or messages wait for the in-sync replicas.
-        uncommitted_clients: i64 = commits.waiting_clients.load(Relaxed) => gauge("balas_uncommitted_clients");
+        uncommitted_clients: i64 = commits.waiting_clients() => gauge("balas_uncommitted_clients");
         /// Connections that were closed because the fate of a write was unknown.
-        uncommitted_errors: u64 = commits.errors.load(Relaxed) => counter("balas_uncommitted_errors_total");
+        uncommitted_errors: u64 = commits.errors() => counter("balas_uncommitted_errors_total");
     }
 
     /// The figures that only a replica has.
@@ -107,7 +107,7 @@ figures! {
 
     /// The link to the master.
     pub struct Link(source: &Source<'_>, address: (String, u16)) with {
-        let (replication, offset) = (&source.server.replication, source.server.data.log.end());
+        let (replication, offset) = (&source.server.replication, source.server.data.log().end());
         let is_up = !replication.is_link_down();
     } {
         master_host: String = address.0 => label("master_host");

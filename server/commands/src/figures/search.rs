@@ -4,7 +4,7 @@ use super::Source;
 
 figures! {
     pub struct Search(source: &Source<'_>) with {
-        let indexes = source.server.data.indexes.current();
+        let indexes = source.server.data.indexes().current();
     } {
         /// Search indexes.
         search_number_of_indexes: usize = indexes.iter().count() => gauge("redis_search_number_of_indexes");
@@ -28,6 +28,6 @@ figures! {
 impl Search {
     /// Returns `None` for a node without an index.
     pub fn of(source: &Source<'_>) -> Option<Search> {
-        source.server.data.indexes.is_any().then(|| Search::read(source))
+        source.server.data.indexes().is_any().then(|| Search::read(source))
     }
 }

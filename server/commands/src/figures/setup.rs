@@ -19,7 +19,7 @@ figures! {
         sentinel_login_outdated: bool = clock::steady_ms() < acl.sentinel_outdated_until_ms.load(Relaxed);
         /// Such as `75%`, or empty. CONFIG GET shows only the bytes.
         maxmemory_percentage: String = config.maxmemory_percent().map(|n| format!("{n}%")).unwrap_or_default();
-        index_digests: String = index_digests(&source.server.data.indexes.current().catalog);
+        index_digests: String = index_digests(&source.server.data.indexes().current().catalog);
     }
 }
 

@@ -15,9 +15,9 @@ figures! {
         let [commands, bytes_in, bytes_out, repl_in_rate, repl_out_rate, cycles, cycle_nanos] = stats.rates();
         let (repl_in, repl_out) = (stats.sum(|t| &t.repl_in_bytes), stats.sum(|t| &t.repl_out_bytes));
         let kilobytes = |bytes: u64| Decimal(bytes as f64 / 1024.0);
-        let (expiry, tracking) = (stats.expiry.totals(), data.tracking.summary());
-        let (exceeded_total_micros, exceeded_micros) = data.eviction.exceeded_micros();
-        let defrag = data.defrag.figures();
+        let (expiry, tracking) = (stats.expiry.totals(), data.tracking().summary());
+        let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
+        let defrag = data.defrag().figures();
         let fields = stats.expiry.expired_fields();
         let is_valkey = server.settings().identity == Identity::Valkey;
         let is_threaded = server.gate.threads() > 1;
@@ -60,9 +60,9 @@ figures! {
         /// The total time of expire cycles.
         expire_cycle_cpu_milliseconds: u64 = expiry.time.as_millis() as u64 => counter("redis_expire_cycle_cpu_time_ms_total");
         /// Keys that were evicted because of maxmemory.
-        evicted_keys: u64 = data.eviction.evicted_keys() => counter("redis_evicted_keys_total");
+        evicted_keys: u64 = data.eviction().evicted_keys() => counter("redis_evicted_keys_total");
         /// Clients that were disconnected because of maxmemory-clients.
-        evicted_clients: u64 = server.client_memory.evicted.load(Relaxed) => counter("redis_evicted_clients_total");
+        evicted_clients: u64 = server.client_memory.evicted() => counter("redis_evicted_clients_total");
         /// The total time above maxmemory.
         total_eviction_exceeded_time: u64 = exceeded_total_micros / 1000 => counter("redis_eviction_exceeded_time_ms_total");
         /// The time since the memory has exceeded maxmemory; 0 if it is below.
@@ -72,11 +72,11 @@ figures! {
         /// Lookups of keys that did not exist.
         keyspace_misses: u64 = stats.sum(|t| &t.misses) => counter("redis_keyspace_misses_total");
         /// Channels with subscribers.
-        pubsub_channels: usize = data.pubsub.count(SubscriptionKind::Channels) => gauge("redis_pubsub_channels");
+        pubsub_channels: usize = data.pubsub().count(SubscriptionKind::Channels) => gauge("redis_pubsub_channels");
         /// Patterns with subscribers.
-        pubsub_patterns: usize = data.pubsub.count(SubscriptionKind::Patterns) => gauge("redis_pubsub_patterns");
+        pubsub_patterns: usize = data.pubsub().count(SubscriptionKind::Patterns) => gauge("redis_pubsub_patterns");
         /// Shard channels with subscribers.
-        pubsubshard_channels: usize = data.pubsub.count(SubscriptionKind::Shard) => gauge("redis_pubsubshard_channels");
+        pubsubshard_channels: usize = data.pubsub().count(SubscriptionKind::Shard) => gauge("redis_pubsubshard_channels");
         /// How long commands had to wait at the beginning of the last snapshot, for which Redis would have forked.
         latest_fork_usec: u64 = stats.snapshot_pause_micros.load(Relaxed) => gauge("redis_latest_fork_seconds").divided_by(1e6);
         /// Snapshots that were begun.
@@ -85,7 +85,7 @@ figures! {
         migrate_cached_sockets: usize = migrate::cached_connections()
             => gauge("redis_migrate_cached_sockets_total");
         /// Keys with an expiry that clients have written to this replica.
-        slave_expires_tracked_keys: usize = data.own_expiries.count() => gauge("redis_slave_expires_tracked_keys");
+        slave_expires_tracked_keys: usize = data.own_expiries().count() => gauge("redis_slave_expires_tracked_keys");
         /// Blocks of memory that defragmentation has moved.
         active_defrag_hits: u64 = defrag.tally.hits => gauge("redis_defrag_hits");
         /// Blocks of memory that defragmentation has left in place.

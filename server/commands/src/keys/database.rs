@@ -18,10 +18,10 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(None));
     // In a cluster, the other shards still have keys for the indexes.
     if dbs.contains(&0) && cx.server.cluster.is_none() {
-        cx.server.data.indexes.clear();
+        cx.server.data.indexes().clear();
     }
     for db in dbs {
-        let emptied = cx.server.data.keyspace.db(db).expect("a database in range");
+        let emptied = cx.server.data.keyspace().db(db).expect("a database in range");
         cx.keys.effects.dirty += emptied.len() as u64;
         let tables = cx.keys.take_all(cx.proof(), db);
         if in_background {

@@ -106,7 +106,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // The key has already expired, so all that remains to be done is to remove the old value.
         if old_type.is_some() {
             let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
-            cx.keys.effects.rewrite(cx.session.db, &[word, key]);
+            cx.keys.effects.rewrite(cx.session.db(), &[word, key]);
             cx.keys.changed(key, Classes::GENERIC, "del");
         }
         cx.reply.ok();
@@ -119,7 +119,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         .then(|| Portable::of(payload, &entry, cx.settings.rdb_compression))
         .flatten();
     let new_type = entry.type_of();
-    cx.keys.insert_entry(cx.session.db, entry);
+    cx.keys.insert_entry(cx.session.db(), entry);
     cx.keys.event(Classes::NEW, "new", key);
     let at = at_ms.filter(|_| !o.absolute).map(|at_ms| at_ms.to_string());
     if logs_contents {
@@ -131,11 +131,11 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             words.push(b"ABSTTL");
         }
         words[3] = portable.as_ref().map_or(payload, Portable::payload);
-        cx.keys.effects.rewrite(cx.session.db, &words);
+        cx.keys.effects.rewrite(cx.session.db(), &words);
         portable.iter().for_each(|portable| portable.log_rest(cx, key));
     }
     cx.keys.changed(key, Classes::GENERIC, "restore");
-    cx.keys.replaced(cx.session.db, key, old_type, new_type);
+    cx.keys.replaced(cx.session.db(), key, old_type, new_type);
     cx.reply.ok();
     Ok(())
 }
@@ -394,7 +394,7 @@ fn transfer(
             cx.keys.changed(key, Classes::GENERIC, "del");
         }
         let words: Vec<&[u8]> = std::iter::once(&b"DEL"[..]).chain(moved.iter().copied()).collect();
-        cx.keys.effects.rewrite(cx.session.db, &words);
+        cx.keys.effects.rewrite(cx.session.db(), &words);
     } else {
         cx.keys.effects.keep_out_of_log();
     }

@@ -1,12 +1,12 @@
 //! Commands for keys of any type, and for whole databases.
 
-pub mod migrate;
-pub mod database;
-pub mod expire;
-pub mod object;
+pub(crate) mod migrate;
+pub(crate) mod database;
+pub(crate) mod expire;
+pub(crate) mod object;
 mod payload;
-pub mod scan;
-pub mod sort;
+pub(crate) mod scan;
+pub(crate) mod sort;
 
 use crate::common::prelude::*;
 

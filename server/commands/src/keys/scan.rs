@@ -27,7 +27,7 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.unlock();
     let (start, mut count) = (cx.reply.out.len(), 0);
     let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
     for slot in db.visible_slots(slots_of(Some(pattern))) {
         db.lock(slot).for_each(|entry| {
             let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
@@ -143,7 +143,7 @@ fn scan_with(
     cx.keys.unlock();
     let (mut found, mut items, mut expired_keys) = (Vec::new(), 0, Vec::new());
     let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
     let next = db.scan(cursor, &slots, options.count, |entry| {
         let of_type =
             options.type_name.is_none_or(|name| name.eq_ignore_ascii_case(entry.type_of().name().as_bytes()));
@@ -159,7 +159,7 @@ fn scan_with(
         }
     });
     for key in expired_keys {
-        cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy.refusal())?;
+        cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy().refusal())?;
     }
     Ok(FoundKeys { cursor: next, count: items, replies: found })
 }
@@ -170,7 +170,7 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace.db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
     for attempt in 1.. {
         let drawn = db.random(cx.keys.rng, |_, entry| (entry.key().to_vec(), entry.is_expired(rules.now_ms)));
         let Some((key, expired)) = drawn else { break };
@@ -179,7 +179,7 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             return Ok(());
         }
         if rules.removes_expired {
-            cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy.refusal())?;
+            cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy().refusal())?;
         }
     }
     cx.reply.null();

@@ -33,7 +33,7 @@ const NO_GET_BY_ACL: ReplyError =
 fn can_read_all_keys(cx: &Cx<'_>, argv: Argv<'_>) -> bool {
     let scope = || crate::exec::rights::database_scope(&cx.server.config, cx.session);
     let may = |user: &Arc<User>| user.rules().check_reading_all(cx.command, argv, scope());
-    !cx.session.is(SessionFlags::RESTRICTED) || cx.session.user.as_ref().is_none_or(may)
+    !cx.session.is(SessionFlags::RESTRICTED) || cx.session.user().is_none_or(may)
 }
 
 /// Whether this is a cluster, and a pattern can refer to a key in another slot than that of `key`. It cannot if it has a
@@ -149,7 +149,7 @@ impl<'a> Pattern<'a> {
     fn prefetch(&self, cx: &Cx<'_>, elements: &Texts, first: usize) {
         const TOGETHER: usize = 32;
         let Pattern::Key { before, after, .. } = self else { return };
-        let Some(db) = cx.server.data.keyspace.db(cx.keys.db).filter(|_| first.is_multiple_of(TOGETHER))
+        let Some(db) = cx.server.data.keyspace().db(cx.keys.db).filter(|_| first.is_multiple_of(TOGETHER))
         else {
             return;
         };

@@ -61,9 +61,9 @@ pub fn start(
     }
     let counted = Counted::new().ok_or(NO_RESOURCES)?;
     let mut session = cx.session.copy_for_commands();
-    session.debugger = Some(cx.session.debugger.take().ok_or(NO_RESOURCES)?);
+    session.attach_debugger(cx.session.take_debugger().ok_or(NO_RESOURCES)?);
     let eval = Eval { session, command: cx.command, argv: argv.into(), numkeys, script, read_only };
-    let (server, thread, client) = (cx.server.clone(), cx.session.thread, cx.session.id);
+    let (server, thread, client) = (cx.server.clone(), cx.session.thread(), cx.session.id());
     let spawned = std::thread::Builder::new().name("debugger".into()).spawn(move || {
         log::notice("Debugging eval session started on a copy of its keys");
         let reply = eval.run_on_copy_of(&server);
@@ -80,7 +80,7 @@ impl Eval {
     /// Runs the script, and returns its reply.
     fn run_on_copy_of(mut self, original: &Arc<Server>) -> Vec<u8> {
         let sandbox = Sandbox::new(original.clone());
-        let (server, argv, db) = (&sandbox.server, self.argv.as_argv(), self.session.db);
+        let (server, argv, db) = (&sandbox.server, self.argv.as_argv(), self.session.db());
         let (names, args) = (argv.tail(3).head(self.numkeys), argv.tail(3 + self.numkeys));
         let (mut rng, mut effects, mut out) =
             (fastrand::Rng::with_seed(os::random::seed()), Effects::default(), Vec::new());
@@ -100,7 +100,7 @@ impl Eval {
             batch: &batch,
             stats: &server.stats.thread(),
             now_ms: batch.now_ms,
-            reply: Reply::new(&mut out, self.session.resp),
+            reply: Reply::new(&mut out, self.session.resp()),
             session: &mut self.session,
             keys,
             command: self.command,

@@ -9,7 +9,7 @@ use persistence::aof::wrapped::Plan;
 use protocol::Argv;
 use scripting::engine::Code;
 use scripting::{Retention, Script, Sha};
-use session::Request;
+use session::{ClientMode, Request};
 use std::sync::Arc;
 
 /// Splits the arguments after `numkeys`, which is at position 2, into keys and other arguments.
@@ -61,7 +61,7 @@ fn by_text(cx: &Cx<'_>, body: &[u8]) -> Result<Arc<Script>, ReplyError> {
 }
 
 fn by_sha(cx: &Cx<'_>, sha: &[u8]) -> Result<Arc<Script>, ReplyError> {
-    if cx.session.debugger.is_some() {
+    if cx.session.debugger().is_some() {
         return Err(ReplyError::fixed("ERR Please use EVAL instead of EVALSHA for debugging"));
     }
     Sha::parse(sha)
@@ -124,7 +124,7 @@ fn script_flush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn script_kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.server.data.busy.kill(true)?;
+    cx.server.data.busy().kill(true)?;
     cx.reply.ok();
     Ok(())
 }
@@ -132,13 +132,13 @@ fn script_kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn script_debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let on_copy = args.flag("YES");
     if on_copy || args.flag("SYNC") {
-        cx.session.request = Some(Box::new(Request::Debug));
+        cx.session.ask(Request::Debug);
     } else if args.flag("NO") {
-        cx.session.debugger = None;
+        cx.session.take_debugger();
     } else {
         return Err(ReplyError::fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO"));
     }
-    cx.session.flags.set(SessionFlags::DEBUGS_ON_COPY, on_copy);
+    cx.session.switch(ClientMode::DebugsOnCopy, on_copy);
     cx.reply.ok();
     Ok(())
 }

@@ -198,7 +198,7 @@ fn restore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(oldest) = functions::in_oldest_dialect(payload) {
         let mut words: Vec<&[u8]> = args.argv().iter().collect();
         words[2] = &oldest;
-        cx.keys.effects.rewrite(cx.session.db, &words);
+        cx.keys.effects.rewrite(cx.session.db(), &words);
     }
     cx.keys.effects.dirty += 1;
     cx.reply.ok();
@@ -206,9 +206,9 @@ fn restore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let running = cx.server.data.busy.oldest();
-    if running.as_ref().is_some_and(|run| run.is_eval) {
-        return Err(cx.server.data.busy.refusal());
+    let running = cx.server.data.busy().oldest();
+    if running.as_ref().is_some_and(|run| run.is_eval()) {
+        return Err(cx.server.data.busy().refusal());
     }
     let set = cx.server.scripts.libraries.current();
     let reply = &mut cx.reply;
@@ -219,12 +219,12 @@ fn stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         Some(run) => {
             reply.map(3);
             reply.text("name");
-            reply.text(&run.name);
+            reply.text(run.name());
             reply.text("command");
-            reply.array(run.argv.len());
-            run.argv.as_argv().iter().for_each(|arg| reply.bulk(arg));
+            reply.array(run.argv().len());
+            run.argv().as_argv().iter().for_each(|arg| reply.bulk(arg));
             reply.text("duration_ms");
-            reply.integer(clock::monotonic().duration_since(run.started).as_millis() as i64);
+            reply.integer(clock::monotonic().duration_since(run.started()).as_millis() as i64);
         }
     }
     reply.text("engines");
@@ -239,7 +239,7 @@ fn stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.server.data.busy.kill(false)?;
+    cx.server.data.busy().kill(false)?;
     cx.reply.ok();
     Ok(())
 }

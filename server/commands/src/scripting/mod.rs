@@ -1,8 +1,8 @@
 //! EVAL, FCALL, FUNCTION, SCRIPT, and the commands that scripts call.
 
 mod debug_session;
-pub mod eval;
-pub mod function;
+pub(crate) mod eval;
+pub(crate) mod function;
 mod wrapped;
-pub mod run;
+mod run;
 mod sandbox;

@@ -7,13 +7,13 @@ use crate::scripting::sandbox::Sandbox;
 use acl::Context;
 use command_table::{Command, DbSlot, Flags, Target, collect_places, table};
 use os::{clock, identity, log};
-use protocol::{ArgVec, Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
+use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
 use scripting::engine::{self, CallResult, Code, Host, Job, RunResult, Verdict};
 use scripting::{Reach, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use store::SlowRun;
 use write_log::Audience;
@@ -56,13 +56,13 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
     check_may_run(cx, task)?;
-    let (db, resp, was_in_transaction) = (cx.session.db, cx.reply.resp, cx.in_transaction);
-    let (rules, earlier) = (cx.keys.rules, (cx.session.failures.len(), cx.keys.effects.dirty));
+    let (db, resp, was_in_transaction) = (cx.session.db(), cx.reply.resp, cx.in_transaction);
+    let (rules, earlier) = (cx.keys.rules, (cx.session.failures().len(), cx.keys.effects.dirty));
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = Run::new(cx, task);
     if let Code::Script(script) = task.code {
-        run.debugger = run.cx.session.debugger.take();
+        run.debugger = run.cx.session.take_debugger();
         run.debugger.iter_mut().for_each(|debugger| debugger.begin(script.code()));
     }
     let job = Job { code: task.code, keys: task.keys, args: task.args };
@@ -96,10 +96,10 @@ pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
 /// for an error of the script itself. Redis before 7.0 logs a script that has written, even if it fails afterwards.
 #[cold]
 fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize, u64)) -> ErrorKind {
-    let mut failures = cx.session.failures.split_off(earlier_failures);
+    let mut failures = cx.session.take_failures(earlier_failures);
     let last = failures.last().map_or(ErrorKind::Refused, |failure| failure.error.kind());
     failures.retain(|failure| matches!(failure.error.kind(), ErrorKind::Database | ErrorKind::Memory));
-    cx.session.failures.append(&mut failures);
+    failures.iter().for_each(|failure| cx.session.note_failure(failure.command, &failure.error));
     if cx.keys.effects.dirty > earlier_changes { ErrorKind::State } else { last }
 }
 
@@ -107,7 +107,7 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
 fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     match task.reach {
         // The user of a debugger can run any command.
-        _ if cx.session.debugger.is_some() => true,
+        _ if cx.session.debugger().is_some() => true,
         Reach::Everything => true,
         // Without a key, it would hold nothing by which other clients notice that it is slow.
         Reach::DeclaredKeys if !task.keys.is_empty() => false,
@@ -243,10 +243,10 @@ impl<'r, 'c> Run<'r, 'c> {
                 log::notice("Redis synchronous debugging eval session ended");
             }
             // The closed connection tells the client that the session has ended.
-            self.cx.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+            self.cx.session.close_after_reply();
         }
         if let Some(slow) = &self.slow {
-            self.cx.server.data.busy.unregister(slow);
+            self.cx.server.data.busy().unregister(slow);
         }
         if self.stop_reason == Some(StopReason::Discarded) {
             self.cx.keys.effects.discard();
@@ -426,16 +426,12 @@ impl<'r, 'c> Run<'r, 'c> {
             elapsed.as_millis(),
             task.name()
         ));
-        let slow = Arc::new(SlowRun {
-            name: task.name().into_owned(),
-            is_eval: task.is_eval(),
-            from_master: self.cx.session.must_obey(),
-            wrote: AtomicBool::new(self.wrote),
-            killed: AtomicBool::new(false),
-            argv: ArgVec::from(task.argv),
-            started: self.started,
-        });
-        self.cx.server.data.busy.register(slow.clone());
+        let (name, from_master) = (task.name().into_owned(), self.cx.session.must_obey());
+        let slow = Arc::new(SlowRun::new(name, task.is_eval(), from_master, task.argv.into(), self.started));
+        if self.wrote {
+            slow.note_write();
+        }
+        self.cx.server.data.busy().register(slow.clone());
         self.slow = Some(slow);
     }
 }
@@ -463,7 +459,7 @@ impl Host for Run<'_, '_> {
         if command.has(Flags::WRITE) && !self.wrote {
             self.wrote = true;
             if let Some(slow) = &self.slow {
-                slow.wrote.store(true, Ordering::Relaxed);
+                slow.note_write();
             }
         }
         let cx = &mut *self.cx;
@@ -519,12 +515,12 @@ impl Host for Run<'_, '_> {
         {
             debugger.leave();
         }
-        if self.cx.server.data.busy.is_ending() {
+        if self.cx.server.data.busy().is_ending() {
             self.stop_reason = Some(StopReason::Discarded);
             return Verdict::Abort;
         }
         self.serve_others();
-        if self.slow.as_ref().is_some_and(|slow| slow.killed.load(Ordering::Relaxed)) {
+        if self.slow.as_ref().is_some_and(|slow| slow.is_killed()) {
             log::notice("Lua script killed by user with SCRIPT KILL.");
             self.stop_reason = Some(StopReason::Killed);
             return Verdict::Abort;
@@ -585,7 +581,7 @@ impl Host for Run<'_, '_> {
     fn may_call(&mut self, argv: Argv<'_>) -> Option<bool> {
         let command = table().resolve(argv)?;
         let scope = rights::database_scope(&self.cx.server.config, self.cx.session);
-        Some(self.cx.session.user.as_ref().is_none_or(|user| user.check(command, argv, scope).is_ok()))
+        Some(self.cx.session.user().is_none_or(|user| user.check(command, argv, scope).is_ok()))
     }
 
     fn count_errors(&mut self, uncounted: Vec<ReplyError>) {

@@ -68,7 +68,7 @@ impl Sandbox {
         let mut names = Vec::new();
         // The handler reports invalid arguments.
         let _ = command.spec.each_key(argv, |at, _| names.push(argv.get(at)));
-        let all = 0..self.original.data.keyspace.dbs().len();
+        let all = 0..self.original.data.keyspace().dbs().len();
         let dbs = if command.has(Flags::TWO_DATABASES) { all } else { copy.db..copy.db + 1 };
         let _no_exclusive = self.original.gate.enter_background();
         dbs.for_each(|db| self.copy_keys(copy, db, names.iter().copied()));
@@ -79,7 +79,7 @@ impl Sandbox {
     ///
     /// Requires: no other thread has exclusive access to the real server.
     pub fn copy_keys<'k>(&self, copy: &mut Keys<'_>, db: usize, names: impl Iterator<Item = &'k [u8]>) {
-        let Some(original) = self.original.data.keyspace.db(db) else { return };
+        let Some(original) = self.original.data.keyspace().db(db) else { return };
         for key in names.filter(|key| self.is_first_access(db, key)) {
             let entry = original.lock(Slot::of(key)).get(key).map(|entry| entry.copied(key));
             entry.into_iter().for_each(|entry| copy.insert_entry(db, entry));
@@ -89,7 +89,7 @@ impl Sandbox {
     /// Copies the keys of the selected database that were not copied before.
     fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), Unavailable> {
         let db = copy.db;
-        let Some(original) = self.original.data.keyspace.db(db) else { return Ok(()) };
+        let Some(original) = self.original.data.keyspace().db(db) else { return Ok(()) };
         if self.copied_dbs.borrow().contains(&db) {
             return Ok(());
         }
@@ -97,7 +97,7 @@ impl Sandbox {
             return Err(Unavailable::TooManyKeys);
         }
         let _no_exclusive = self.original.gate.enter_background();
-        for slot in self.original.data.keyspace.used_slots(&[db]) {
+        for slot in self.original.data.keyspace().used_slots(&[db]) {
             let entries: Vec<Entry> =
                 original.lock(slot).iter().map(|entry| entry.copied(entry.key())).collect();
             let new = entries.into_iter().filter(|entry| self.is_first_access(db, entry.key()));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use store::{Access, LiveIndex};
 
 fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let set = cx.server.data.indexes.current();
+    let set = cx.server.data.indexes().current();
     if args.flag("DIGEST") {
         return Ok(cx.server.searches.answer_about_catalog(args, &mut cx.reply)?);
     }
@@ -82,7 +82,7 @@ fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveInde
 /// From the master or the AOF, it comes [wrapped](persistence::aof::wrapped) and without exclusive access: no other client writes then.
 fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match args.bytes()? {
-        b"" if cx.session.must_obey() => cx.server.data.indexes.clear(),
+        b"" if cx.session.must_obey() => cx.server.data.indexes().clear(),
         bytes => {
             merge(cx, Catalog::decode(bytes).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?)
         }

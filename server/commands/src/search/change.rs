@@ -20,7 +20,7 @@ pub fn change(
     names: &[&[u8]],
     edit: impl FnOnce(&IndexSet) -> Change + Send + 'static,
 ) -> HandlerResult {
-    let set = cx.server.data.indexes.current();
+    let set = cx.server.data.indexes().current();
     for index in names.iter().filter_map(|name| set.resolve(name)) {
         rights::check(cx, args, &index.definition, Use::Change)?;
     }
@@ -63,7 +63,7 @@ pub fn change_index(
     args: &Args<'_>,
     edit: impl FnOnce(&Catalog, &Definition) -> Result<Vec<Edit>, ReplyError> + Send + 'static,
 ) -> HandlerResult {
-    let (name, db) = (args.argv().get(1).to_vec(), cx.session.db);
+    let (name, db) = (args.argv().get(1).to_vec(), cx.session.db());
     change(cx, args, &[args.argv().get(1)], move |set| {
         let index = set.resolve(&name).filter(|_| db == 0).ok_or_else(|| unknown_index(&name))?;
         Ok((edit(&set.catalog, &index.definition)?, None))

@@ -31,8 +31,8 @@ pub fn unknown_index(name: &[u8]) -> ReplyError {
 
 /// Reads the name or an alias of an index, and returns the index if the client may use it. Other databases than 0 have none.
 pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
-    let (name, set) = (args.bytes()?, cx.server.data.indexes.current());
-    let index = set.resolve(name).filter(|_| cx.session.db == 0).ok_or_else(|| unknown_index(name))?;
+    let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
+    let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     if let Use::Search = purpose {
         index.note_use();
     }
@@ -128,14 +128,14 @@ pub fn reply_later(
 fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
     let slower_than = u64::try_from(cx.settings.slowlog_slower_than_micros).ok();
     let slower_than = slower_than.filter(|_| cx.command.has(command_table::Flags::READONLY))?;
-    let (data, command, args) = (cx.server.data.clone(), cx.command, ArgVec::from_iter(cx.argv.iter()));
-    let (peer, name) = (cx.session.peer.clone(), cx.session.name.clone());
+    let (server, command, args) = (cx.server.clone(), cx.command, ArgVec::from_iter(cx.argv.iter()));
+    let (peer, name) = (cx.session.peer().to_owned(), cx.session.name().to_owned());
     let start = cx.timer.mark();
     Some(move || {
         let micros = (clock::monotonic() - start).as_micros() as u64;
         if micros >= slower_than {
             let (call, amount) = ((command, args.as_argv()), (LogKind::Slow, micros));
-            data.stats.commandlog.note(&data.settings(), clock::now_ms(), call, (&peer, &name), amount);
+            server.stats.commandlog.note(&server.settings(), clock::now_ms(), call, (&peer, &name), amount);
         }
     })
 }
@@ -145,7 +145,7 @@ pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
         cx.keys.effects.dirty += 1;
-        cx.keys.effects.rewrite(cx.session.db, &wrapped::merge_catalog(&taken.encode()));
+        cx.keys.effects.rewrite(cx.session.db(), &wrapped::merge_catalog(&taken.encode()));
     }
 }
 
@@ -177,7 +177,7 @@ pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
         // One by one, because a transaction in the log of a cluster has one slot.
         if !cx.in_transaction {
             cx.keys.record_changes();
-            cx.session.last_write_offset = cx.keys.append_to_log().unwrap_or(cx.session.last_write_offset);
+            cx.session.note_write(cx.keys.append_to_log());
         }
     }
 }

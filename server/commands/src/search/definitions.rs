@@ -18,11 +18,11 @@ fn defining(definition: &Definition) -> Vec<Edit> {
 
 fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     const EXISTS: ReplyError = ReplyError::of_state("Index already exists");
-    if cx.session.db != 0 {
+    if cx.session.db() != 0 {
         return Err(ReplyError::fixed("Cannot create index on db != 0"));
     }
     let words: Vec<&[u8]> = args.rest().collect();
-    if cx.server.data.indexes.current().resolve(words[0]).is_some() {
+    if cx.server.data.indexes().current().resolve(words[0]).is_some() {
         return Err(EXISTS);
     }
     let definition = Definition::parse(&words).map_err(refusal)?;
@@ -56,8 +56,8 @@ fn drop_with_keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> HandlerResult {
     const UNKNOWN: SearchError = SearchError::NothingToDrop;
-    let index =
-        cx.server.data.indexes.current().resolve(name).filter(|_| cx.session.db == 0).ok_or(UNKNOWN)?.clone();
+    let indexes = cx.server.data.indexes();
+    let index = indexes.current().resolve(name).filter(|_| cx.session.db() == 0).ok_or(UNKNOWN)?.clone();
     // Some versions of redis-py send an empty argument instead of none.
     args.flag("");
     let keeps = args.flag("_FORCEKEEPDOCS");
@@ -88,7 +88,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
 
 /// Changes both the index that loses the alias and the one that gets it.
 fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerResult {
-    let (names, db) = ([args.bytes()?, args.bytes()?], cx.session.db);
+    let (names, db) = ([args.bytes()?, args.bytes()?], cx.session.db());
     let [alias, name] = names.map(Vec::from);
     if *alias >= *FIRST_RESERVED_ALIAS {
         return Err(ReplyError::fixed("ERR This name of an alias is reserved"));
@@ -118,8 +118,8 @@ fn aliasdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (name, set) = (args.bytes()?, cx.server.data.indexes.current());
-    let index = set.get(name).filter(|_| cx.session.db == 0).ok_or_else(|| unknown_index(name))?;
+    let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
+    let index = set.get(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     rights::check(cx, args, &index.definition, Use::Inspect)?;
     cx.reply.set(set.catalog.names_for(Kind::Alias, name).count());
     set.catalog.names_for(Kind::Alias, name).for_each(|alias| cx.reply.bulk(alias));
@@ -127,7 +127,7 @@ fn aliaslist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let set = cx.server.data.indexes.current();
+    let set = cx.server.data.indexes().current();
     cx.reply.set(set.iter().count());
     for name in set.iter().map(|index| index.definition.name()) {
         if name.iter().any(|byte| b"\r\n".contains(byte)) {

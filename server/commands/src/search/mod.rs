@@ -3,10 +3,10 @@
 mod rights;
 mod common;
 mod change;
-pub mod definitions;
-pub mod documents;
-pub mod word_lists;
-pub mod suggestions;
-pub mod queries;
-pub mod aggregations;
-pub mod between_nodes;
+pub(crate) mod definitions;
+pub(crate) mod documents;
+pub(crate) mod word_lists;
+pub(crate) mod suggestions;
+pub(crate) mod queries;
+pub(crate) mod aggregations;
+pub(crate) mod between_nodes;

@@ -101,7 +101,7 @@ fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (query, is_resp3) = (query::<SpellCheck>(cx, args)?, cx.reply.resp == Resp::V3);
-    let set = cx.server.data.indexes.current();
+    let set = cx.server.data.indexes().current();
     let dictionary = |name: &Vec<u8>| {
         rights::check_prefixes(cx, args, std::slice::from_ref(name), Use::Inspect)?;
         let list = Some(set.catalog.list(Kind::Dictionary, name)).filter(|list| !list.is_empty());

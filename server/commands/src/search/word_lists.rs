@@ -23,7 +23,7 @@ fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn syndump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Inspect)?;
-    let list = cx.server.data.indexes.current().catalog.list(Kind::Synonyms, index.definition.name());
+    let list = cx.server.data.indexes().current().catalog.list(Kind::Synonyms, index.definition.name());
     let terms = list.groups_by_term();
     cx.reply.map(terms.len());
     for (term, groups) in terms {
@@ -47,7 +47,7 @@ fn change_dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>, adds: bool) -> Handle
 fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
     rights::check_prefixes(cx, args, &[name.to_vec()], Use::Inspect)?;
-    let list = cx.server.data.indexes.current().catalog.list(Kind::Dictionary, name);
+    let list = cx.server.data.indexes().current().catalog.list(Kind::Dictionary, name);
     let mut terms = Vec::from_iter(list.terms());
     terms.sort_unstable();
     cx.reply.set(terms.len());

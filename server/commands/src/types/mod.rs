@@ -1,12 +1,12 @@
 //! The commands of each type of value, in a folder with its name.
 
-pub mod bloom;
-pub mod hash;
-pub mod json;
-pub mod list;
-pub mod set;
+mod bloom;
+pub(crate) mod hash;
+mod json;
+pub(crate) mod list;
+pub(crate) mod set;
 mod source;
-pub mod stream;
-pub mod string;
+mod stream;
+mod string;
 mod timed;
-pub mod zset;
+pub(crate) mod zset;

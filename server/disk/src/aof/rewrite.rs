@@ -70,7 +70,7 @@ impl Aof {
         let is_wanted = self.rewrite.is_wanted(number);
         if result.is_ok() || is_wanted {
             self.last_rewrite_failed.store(result.is_err(), Ordering::Relaxed);
-            self.data.stats.count_rewrite(result.is_err());
+            self.stats.count_rewrite(result.is_err());
         }
         match result {
             Ok(()) => {
@@ -100,7 +100,7 @@ impl Aof {
     }
 
     fn rewrite(&self, number: u64) -> io::Result<()> {
-        if !self.data.settings().appendonly {
+        if !self.config.settings_shared().appendonly {
             return self.rewrite_once(number);
         }
         self.close_failed();
@@ -108,7 +108,7 @@ impl Aof {
         self.sync_beside(false)?;
         if !self.is_open() {
             let writer = self.open_waiting()?;
-            let exclusive = self.data.gate.enter_exclusive();
+            let exclusive = self.gate.enter_exclusive();
             // Another thread may have switched the AOF on.
             if !self.is_open() {
                 self.begin_waiting(exclusive.proof(), writer)?;
@@ -121,7 +121,7 @@ impl Aof {
     /// BGREWRITEAOF with `appendonly no`: writes the current dataset, and no later writes.
     fn rewrite_once(&self, number: u64) -> io::Result<()> {
         let mut writer = self.open_waiting()?;
-        let format = SnapshotFormat::aof_base(&self.data.settings());
+        let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let result = (|| {
             let is_wanted = || self.rewrite.is_wanted(number);
             let mut base = self.snapshots.take(&format, is_wanted, |()| writer.create_base(), |_| Ok(()))?;
@@ -135,7 +135,7 @@ impl Aof {
             writer.finish_rewrite(None).map(|_| ())
         })();
         if result.is_err() {
-            let (core, settings) = (self.core.lock(), self.data.settings());
+            let (core, settings) = (self.core.lock(), self.config.settings_shared());
             remove_temporary(&settings, AofNames::temporary_base);
             if core.is_none() {
                 remove_temporary(&settings, AofNames::temporary_incr);
@@ -163,14 +163,14 @@ impl Aof {
 
     /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
     fn install_base(&self, number: u64, base: &Base) -> io::Result<()> {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         // Syncs wait while the files are changed. Freeing the blocks of the old ones takes long, and happens when they are closed.
         let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
         let own =
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
-        let mut throttle = Throttle::new(self.data.gate.threads());
+        let mut throttle = Throttle::new(self.gate.threads());
         old_files.iter().for_each(|file| drop_cache(file, || _ = throttle.pause_if_due()));
         self.sync_beside(false)?;
         let (_idle, mut locked) = self.lock_idle();
@@ -218,20 +218,20 @@ impl Aof {
         self.write_bell.ring();
         self.waits_for_base.store(false, Ordering::Relaxed);
         // WAITAOF waits for the first base.
-        self.data.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| Mail::LogMoved);
         Ok(())
     }
 
     /// Writes the dataset to a temporary base, while new writes go to a new increment.
     fn write_base(&self, number: u64) -> io::Result<Base> {
-        let format = SnapshotFormat::aof_base(&self.data.settings());
+        let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let unlogged_writes = self.unlogged_writes.load(Ordering::Relaxed);
         let begin = |_: &mut session::Exclusive<'_>| {
             let (idle, mut locked) = self.lock_idle();
             let core = self.rewritten(&mut locked, number)?;
             core.drain(self)?;
             debug_assert!(core.is_caught_up(self), "the old increment ends where the snapshot begins");
-            self.data.log.forget_db();
+            self.data.log().forget_db();
             core.pending.clone_from(&self.select_of_stream());
             Ok((idle, locked))
         };
@@ -246,12 +246,12 @@ impl Aof {
                 core.increment_name(self)
             ));
             let file = core.writer.create_base()?;
-            let inner = WriteBack::new(file, self.data.settings().aof_rewrite_incremental_fsync);
+            let inner = WriteBack::new(file, self.config.settings_shared().aof_rewrite_incremental_fsync);
             Ok(Checksummed { inner, checksum: AofChecksum::default() })
         };
         let mut base = self.snapshots.take(&format, || self.rewrite.is_wanted(number), create, begin)?;
         base.inner.file.sync()?;
-        let name = aof_names(&self.data.settings()).temporary_base();
+        let name = aof_names(&self.config.settings_shared()).temporary_base();
         log::notice(&format!("Successfully created the temporary AOF base file {name}"));
         Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
@@ -259,7 +259,7 @@ impl Aof {
     /// Removes the files of a failed rewrite. If the AOF has no other base and was switched off or has failed,
     /// closes it.
     fn discard_base(&self) {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         remove_temporary(&settings, AofNames::temporary_base);
         let (_idle, mut core) = self.lock_idle();
         let is_useless =
@@ -279,7 +279,7 @@ impl Aof {
 
     /// Creates the file of an AOF without a base. The next rewrite creates the base.
     fn open_waiting(&self) -> io::Result<AofWriter<storage::Disk>> {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let storage = storage::Disk::new(".");
         let names = aof_names(&settings);
         let found = plan(&storage, &names).map_err(|error| io::Error::other(error.to_string()))?;
@@ -335,7 +335,7 @@ impl Aof {
     /// Like [`Aof::switch_on`], without a client that could get an error. After an error, clients cannot write until [`Aof::cron`]
     /// has created the AOF.
     pub fn resume(&self, proof: ExclusiveProof<'_>) {
-        if self.data.settings().appendonly
+        if self.config.settings_shared().appendonly
             && let Err(error) = self.switch_on(proof)
         {
             self.saves.aof_failed(&error);
@@ -350,7 +350,7 @@ impl Aof {
         }
         self.rewrite.cancel();
         match core.take() {
-            Some(core) if core.writer.is_waiting() => self.close_waiting(&self.data.settings()),
+            Some(core) if core.writer.is_waiting() => self.close_waiting(&self.config.settings_shared()),
             Some(mut core) => {
                 let _ = core.drain(self).and_then(|()| core.writer.close());
                 self.closed();
@@ -358,7 +358,7 @@ impl Aof {
             None => {}
         }
         if self.replies.open(u64::MAX) {
-            self.data.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }
 

@@ -97,7 +97,7 @@ impl Aof {
     /// Returns the first command of a new file. An AOF starts in database 0, but the master's stream may have
     /// selected another one before.
     pub(super) fn select_of_stream(&self) -> Vec<u8> {
-        let db = self.data.history.stream_db();
+        let db = self.data.history().stream_db();
         let mut select = Vec::new();
         if self.data.is_replica() && db != 0 {
             commands::select_db(&mut select, db as u64);
@@ -107,10 +107,10 @@ impl Aof {
 
     /// Starts writing the log to `writer`, from its current end.
     pub fn start(&self, proof: ExclusiveProof<'_>, writer: AofWriter<storage::Disk>) -> io::Result<()> {
-        self.data.log.activate(proof);
-        self.data.log.forget_db();
-        let end = self.data.log.end();
-        let cursor = self.data.log.cursor_at(end).map_err(|_| io::Error::other("the log has moved"))?;
+        self.data.log().activate(proof);
+        self.data.log().forget_db();
+        let end = self.data.log().end();
+        let cursor = self.data.log().cursor_at(end).map_err(|_| io::Error::other("the log has moved"))?;
         let core = Core {
             writer,
             sealer: Sealer::default(),
@@ -135,7 +135,7 @@ impl Aof {
         self.set_synced(end);
         self.note_progress();
         let mut present = self.core.lock();
-        self.release_replies(&self.data.settings(), Some(&core));
+        self.release_replies(&self.config.settings_shared(), Some(&core));
         *present = Some(core);
         self.write_bell.ring();
         Ok(())
@@ -143,7 +143,7 @@ impl Aof {
 
     /// Runs the `aof` thread.
     pub fn run(&self) {
-        let stats = self.data.stats.thread();
+        let stats = self.stats.thread();
         loop {
             let began = clock::monotonic();
             let step = self.step();
@@ -154,7 +154,7 @@ impl Aof {
                 Step::More => {}
                 Step::Busy => std::thread::sleep(PACE),
                 Step::Failed => std::thread::sleep(RETRY),
-                Step::Nothing if !self.data.config.settings().appendonly => {
+                Step::Nothing if !self.config.settings().appendonly => {
                     self.write_bell.wait(Duration::MAX)
                 }
                 Step::Done | Step::Nothing => self.write_bell.wait(IDLE),
@@ -178,7 +178,7 @@ impl Aof {
         {
             let Some(core) = &mut *core else { return };
             // Other threads see to the writes that they append meanwhile.
-            let (began, end) = (clock::monotonic(), self.data.log.end());
+            let (began, end) = (clock::monotonic(), self.data.log().end());
             if core.is_write_fast(self, began) {
                 let result = core.write_some(self, SMALL_BYTES, began);
                 let took = began.elapsed();
@@ -201,7 +201,7 @@ impl Aof {
     /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, but only for a moment.
     /// Otherwise, each request would wake it, although the reply has to wait for the disk.
     pub fn pause_for_sync(&self, offset: u64) {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         if settings.syncs_each_write() && !self.avoids_syncs(&settings) {
             let (lock, ended) = &self.sync_ended;
             ended.wait_while_for(&mut lock.lock(), |()| self.replies.is_shut(offset), SYNC_PAUSE);
@@ -210,8 +210,12 @@ impl Aof {
 
     /// Waits until the file has the log up to its present end, and optionally syncs it. Does nothing without an AOF.
     pub fn catch_up(&self, must_sync: bool) -> io::Result<()> {
-        let end = self.data.log.end();
-        while self.core.lock().as_ref().is_some_and(|core| core.written_offset < end.min(self.data.log.end()))
+        let end = self.data.log().end();
+        while self
+            .core
+            .lock()
+            .as_ref()
+            .is_some_and(|core| core.written_offset < end.min(self.data.log().end()))
         {
             if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
                 return Err(io::Error::other(WRITE_FAILED));
@@ -224,18 +228,18 @@ impl Aof {
 
     /// Runs one iteration of the `aof` thread.
     fn step(&self) -> Step {
-        let syncs_itself = self.data.config.settings().appendfsync == AppendFsync::Always;
+        let syncs_itself = self.config.settings().appendfsync == AppendFsync::Always;
         let _syncing = syncs_itself.then(|| self.syncing.lock());
         let mut core = self.core.lock();
         // Read after waiting for the lock, because the settings may have changed meanwhile.
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let Some(core) = &mut *core else {
             self.release_replies(&settings, None);
             self.note_progress();
             return Step::Nothing;
         };
         // The threads that append later writes ring the bell, or write them.
-        let (now, end) = (clock::monotonic(), self.data.log.end());
+        let (now, end) = (clock::monotonic(), self.data.log().end());
         if core.syncing_since.is_some() {
             // The write can take as long as the sync.
             core.give_slack(self);
@@ -275,7 +279,7 @@ impl Aof {
         let _syncing = self.syncing.lock();
         let mut locked = self.core.lock();
         let Some(core) = &mut *locked else { return Ok(()) };
-        if when_due && !core.is_sync_due(self, &self.data.settings(), clock::monotonic()) {
+        if when_due && !core.is_sync_due(self, &self.config.settings_shared(), clock::monotonic()) {
             return Ok(());
         }
         if core.writer.synced_bytes() == core.writer.size_bytes() {
@@ -307,7 +311,7 @@ impl Aof {
     /// DEBUG AOF-FLUSH-SLEEP: simulates a slow disk. Ends early if the setting changes.
     fn wait_for_tests(&self) {
         const STEP: Duration = Duration::from_millis(5);
-        let setting = || self.data.config.switches.aof_flush_sleep_micros.load(Ordering::Relaxed);
+        let setting = || self.config.switches.aof_flush_sleep_micros.load(Ordering::Relaxed);
         let micros = setting();
         let mut left = Duration::from_micros(micros);
         while !left.is_zero() && setting() == micros {
@@ -322,7 +326,7 @@ impl Core {
     pub(super) fn increment_name(&self, aof: &Aof) -> String {
         match self.writer.manifest().incrs.last() {
             Some(increment) if !self.writer.is_waiting() => increment.name.clone(),
-            _ => aof_names(&aof.data.settings()).temporary_incr(),
+            _ => aof_names(&aof.config.settings_shared()).temporary_incr(),
         }
     }
 
@@ -332,7 +336,7 @@ impl Core {
             && !self.gets_new_base
             && self.slow_until.is_none_or(|until| now >= until)
             && aof.saves.aof_write_ok.load(Ordering::Relaxed)
-            && aof.data.log.end() - self.cursor.get() <= SMALL_BYTES as u64
+            && aof.data.log().end() - self.cursor.get() <= SMALL_BYTES as u64
     }
 
     fn is_synced(&self) -> bool {
@@ -340,22 +344,22 @@ impl Core {
     }
 
     pub(super) fn is_caught_up(&self, aof: &Aof) -> bool {
-        self.written_offset >= aof.data.log.end()
+        self.written_offset >= aof.data.log().end()
     }
 
     /// Writes the next part of the log, at most `most_bytes`. After an error, the next call tries the same
     /// part again.
     fn write_some(&mut self, aof: &Aof, most_bytes: usize, now: Instant) -> io::Result<()> {
         if self.pending.is_empty() {
-            self.reserve(aof.data.log.end().saturating_sub(self.cursor.get()) as usize, most_bytes);
-            let moved = aof.data.log.read_durable(&self.cursor, most_bytes, &mut self.pending);
+            self.reserve(aof.data.log().end().saturating_sub(self.cursor.get()) as usize, most_bytes);
+            let moved = aof.data.log().read_durable(&self.cursor, most_bytes, &mut self.pending);
             self.pending_memory.set(counted(self.pending.capacity()));
             debug_assert!(moved.is_ok(), "the log keeps what the AOF has not read");
             let moved = moved.map_err(|_| io::Error::other("the log was cut before it was written"))?;
             self.is_pending_whole = moved < most_bytes;
             aof.data.set_aof_offset(Some(self.cursor.get()));
         }
-        let history = &aof.data.history;
+        let history = aof.data.history();
         if !self.pending.is_empty() || self.needs_seal(aof) {
             self.unsynced_since.get_or_insert(now);
             if self.syncing_since.is_some() {
@@ -394,15 +398,15 @@ impl Core {
     /// Whether the file needs a seal although there are no new commands. Pings and messages get one for each half of the
     /// backlog, so that a partial resync is possible after a crash.
     fn needs_seal(&self, aof: &Aof) -> bool {
-        let history = &aof.data.history;
-        let most_bytes = (aof.data.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
+        let history = aof.data.history();
+        let most_bytes = (aof.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
         self.sealer.is_due(&self.writer, history)
             || history.is_shared() && self.sealer.unsealed_bytes(self.cursor.get()) > most_bytes
     }
 
     /// Writes a timestamp annotation if `aof-timestamp-enabled` is on: once a second, between commands.
     fn note_time(&mut self, aof: &Aof) -> io::Result<()> {
-        if !self.is_whole || !aof.data.config.settings().aof_timestamp_enabled {
+        if !self.is_whole || !aof.config.settings().aof_timestamp_enabled {
             return Ok(());
         }
         let now_s = clock::now_ms() / 1000;
@@ -428,7 +432,7 @@ impl Core {
         self.written_offset = self.cursor.get();
         aof.data.set_aof_offset(Some(self.written_offset));
         aof.durable.fetch_min(self.written_offset + 1, Ordering::Release);
-        aof.release_replies(&aof.data.settings(), Some(self));
+        aof.release_replies(&aof.config.settings_shared(), Some(self));
     }
 
     /// Whether `everysec` requires a sync now. While `no-appendfsync-on-rewrite` prevents syncs, the writes
@@ -502,8 +506,8 @@ impl Core {
         aof.set_synced(offset);
         aof.note_progress();
         // Even if no reply waits, clients may wait for the sync with WAITAOF.
-        let _is_awaited = aof.open_reply_gate(&aof.data.settings(), Some(self));
-        aof.data.mailboxes.post_all(|| Mail::LogMoved);
+        let _is_awaited = aof.open_reply_gate(&aof.config.settings_shared(), Some(self));
+        aof.mailboxes.post_all(|| Mail::LogMoved);
         let (lock, ended) = &aof.sync_ended;
         // A thread that has found the gate shut is waiting after this.
         drop(lock.lock());
@@ -513,7 +517,7 @@ impl Core {
     /// Lets replies leave before the writes are in the file, which will be busy. Their size is limited because
     /// [writes are paused](store::Dataset::are_writes_paused) while the AOF is far behind.
     fn give_slack(&self, aof: &Aof) {
-        let settings = aof.data.config.settings();
+        let settings = aof.config.settings();
         let (bytes, time) = match settings.aof_strict_everysec {
             true => (STRICT_SLACK_BYTES, STRICT_UNSYNCED.saturating_sub(self.unsynced_for())),
             false => (u64::MAX, MAX_SLACK),
@@ -535,7 +539,7 @@ impl Aof {
         if self.saves.aof_failed(error) {
             log::warning(&format!("{what}: {}", strerror(error)));
             // Clients that only read do not wait for the disk any more.
-            self.data.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }
 
@@ -544,7 +548,7 @@ impl Aof {
     /// Requires: `core` of [`Aof`] is locked.
     pub(super) fn release_replies(&self, settings: &Settings, core: Option<&Core>) {
         if self.open_reply_gate(settings, core) {
-            self.data.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| Mail::LogMoved);
         }
     }
 
@@ -556,7 +560,7 @@ impl Aof {
             _ if !settings.appendonly => u64::MAX,
             (AppendFsync::Always, _) if has_failed => return false,
             // As in Redis, the data that could not be written is kept and tried again, and new writes fail.
-            _ if has_failed => self.data.log.end(),
+            _ if has_failed => self.data.log().end(),
             (_, None) => u64::MAX,
             (AppendFsync::Always, Some(_)) if !self.avoids_syncs(settings) => {
                 self.synced_offset().unwrap_or(u64::MAX)

@@ -20,7 +20,7 @@ impl Snapshots {
     /// thread begins with it a little later.
     fn prepare_save(&self) {
         self.save_cancelled.store(false, Ordering::Relaxed);
-        self.progress.begin(self.data.keyspace.len() as u64);
+        self.progress.begin(self.data.keyspace().len() as u64);
     }
 
     /// Cancels the running BGSAVE, because FLUSHALL has deleted its keys, or because a newer RDB file is about to be
@@ -61,7 +61,7 @@ impl Snapshots {
 
     /// Writes the RDB file for SAVE and at shutdown.
     pub fn save(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let changes = self.data.changes();
         // A running BGSAVE would replace the new file with an older dataset.
         self.cancel_save();
@@ -106,7 +106,7 @@ impl Snapshots {
     /// Performs a BGSAVE. Runs on the `snapshot` thread. `is_prepared`: [`Snapshots::prepare_save`] was called already.
     fn background_save(&self, is_prepared: bool) {
         log::notice(&format!("Background saving started by pid {}", std::process::id()));
-        let settings = self.data.settings();
+        let settings = self.config.settings_shared();
         let mut changes = 0;
         if !is_prepared {
             self.prepare_save();
@@ -124,7 +124,7 @@ impl Snapshots {
             };
             let create = |()| {
                 // The client that sent BGSAVE waits for this.
-                self.data.mailboxes.wake_all();
+                self.mailboxes.wake_all();
                 Ok(file)
             };
             self.take(&DUMP, || self.check_save().is_ok(), create, begin).map(drop)
@@ -166,7 +166,7 @@ impl Snapshots {
         saves.saves.fetch_add(1, Ordering::Relaxed);
         saves.changes_at_save.store(changes, Ordering::Relaxed);
         saves.last_save_ms.store(clock::now_ms(), Ordering::Relaxed);
-        saves.note_own_dump(&self.data);
+        saves.note_own_dump(&self.config.settings_shared(), self.data.history());
         log::notice("DB saved on disk");
     }
 }

@@ -65,7 +65,8 @@ pub enum Purpose {
 impl Snapshots {
     /// Returns the encoding of a snapshot that begins now.
     pub fn encoding_for(&self, format: &SnapshotFormat) -> Encoding {
-        let (dialect, own) = (self.dialect_for(format), self.saves.dialect.get(&self.data.settings()));
+        let (dialect, own) =
+            (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
             // Redis 8.0 to 8.12 cannot be told apart, so the folder decides.
@@ -79,12 +80,12 @@ impl Snapshots {
     /// Returns the dialect of a snapshot that begins now. Files get that of the folder, and replicas the oldest one that
     /// carries the dataset.
     fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
-        let (settings, folder) = (self.data.settings(), &self.saves.dialect);
+        let (settings, folder) = (self.config.settings_shared(), &self.saves.dialect);
         let features = match format.purpose {
             _ if format.is_commands => return folder.get(&settings),
-            Purpose::Dump | Purpose::AofBase => return folder.for_file(&settings, &self.data.keyspace),
+            Purpose::Dump | Purpose::AofBase => return folder.for_file(&settings, self.data.keyspace()),
             Purpose::FunctionsForReplicas => Features::default(),
-            Purpose::Replicas => Features::of_dataset(&self.data.keyspace),
+            Purpose::Replicas => Features::of_dataset(self.data.keyspace()),
         };
         let oldest = |fork| Dialect::Redis70.or_newer(features, fork);
         match format.recipient {
@@ -100,7 +101,7 @@ impl Snapshots {
     /// Returns the values for the auxiliary fields at the beginning of an RDB file. Its replication ID and offset belong to the
     /// dataset, because no command runs.
     pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SavedBy {
-        let (history, log) = (&self.data.history, &self.data.log);
+        let (history, log) = (self.data.history(), self.data.log());
         // After a restart, the stream of the master can continue at this offset without another SELECT.
         let stream_db =
             if history.is_replica() { history.stream_db() } else { log.selected_db().unwrap_or(0) } as i64;
@@ -110,7 +111,7 @@ impl Snapshots {
         let replication =
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
         SavedBy {
-            dialect: self.saves.dialect.get(&self.data.settings()),
+            dialect: self.saves.dialect.get(&self.config.settings_shared()),
             ctime_s: clock::now_ms() / 1000,
             used_memory_bytes: os::memory::used_bytes(),
             replication,

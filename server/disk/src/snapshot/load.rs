@@ -53,7 +53,7 @@ enum Functions<'s> {
 impl<'s> DatasetLoader<'s> {
     /// Creates a loader that adds to the current dataset.
     pub fn new(disk: &'s Disk, sole: &'s SoleAccess<'s>) -> DatasetLoader<'s> {
-        DatasetLoader::storing_in(disk, &disk.data.keyspace, Functions::Current(sole))
+        DatasetLoader::storing_in(disk, disk.data.keyspace(), Functions::Current(sole))
     }
 
     fn storing_in(disk: &'s Disk, keyspace: &'s Keyspace, functions: Functions<'s>) -> DatasetLoader<'s> {
@@ -63,7 +63,7 @@ impl<'s> DatasetLoader<'s> {
             functions,
             db: 0,
             now_ms: clock::now_ms(),
-            policy: disk.data.config.settings().maxmemory_policy,
+            policy: disk.config.settings().maxmemory_policy,
             drops_expired: !disk.data.is_replica(),
             replaces: true,
             expired: 0,
@@ -87,7 +87,7 @@ impl<'s> DatasetLoader<'s> {
     fn delay(&mut self) {
         const KEYS_PER_LOOK: u64 = 256;
         if self.delay_micros != 0 || self.entries.is_multiple_of(KEYS_PER_LOOK) {
-            self.delay_micros = self.disk.data.config.settings().key_load_delay_micros;
+            self.delay_micros = self.disk.config.settings().key_load_delay_micros;
         }
         self.entries += 1;
         let micros = match self.delay_micros {
@@ -108,13 +108,13 @@ impl<'s> DatasetLoader<'s> {
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         if let Functions::Current(sole) = self.functions {
-            self.disk.data.indexes.add_loaded(std::mem::take(&mut self.indexes));
-            self.disk.data.restore.replace(self.restore_note.take());
+            self.disk.data.indexes().add_loaded(std::mem::take(&mut self.indexes));
+            self.disk.data.restore().replace(self.restore_note.take());
             self.disk.data.record_load(sole);
-            self.disk.data.indexes.set_loaded_graphs(std::mem::take(&mut self.graphs));
+            self.disk.data.indexes().set_loaded_graphs(std::mem::take(&mut self.graphs));
         }
         self.disk.saves.dialect.note_producer(report.producer);
-        self.disk.data.imports.replace(self.imports);
+        self.disk.data.imports().replace(self.imports);
         let keys = report.keys - self.expired;
         let saves = &self.disk.saves;
         saves.loaded_keys.store(keys, Ordering::Relaxed);
@@ -191,7 +191,7 @@ impl Sink for Loading<'_, '_, '_, '_> {
     }
 
     fn select_db(&mut self, db: u64) -> Result<(), EntryError> {
-        let found = usize::try_from(db).ok().filter(|&db| self.loader.disk.data.keyspace.db(db).is_some());
+        let found = usize::try_from(db).ok().filter(|&db| self.loader.disk.data.keyspace().db(db).is_some());
         self.loader.db = found.ok_or(EntryError::Database(db))?;
         Ok(())
     }
@@ -235,7 +235,7 @@ impl Sink for Loading<'_, '_, '_, '_> {
             b"repl-id" => self.loader.replication.id = Some(text),
             b"repl-offset" => self.loader.replication.offset = text.parse().ok(),
             b"repl-stream-db" => {
-                let db = text.parse().ok().filter(|&db| self.loader.disk.data.keyspace.db(db).is_some());
+                let db = text.parse().ok().filter(|&db| self.loader.disk.data.keyspace().db(db).is_some());
                 self.loader.replication.stream_db = db.unwrap_or(0);
             }
             _ => {}
@@ -257,8 +257,8 @@ impl Sink for Loading<'_, '_, '_, '_> {
 impl Disk {
     /// Returns the options for reading an RDB file with the current settings.
     pub fn read_options(&self) -> ReadOptions {
-        let settings = self.data.settings();
-        let unverified = self.data.config.switches.skip_checksums.load(Ordering::Relaxed);
+        let settings = self.config.settings_shared();
+        let unverified = self.config.switches.skip_checksums.load(Ordering::Relaxed);
         ReadOptions {
             limits: settings.limits,
             verify_checksum: settings.rdb_checksum && !unverified,
@@ -306,8 +306,10 @@ impl Disk {
 
     /// Loads an RDB file into a new dataset. Also returns the bytes that were read after its end.
     pub fn load_staged(&self, source: impl Read) -> Result<(Staged, Loaded, Vec<u8>), LoadError> {
-        let keyspace =
-            Keyspace::with_partitions(self.data.settings().databases, self.data.keyspace.partitions());
+        let keyspace = Keyspace::with_partitions(
+            self.config.settings_shared().databases,
+            self.data.keyspace().partitions(),
+        );
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =
@@ -335,7 +337,7 @@ impl Sink for DryRun<'_> {
     }
 
     fn select_db(&mut self, db: u64) -> Result<(), EntryError> {
-        (db < self.disk.data.keyspace.dbs().len() as u64).then_some(()).ok_or(EntryError::Database(db))
+        (db < self.disk.data.keyspace().dbs().len() as u64).then_some(()).ok_or(EntryError::Database(db))
     }
 
     fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {

@@ -22,7 +22,7 @@ impl Snapshots {
     pub fn of_slots(&self) -> SlotSnapshots<'_> {
         let collector = Collector::new(KeyEncoder::Migration, Arc::default());
         self.running.lock().push((None, collector.clone()));
-        SlotSnapshots { snapshots: self, collector, throttle: Throttle::new(self.data.gate.threads()) }
+        SlotSnapshots { snapshots: self, collector, throttle: Throttle::new(self.gate.threads()) }
     }
 }
 
@@ -34,8 +34,8 @@ impl SlotSnapshots<'_> {
     /// Begins the snapshot of a slot, and returns its offset in the write log. Returns `None` if the slot stays locked.
     pub fn begin(&self, slot: Slot) -> Option<u64> {
         let (data, saver): (_, Arc<dyn SlotSaver>) = (&self.snapshots.data, self.collector.clone());
-        let _no_exclusive = data.gate.enter_background();
-        data.keyspace.begin_slot_snapshot(slot, &saver, || data.log.end())
+        let _no_exclusive = self.snapshots.gate.enter_background();
+        data.keyspace().begin_slot_snapshot(slot, &saver, || data.log().end())
     }
 
     /// Writes the commands that create the keys of that slot. `db` is the database that is selected in `out`.
@@ -48,10 +48,10 @@ impl SlotSnapshots<'_> {
     ) -> io::Result<()> {
         let (data, mut writer) = (&self.snapshots.data, SnapshotWriter::Commands(out));
         loop {
-            let is_complete = data.keyspace.step_slot_snapshot(slot);
-            let delay = |keys| delay_keys(&data.config, keys, &is_wanted);
+            let is_complete = data.keyspace().step_slot_snapshot(slot);
+            let delay = |keys| delay_keys(&self.snapshots.config, keys, &is_wanted);
             self.collector
-                .drain(&data.keyspace, &mut writer, db, delay, || _ = self.throttle.pause_if_due())?;
+                .drain(data.keyspace(), &mut writer, db, delay, || _ = self.throttle.pause_if_due())?;
             if is_complete {
                 return Ok(());
             }

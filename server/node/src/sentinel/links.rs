@@ -93,7 +93,7 @@ pub fn run(sentinel: &Arc<Sentinel>) -> io::Result<()> {
     let waker = Waker::new(poll.registry(), WAKE)?;
     assert!(sentinel.inbox.waker.set(waker).is_ok(), "the thread starts once");
     let (links, lookups, unsent) = Default::default();
-    let source = resolve_source(&sentinel.data.settings().bind_source_addr);
+    let source = resolve_source(&sentinel.config.settings_shared().bind_source_addr);
     let mut links = Links { sentinel, poll, inputs, links, lookups, source, unsent };
     sentinel.start().into_iter().for_each(|action| links.perform(action));
     links.serve()
@@ -253,7 +253,9 @@ impl Links<'_> {
         let Some(link) = self.links.get_mut(&event.token().0) else { return };
         let tls = || {
             let verifies_host = self.sentinel.core.lock().machine.options().tls_verify_hostnames;
-            self.sentinel.tls.client_verifying(self.sentinel.data.settings().tls.replication, verifies_host)
+            self.sentinel
+                .tls
+                .client_verifying(self.sentinel.config.settings_shared().tls.replication, verifies_host)
         };
         let result = link.open(tls, arrived).and_then(|()| link.receive(event, buffer, arrived));
         let result = if event.is_writable() { result.and_then(|()| link.send()) } else { result };

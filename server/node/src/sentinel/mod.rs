@@ -25,6 +25,7 @@ use links::{Inbox, Input};
 use os::{Tls, clock, log, random};
 use parking_lot::{Condvar, Mutex};
 use scripts::Scripts;
+use session::Shared;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -41,6 +42,7 @@ const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 pub struct Sentinel {
     data: Arc<Dataset>,
+    config: Arc<Config>,
     acl: Arc<Acl>,
     tls: Arc<Tls>,
     file: PathBuf,
@@ -70,9 +72,15 @@ pub struct NotSaved;
 
 impl Sentinel {
     /// Creates the state machine. Fails if sentinel.conf cannot be written. `conf` is its present content.
-    pub(crate) fn open(conf: Conf, data: Arc<Dataset>, acl: Arc<Acl>, tls: Arc<Tls>) -> io::Result<Sentinel> {
-        let settings = data.settings();
-        let file = writable_file(&data.config)?;
+    pub(crate) fn open(
+        shared: &Shared,
+        conf: Conf,
+        data: Arc<Dataset>,
+        acl: Arc<Acl>,
+        tls: Arc<Tls>,
+    ) -> io::Result<Sentinel> {
+        let settings = shared.config.settings_shared();
+        let file = writable_file(&shared.config)?;
         let (timing, mut hosts) = (Timing::default(), Hosts::default());
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
@@ -94,7 +102,17 @@ impl Sentinel {
         };
         let thread_end = Mutex::new(Some(thread_end));
         let (core, inbox) = (Mutex::new(core), Inbox { inputs, waker: Default::default() });
-        Ok(Sentinel { data, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
+        Ok(Sentinel {
+            data,
+            config: shared.config.clone(),
+            acl,
+            tls,
+            file,
+            core,
+            lookup_ended: Condvar::new(),
+            inbox,
+            thread_end,
+        })
     }
 
     /// Carries out the first actions, and returns those that concern sockets.
@@ -220,7 +238,7 @@ impl Sentinel {
 
     /// Writes the state and the settings of the server to sentinel.conf.
     fn write_file(&self, machine: &Machine) -> io::Result<()> {
-        self.acl.rewrite_conf(&self.data.config, |values, users| {
+        self.acl.rewrite_conf(&self.config, |values, users| {
             let with_settings = rewritten_file(&self.file, values, users)?;
             let text = machine.conf().rewrite(&with_settings);
             match replace_file(&self.file, &bytes_of(&text)) {

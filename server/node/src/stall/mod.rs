@@ -12,13 +12,14 @@ mod policy;
 pub use policy::{Cause, Service, Stall};
 
 use cluster::{Cluster, Routing};
+use config::Config;
 use crossbeam_utils::{CachePadded, atomic::AtomicCell};
 use disk::Disk;
 use os::work_memory::BUS;
 use os::{clock, log};
 use parking_lot::Mutex;
 use policy::{Policy, Sample};
-use session::SubscriptionKind;
+use session::{Gate, Shared, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -39,6 +40,8 @@ const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
 pub struct Stalls {
     data: Arc<Dataset>,
+    config: Arc<Config>,
+    gate: Arc<Gate>,
     disk: Arc<Disk>,
     cluster: Option<Arc<Cluster>>,
     /// When each IO thread has got its present work. 0 while it waits for events. All times are by the steady clock.
@@ -60,9 +63,16 @@ struct State {
 }
 
 impl Stalls {
-    pub fn new(data: Arc<Dataset>, disk: Arc<Disk>, cluster: Option<Arc<Cluster>>) -> Stalls {
+    pub fn new(
+        shared: &Shared,
+        data: Arc<Dataset>,
+        disk: Arc<Disk>,
+        cluster: Option<Arc<Cluster>>,
+    ) -> Stalls {
         Stalls {
             data,
+            config: shared.config.clone(),
+            gate: shared.gate.clone(),
             disk,
             cluster,
             working_since_ms: (0..MAX_IO_THREADS).map(|_| CachePadded::default()).collect(),
@@ -107,7 +117,7 @@ impl Stalls {
     }
 
     fn earliest_work_ms(&self, except: Option<usize>) -> Option<i64> {
-        let threads = (0..self.data.gate.threads()).filter(|&thread| Some(thread) != except);
+        let threads = (0..self.gate.threads()).filter(|&thread| Some(thread) != except);
         threads
             .map(|thread| self.working_since_ms[thread].load(Relaxed))
             .filter(|&since_ms| since_ms > 0)
@@ -153,7 +163,7 @@ impl Stalls {
         let cause = if aof.cannot_acknowledge() { Cause::DiskFailed } else { Cause::Disk };
         let disk = of(cause, aof.stalled_since_ms());
         // Redis answers the bus while it loads.
-        let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading.is_alone());
+        let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading().is_alone());
         // A synchronous shard replaces a silent node at once, so a slow command gets the node timeout first.
         let is_synchronous = self.cluster.as_ref().is_some_and(|cluster| cluster.is_synchronous());
         let work_ms =
@@ -185,12 +195,12 @@ impl Stalls {
     }
 
     fn node_timeout_ms(&self) -> i64 {
-        i64::try_from(self.data.config.settings().cluster_node_timeout_ms).unwrap_or(i64::MAX)
+        i64::try_from(self.config.settings().cluster_node_timeout_ms).unwrap_or(i64::MAX)
     }
 
     /// Each Sentinel, also a stock one, subscribes to this channel on all servers that it monitors.
     pub fn has_sentinels(&self) -> bool {
-        self.data.pubsub.listeners(SubscriptionKind::Channels, sentinel::Hello::CHANNEL.as_bytes()) > 0
+        self.data.pubsub().listeners(SubscriptionKind::Channels, sentinel::Hello::CHANNEL.as_bytes()) > 0
     }
 }
 

@@ -6,7 +6,7 @@ use config::strerror;
 use mio::{Events, Poll, Registry, Token};
 use node::Server;
 use os::{Accepted, AcceptedStream, Socket, clock, seconds_left};
-use session::{Conn, Mail, Session, SessionFlags};
+use session::{Conn, Mail, Session};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
@@ -144,23 +144,15 @@ impl Acceptor<'_> {
         };
         server.stats.connected.fetch_add(1, Ordering::Relaxed);
         let mut session = Session::new(server.mailboxes.next_client_id(), peer, local, clock::now_ms());
-        session.fd = socket.as_fd().as_raw_fd();
-        // Gives the session the default user.
-        session.log_out(&server.acl);
-        session.flags.set(SessionFlags::UNIX_SOCKET, ip.is_none());
-        if let Socket::Tls(_, tls) = &socket {
-            session.flags.insert(SessionFlags::TLS);
-            if let (Some(name), Some(certificate)) = (settings.tls.user_name, tls.lock().peer_certificate()) {
-                // Without such a user, the client is the default user, as in Valkey.
-                let users =
-                    name.of(certificate).into_iter().filter_map(|name| server.acl.user(name.as_bytes()));
-                users.filter(|user| user.rules().is_on).take(1).for_each(|user| _ = session.log_in(user));
-            }
+        session.accept(&socket, &server.acl, admission.is_reserved);
+        if let Socket::Tls(_, tls) = &socket
+            && let (Some(name), Some(certificate)) = (settings.tls.user_name, tls.lock().peer_certificate())
+        {
+            // Without such a user, the client is the default user, as in Valkey.
+            let users = name.of(certificate).into_iter().filter_map(|name| server.acl.user(name.as_bytes()));
+            users.filter(|user| user.rules().is_on).take(1).for_each(|user| _ = session.log_in(user));
         }
-        session.flags.set(SessionFlags::RESERVED, admission.is_reserved);
-        let mut conn = Conn::new(socket, session);
-        conn.address_count = admission.address_count;
-        Some(Box::new(conn))
+        Some(Box::new(Conn::accepted(socket, session, admission.address_count)))
     }
 }
 

@@ -7,13 +7,12 @@
 use super::outbox::Phase;
 use super::turn::Turn;
 use super::worker::Worker;
-use commands::exec::cx::BusyServer;
+use commands::BusyServer;
 use node::Server;
 use os::clock;
 use replication::Replication;
 use session::{Conn, ExclusiveAccess, IoState, Mail, Mailboxes, SessionFlags};
 use std::cell::Cell;
-use std::io::Read;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -73,7 +72,7 @@ impl BusyServer for ClientServer<'_> {
         }
         for thread in work.threads.clone() {
             server.mailboxes.take_connections(thread, |mut conn| {
-                conn.session.thread = thread;
+                conn.session_mut().start_on(thread);
                 work.new_conns.push(*conn);
             });
         }
@@ -104,7 +103,7 @@ impl Work {
         worker.executor.end_batch();
         // The next round serves all connections anyway.
         worker.input.unread.clear();
-        worker.outbox.forget_all(&turn.server.data.commits);
+        worker.outbox.forget_all(turn.server.data.commits());
     }
 
     /// Gives the connections back to their threads.
@@ -112,7 +111,7 @@ impl Work {
     fn end(self, mailboxes: &Mailboxes) {
         self.threads.for_each(|thread| mailboxes.post(thread, Mail::ServedBesideScript));
         for conn in self.new_conns {
-            mailboxes.post(conn.session.thread, Mail::Connection(Box::new(conn)));
+            mailboxes.post(conn.session().thread(), Mail::Connection(Box::new(conn)));
         }
         SPARE.set(Some(self.worker));
     }
@@ -135,11 +134,11 @@ pub fn serve_until_script_ends(worker: &mut Worker, turn: &mut Turn<'_>, conn: &
 
 /// Serves one connection. Only its own thread can close it.
 fn serve(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn) {
-    if conn.feed.is_some() {
+    if conn.feed().is_some() {
         return read_replica(worker.input.room(), &turn.server.replication, conn);
     }
-    let is_closing = conn.close_asap || conn.session.is(SessionFlags::CLOSE_AFTER_REPLY);
-    if conn.master.is_some() || conn.waiting.is_some() || is_closing {
+    let is_closing = conn.is_closing() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
+    if conn.is_master() || conn.is_waiting() || is_closing {
         return;
     }
     // Replies of the batch to which the script belongs are sent, too.
@@ -149,20 +148,17 @@ fn serve(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn) {
     }
     worker.outbox.discard_replies();
     // A peer that has closed only its sending half may still get replies that wait for the AOF.
-    if !conn.peer_closed {
-        conn.close_asap = true;
+    if !conn.peer_closed() {
+        conn.abort();
         if conn.may_close_in_order() {
-            conn.socket.shutdown();
+            conn.socket().shutdown();
         }
-        (conn.input, conn.large, conn.output) = Default::default();
     }
 }
 
 /// Notices when a replica disconnects. Its commands are only read, and run later.
 fn read_replica(buffer: &mut [u8], replication: &Arc<Replication>, conn: &mut Conn) {
-    match conn.socket.read(buffer) {
-        Ok(0) => replication.connection_ended(conn),
-        Ok(n) => conn.input.extend_from_slice(&buffer[..n]),
-        Err(_) => {}
+    if let Ok(0) = conn.read_ahead(buffer) {
+        replication.connection_ended(conn);
     }
 }

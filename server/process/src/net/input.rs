@@ -59,26 +59,24 @@ impl Input {
             Ok(received) if received.bytes > 0 => received,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(0),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-                self.unread.insert(conn.token);
+                self.unread.insert(conn.token());
                 return Ok(0);
             }
             ended => {
-                conn.peer_closed = true;
-                conn.end = if ended.is_ok() { LinkEnd::Closed } else { LinkEnd::Broken };
+                conn.note_peer_closed(Some(if ended.is_ok() { LinkEnd::Closed } else { LinkEnd::Broken }));
                 return Err(Closed);
             }
         };
         // There is no other event for the rest of the data or the end of the stream.
-        if more || conn.peer_closed {
-            self.unread.insert(conn.token);
+        if more || conn.peer_closed() {
+            self.unread.insert(conn.token());
         }
-        let counter = if conn.master.is_some() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
+        let counter = if conn.is_master() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
         counter.add(bytes as u64);
-        conn.session.totals.in_bytes += bytes as u64;
         stats.reads.add(1);
-        conn.session.last_used_ms = turn.batch.now_ms;
-        turn.server.data.limits.note_input(bytes as u64);
-        if conn.input.is_empty() {
+        conn.note_received(bytes, turn.batch.now_ms);
+        turn.server.data.limits().note_input(bytes as u64);
+        if conn.input().is_empty() {
             return Ok(bytes);
         }
         if !is_in_place {
@@ -92,7 +90,7 @@ impl Input {
     pub fn begin_parsing(&mut self, conn: &mut Conn) -> Box<Parser> {
         let mut parser = self.parser.take().unwrap_or_default();
         parser.ahead.clear();
-        if let Some(progress) = conn.progress.take() {
+        if let Some(progress) = conn.resume_parsing() {
             parser.progress = *progress;
         }
         parser
@@ -101,11 +99,11 @@ impl Input {
     /// Takes the parser back. The connection keeps the progress of an incomplete command.
     #[inline]
     pub fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<Parser>) {
-        if parser.progress.is_fresh() || conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) {
+        if parser.progress.is_fresh() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) {
             parser.progress.reset();
             parser.progress.give_back_room();
         } else {
-            conn.progress = Some(Box::new(std::mem::take(&mut parser.progress)));
+            conn.suspend_parsing(std::mem::take(&mut parser.progress));
         }
         self.parser = Some(parser);
     }
@@ -114,10 +112,8 @@ impl Input {
 /// Whether a client's socket is not read until its wait has ended.
 #[inline]
 pub fn is_suspended(conn: &Conn) -> bool {
-    let has_sent_much = || conn.input.len() >= MOST_WAITING_BYTES;
-    conn.waiting.as_ref().is_some_and(|waiting| {
-        waiting.wait.stops_reading()
-            || has_sent_much()
-            || conn.peer_closed && matches!(waiting.wait, Wait::Search)
+    let has_sent_much = || conn.input().len() >= MOST_WAITING_BYTES;
+    conn.wait().is_some_and(|wait| {
+        wait.stops_reading() || has_sent_much() || conn.peer_closed() && matches!(wait, Wait::Search)
     })
 }

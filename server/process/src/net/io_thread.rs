@@ -6,7 +6,6 @@ use super::turn::Turn;
 use super::waits::{self, WaitCheck, Waits};
 use super::worker::Worker;
 use super::{Closed, busy_server, input, limits};
-use commands::exec::end_command;
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Server;
@@ -69,7 +68,7 @@ impl IoThread {
                 self.read_mail_while_parked(&turn, &mut mail);
                 continue;
             }
-            let (log_end, began) = (server.data.log.end(), self.worker.executor.start_batch());
+            let (log_end, began) = (server.data.log().end(), self.worker.executor.start_batch());
             self.worker.meter.start_batch(began, server.gate.threads());
             self.worker.outbox.phase = Phase::Serving;
             // Before new commands, because clients may know of the events that the messages are about.
@@ -123,7 +122,7 @@ impl IoThread {
         }
         self.send_own_invalidations(turn, mail);
         self.worker.meter.end_batch(self.worker.executor.end_batch());
-        self.worker.outbox.end_batch(turn, turn.server.data.log.end() != log_end);
+        self.worker.outbox.end_batch(turn, turn.server.data.log().end() != log_end);
         self.flush_deferred(turn);
         // After the short replies, so that they do not wait for the long ones.
         for token in unwritten.into_iter().flatten() {
@@ -139,7 +138,7 @@ impl IoThread {
     /// Sends the output whose writes the in-sync replicas have now. The thread that commits more sends a message.
     #[inline(never)]
     fn flush_committed(&mut self, turn: &mut Turn<'_>) {
-        let commits = &turn.server.data.commits;
+        let commits = turn.server.data.commits();
         let (tokens, receipts) = self.worker.outbox.commits.take_due(commits);
         tokens.into_iter().for_each(|token| self.flush(turn, token));
         drop(receipts);
@@ -186,14 +185,16 @@ impl IoThread {
 
     fn serve(&mut self, turn: &mut Turn<'_>, token: usize, ready: Ready) {
         self.work_on(turn, token, |worker, turn, conn| {
-            conn.peer_closed |= ready.closed;
+            if ready.closed {
+                conn.note_peer_closed(None);
+            }
             if turn.limits_user_of(conn) && !worker.meter.may_serve(conn) {
                 return if limits::is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
             }
             if ready.writable && !conn.is_sent() {
                 worker.flush(turn, conn)?;
             }
-            if ready.writable && conn.feed.is_some() {
+            if ready.writable && conn.feed().is_some() {
                 turn.feed_replicas(&worker.executor.stats);
             }
             if ready.readable && !worker.input.unread.contains(&token) || ready.closed {
@@ -236,7 +237,7 @@ impl IoThread {
         let (server, now_ms) = (turn.server, clock::steady_ms());
         let mut check = WaitCheck::new(server, now_ms);
         for token in self.waits.to_poll(&server.data) {
-            let waiting = turn.state().get(token).and_then(|conn| conn.waiting.as_ref());
+            let waiting = turn.state().get(token).and_then(|conn| conn.waiting());
             if waiting.is_some_and(|waiting| check.is_over(&waiting.wait)) {
                 self.resume(turn, token, None);
             }
@@ -245,7 +246,7 @@ impl IoThread {
             if let Some(conn) = turn.state().get_mut(client)
                 && waits::times_out(&server.data, &self.worker.executor.stats, conn)
             {
-                let token = conn.token;
+                let token = conn.token();
                 self.resume(turn, token, None);
             }
         }
@@ -253,10 +254,10 @@ impl IoThread {
         self.waits.delayed.begin_round();
         while let Some(client) = self.waits.delayed.pop() {
             if let Some(conn) = turn.state().get_mut(client)
-                && conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Delayed))
+                && matches!(conn.wait(), Some(Wait::Delayed))
             {
-                conn.session.last_used_ms = batch_ms;
-                let token = conn.token;
+                conn.note_use(batch_ms);
+                let token = conn.token();
                 self.resume(turn, token, None);
             }
         }
@@ -267,39 +268,41 @@ impl IoThread {
     pub(super) fn resume(&mut self, turn: &mut Turn<'_>, token: usize, posted: Option<PostedReply<'_>>) {
         let Some(mut conn) = turn.state().take(token) else { return };
         let was_suspended = input::is_suspended(&conn);
-        let waiter = conn.session.blocked.clone();
+        let waiter = conn.session().blocked().cloned();
         let Some(waiting) = self.waits.end(&turn.server.stats, &mut conn) else {
-            return turn.state().put(token, conn);
+            return turn.state().put(conn);
         };
-        let (worker, session, wait) = (&mut self.worker, &mut *conn.session, waiting.wait);
+        let (worker, session, wait) = (&mut self.worker, conn.session_mut(), waiting.wait);
         worker.meter.work_for(session);
         let replies = &mut worker.outbox.replies;
         match posted {
             Some(PostedReply { bytes, write_offset, ticket }) => {
-                session.ticket.add(ticket);
+                session.await_commit(ticket);
                 replies.bytes.extend_from_slice(bytes);
-                session.last_write_offset = write_offset.unwrap_or(session.last_write_offset);
+                session.note_write(write_offset);
             }
             None => waits::write_reply(
                 &turn.server.replication,
                 &turn.batch,
                 &waiting,
-                session.resp,
+                session.resp(),
                 &mut replies.bytes,
             ),
         }
         drop(waiting);
-        session.totals.commands += u64::from(matches!(wait, Wait::Keys));
+        if matches!(wait, Wait::Keys) {
+            session.count_command();
+        }
         if let Some(waiter) = waiter {
             worker.executor.record_unblocked(&turn.batch, &waiter, replies.bytes.len());
         }
         replies.show_keys = matches!(wait, Wait::Keys | Wait::HandedOver | Wait::Search | Wait::Indexing);
         if wait.is_inside_command() {
-            end_command(session, &mut replies.bytes, 0);
+            session.end_command(&mut replies.bytes, 0);
         }
         if matches!(wait, Wait::HandedOver) {
             // The closed connection tells the client that the session has ended.
-            session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+            session.close_after_reply();
         }
         turn.batch.update_pauses(turn.server);
         // Older output gets the user's budget before new commands do.
@@ -321,7 +324,7 @@ impl IoThread {
         work: impl FnOnce(&mut Worker, &mut Turn<'_>, &mut Conn) -> Result<(), Closed>,
     ) {
         let Some(mut conn) = turn.state().take(token) else { return };
-        self.worker.meter.work_for(&conn.session);
+        self.worker.meter.work_for(conn.session());
         let result = work(&mut self.worker, turn, &mut conn);
         self.put_back(turn, conn, result);
     }
@@ -334,13 +337,13 @@ impl IoThread {
         if turn.limits_user_of(&conn) {
             self.worker.meter.report_usage();
         }
-        if conn.close_asap || result.is_err() && !self.lingers(&mut conn) {
+        if conn.is_closing() || result.is_err() && !self.lingers(&mut conn) {
             return self.close(turn, conn);
         }
         debug_assert!(self.worker.outbox.replies.bytes.is_empty(), "replies are left for another client");
         self.worker.memory.count(turn, &mut conn);
         self.waits.watch(&turn.server.stats, &mut conn);
-        turn.state().put(conn.token, conn);
+        turn.state().put(conn);
     }
 
     /// Whether a connection stays open for replies that wait for the AOF or a commit. A peer that has closed only its sending half, like
@@ -348,28 +351,27 @@ impl IoThread {
     #[cold]
     fn lingers(&self, conn: &mut Conn) -> bool {
         let is_sound =
-            conn.peer_closed && conn.waiting.is_none() && self.worker.outbox.replies.bytes.is_empty();
-        let lingers =
-            is_sound && conn.end == LinkEnd::Closed && (conn.held_until > 0 || !conn.uncommitted.is_empty());
+            conn.peer_closed() && !conn.is_waiting() && self.worker.outbox.replies.bytes.is_empty();
+        let lingers = is_sound && conn.end() == LinkEnd::Closed && conn.is_held();
         if lingers {
-            conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
+            conn.session_mut().close_after_reply();
         }
         lingers
     }
 
     /// Begins to serve a new connection.
     pub(super) fn open(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>) {
-        conn.session.thread = self.index;
+        conn.session_mut().start_on(self.index);
         // The ACL rules may have changed since the connection was accepted.
-        conn.session.refresh_rights(&turn.server.acl);
-        conn.token = turn.state().reserve(conn.session.id);
+        conn.session_mut().refresh_rights(&turn.server.acl);
+        turn.state().reserve(&mut conn);
         if self.watch_socket(&mut conn).is_err() {
             return self.close(turn, conn);
         }
         self.worker.executor.stats.connections.add(1);
         // There is an event for the data in the socket, but none for what was read from it already.
-        if !conn.input.is_empty() || conn.is_interrupted || conn.session.is(SessionFlags::TLS) {
-            self.worker.input.unread.insert(conn.token);
+        if !conn.input().is_empty() || conn.is_interrupted() || conn.session().is(SessionFlags::TLS) {
+            self.worker.input.unread.insert(conn.token());
         }
         self.put_back(turn, conn, Ok(()));
     }
@@ -377,32 +379,33 @@ impl IoThread {
     /// Requests the events of a connection's socket. If it is ready already, that is an event, too.
     pub(super) fn watch_socket(&self, conn: &mut Conn) -> io::Result<()> {
         let interest = Interest::READABLE | Interest::WRITABLE;
-        self.poll.registry().register(conn.socket.source(), Token(conn.token), interest)
+        let token = Token(conn.token());
+        self.poll.registry().register(conn.source(), token, interest)
     }
 
     /// Closes a connection, and removes it from everything that knows it.
     #[inline(never)]
-    fn close(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>) {
-        let (server, conn) = (turn.server, &mut *conn);
+    fn close(&mut self, turn: &mut Turn<'_>, mut owned: Box<Conn>) {
+        let (server, conn) = (turn.server, &mut *owned);
         self.worker.outbox.close(turn, &mut self.worker.meter, conn);
-        let _ = self.poll.registry().deregister(conn.socket.source());
-        turn.state().release(conn.token, conn.session.id);
-        server.data.forget_waiter(&mut conn.session);
+        let _ = self.poll.registry().deregister(conn.source());
+        turn.state().release(conn);
+        server.data.forget_waiter(conn.session_mut());
         if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
         {
             // The other thread has another handle for the socket, and must end too.
-            conn.socket.shutdown();
+            conn.socket().shutdown();
         }
         server.stats.connected.fetch_sub(1, Ordering::Relaxed);
-        server.data.unwatch(&mut conn.session);
-        server.data.pubsub.forget(&mut conn.session);
-        server.data.tracking.end(&mut conn.session);
-        server.monitors.remove(&mut conn.session);
-        server.client_memory.forget(conn.session.thread, conn);
+        server.data.forget_client(conn.session_mut());
+        server.monitors.remove(conn.session_mut());
+        server.client_memory.forget(conn.session().thread(), conn);
         server.mailboxes.forget(conn);
         server.replication.connection_ended(conn);
-        if conn.feed.take().is_some() {
-            server.data.log.trim();
+        if conn.feed().is_some() {
+            // The cursor of the feed keeps a part of the log.
+            drop(owned);
+            server.data.log().trim();
         }
     }
 }

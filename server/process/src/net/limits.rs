@@ -1,7 +1,7 @@
 //! The limits of one connection: its buffers, and the time for which it may be idle.
 
 use super::Closed;
-use commands::exec::{Batch, reply_limit};
+use commands::{Batch, note_disconnection};
 use config::{BufferLimit, Settings};
 use os::{clock, log};
 use session::{ClientType, Conn, SMALL_REPLIES_BYTES, SessionFlags, View, Wait};
@@ -15,18 +15,17 @@ const UNAUTHENTICATED_OUTPUT_BYTES: usize = SMALL_REPLIES_BYTES + 1024;
 const LOGIN_MS: i64 = 10_000;
 /// A client that has closed its side waits this long for progress.
 const LINGER_MS: i64 = 10_000;
-/// Its search gets less time, because that keeps a core busy.
+/// A search of such a client gets less time, because it keeps a core busy.
 const SEARCH_LINGER_MS: i64 = 1_000;
 /// The maximum query buffer before authentication: an AUTH with the longest name and password.
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
 
 /// Whether the output buffer of a client exceeds its limits.
 pub fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
-    if !conn.session.is(SessionFlags::AUTHENTICATED) && conn.output.len() > UNAUTHENTICATED_OUTPUT_BYTES {
+    if !conn.session().is(SessionFlags::AUTHENTICATED) && conn.output().len() > UNAUTHENTICATED_OUTPUT_BYTES {
         return true;
     }
-    let limit = limit_of(&batch.settings, conn);
-    limit.is_exceeded(conn.output.len() as u64, batch.now_ms, &mut conn.soft_limit_since_ms)
+    conn.exceeds(limit_of(&batch.settings, conn), batch.now_ms)
 }
 
 /// Whether this much output exceeds the hard limit. Then none of it is sent.
@@ -38,7 +37,7 @@ pub fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
 /// Logs and counts the end of a client that does not read its replies fast enough.
 #[cold]
 pub fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
-    reply_limit::note_disconnection(stats, &View::of(conn), batch.now_ms);
+    note_disconnection(stats, &View::of(conn), batch.now_ms);
     Closed
 }
 
@@ -47,7 +46,7 @@ pub fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Clos
 pub fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
     const SHOWN_BYTES: usize = 64;
     stats.query_limit_disconnections.add(1);
-    let first = &conn.input[..conn.input.len().min(SHOWN_BYTES)];
+    let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
     log::warning(&format!(
         "Closing client that reached max query buffer length: {} (qbuf initial bytes: \"{}\")",
         log::client_line(&View::of(conn).line(batch.now_ms)),
@@ -60,12 +59,11 @@ pub fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Close
 #[inline]
 pub fn is_query_too_large(conn: &Conn, limit_bytes: usize) -> bool {
     let bytes = conn.unread_bytes();
-    let is_anonymous = || !conn.session.is(SessionFlags::AUTHENTICATED) && !conn.session.must_obey();
-    bytes > UNAUTHENTICATED_INPUT_BYTES && (bytes > limit_bytes || is_anonymous())
+    bytes > UNAUTHENTICATED_INPUT_BYTES && (bytes > limit_bytes || conn.session().is_anonymous())
 }
 
 fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
-    ClientType::of(&conn.session).output_limit(settings)
+    ClientType::of(conn.session()).output_limit(settings)
 }
 
 /// Whether a client must be disconnected, because it has done nothing for too long.
@@ -79,26 +77,24 @@ pub fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
 /// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,
 /// and while a disk hangs, their attempts would use up `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    if conn.peer_closed
-        && conn.waiting.as_ref().is_some_and(|waiting| matches!(waiting.wait, Wait::Delayed | Wait::Search))
-    {
+    if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search)) {
         return is_full || is_abandoned(conn, now_ms);
     }
-    conn.peer_closed
-        && conn.session.is(SessionFlags::CLOSE_AFTER_REPLY)
-        && (conn.held_until > 0 || !conn.uncommitted.is_empty())
-        && (is_full || now_ms - conn.session.last_used_ms > LINGER_MS)
+    conn.peer_closed()
+        && conn.session().is(SessionFlags::CLOSE_AFTER_REPLY)
+        && conn.is_held()
+        && (is_full || now_ms - conn.session().last_used_ms() > LINGER_MS)
 }
 
 /// Whether a waiting client has closed its side, and its remaining commands are dropped. They are kept during short waits that
 /// Redis does not have, for clients like `printf … | nc`.
 pub fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
-    let idle_ms = now_ms - conn.session.last_used_ms;
-    conn.peer_closed
-        && match conn.waiting.as_ref().map(|waiting| waiting.wait) {
+    let idle_ms = now_ms - conn.session().last_used_ms();
+    conn.peer_closed()
+        && match conn.wait() {
             Some(Wait::Indexing) => false,
             Some(Wait::Search) => idle_ms > SEARCH_LINGER_MS,
-            Some(Wait::Delayed) => conn.session.metered_usage().is_some_and(|usage| {
+            Some(Wait::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
                 usage.is_at_connection_limit()
                     || idle_ms + usage.wait_ms(clock::steady_ms()).unwrap_or(0) > LINGER_MS
             }),
@@ -113,27 +109,20 @@ fn is_idle(conn: &Conn, now_ms: i64, idle_ms: i64) -> bool {
         .union(SessionFlags::MASTER)
         .union(SessionFlags::SUBSCRIBED);
     idle_ms > 0
-        && now_ms - conn.session.last_used_ms > idle_ms
-        && !conn.session.flags.intersects(SILENT)
-        && conn.waiting.is_none()
-        && conn.feed.is_none()
+        && now_ms - conn.session().last_used_ms() > idle_ms
+        && !conn.session().is_any(SILENT)
+        && !conn.is_waiting()
+        && conn.feed().is_none()
 }
 
 /// Whether a connection must be closed to make room for others: its client has not authenticated in time, and
 /// `maxclients` is reached. As long as there is room, clients may take any time.
 fn is_in_the_way(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    let is_anonymous = !conn.session.is(SessionFlags::AUTHENTICATED) && !conn.session.must_obey();
-    now_ms - conn.session.created_ms > LOGIN_MS
-        && (conn.session.is(SessionFlags::RESERVED) || is_full && is_anonymous)
+    now_ms - conn.session().created_ms() > LOGIN_MS
+        && (conn.session().is(SessionFlags::RESERVED) || is_full && conn.session().is_anonymous())
 }
 
 /// Frees the spare room in the buffers of an idle connection, and in any case the sent part of a long reply.
 pub fn shrink_if_idle(conn: &mut Conn, now_ms: i64) {
-    conn.output.trim();
-    if now_ms - conn.session.last_used_ms > SPARE_ROOM_MS {
-        conn.input.shrink_to_fit();
-        conn.large.iter_mut().for_each(|large| large.shrink());
-        conn.output.shrink_to_fit();
-        conn.uncommitted.shrink_to_fit();
-    }
+    conn.shrink(now_ms - conn.session().last_used_ms() > SPARE_ROOM_MS);
 }

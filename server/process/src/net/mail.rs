@@ -6,9 +6,9 @@ use super::turn::Turn;
 use super::{Closed, IoThread, limits, uncommitted};
 use node::Service;
 use os::Shrink;
-use session::{Conn, Mail, Receipts, Session, SessionFlags, Ticket};
+use session::{Conn, Mail, Output, Receipts, Session, SessionFlags, Ticket};
 use std::sync::atomic::Ordering::Relaxed;
-use store::{shard_channel_gone, tracking};
+use store::shard_channel_gone;
 
 impl IoThread {
     /// Handles messages from other threads, with `mail` as a buffer.
@@ -22,7 +22,7 @@ impl IoThread {
         let mut receipts = Vec::new();
         for message in mail.drain(..) {
             if let Mail::Connection(conn) = &message {
-                let left = if conn.session.is(SessionFlags::TLS) { &mut tls_left } else { &mut plain_left };
+                let left = if conn.session().is(SessionFlags::TLS) { &mut tls_left } else { &mut plain_left };
                 if *left == 0 {
                     later.push(message);
                     continue;
@@ -59,8 +59,8 @@ impl IoThread {
             Mail::Arrived { client } => self.adopt(turn, client),
             Mail::Deliver { delivery, served } => {
                 for &client in delivery.clients.iter().filter(|client| !served.contains(client)) {
-                    self.push_to_output(turn, client, delivery.ticket, |conn| {
-                        delivery.share(&conn.session, &mut conn.output)
+                    self.push_to_output(turn, client, delivery.ticket, |session, output| {
+                        delivery.share(session, output)
                     });
                 }
             }
@@ -71,33 +71,33 @@ impl IoThread {
             }
             Mail::Invalidate { client, invalidation } => {
                 let server = turn.server;
-                let ticket = server.data.commits.ticket_for_all(&server.data.log);
-                self.push_to_output(turn, client, ticket, |conn| {
-                    tracking::give(
+                let ticket = server.data.commits().ticket_for_all(server.data.log());
+                self.push_to_output(turn, client, ticket, |session, output| {
+                    store::give_invalidation(
                         &server.mailboxes,
-                        &mut conn.session,
+                        session,
                         &invalidation,
-                        conn.output.for_appending(),
+                        output.for_appending(),
                     )
                 });
                 self.keep_receipts(ticket, invalidation.receipts, receipts);
             }
             Mail::Redirected { client, origin: (origin, thread), keys, receipts: of_message } => {
-                let ticket = turn.server.data.commits.ticket_for_all(&turn.server.data.log);
+                let ticket = turn.server.data.commits().ticket_for_all(turn.server.data.log());
                 self.keep_receipts(ticket, of_message, receipts);
                 if turn.state().token_of(client).is_none() {
                     turn.server
                         .mailboxes
                         .post(thread, Mail::RedirectBroke { client: origin, target: client });
                 }
-                self.push_to_output(turn, client, ticket, |conn| {
-                    tracking::give_redirected(&conn.session, &keys, conn.output.for_appending())
+                self.push_to_output(turn, client, ticket, |session, output| {
+                    store::give_redirected(session, &keys, output.for_appending())
                 });
             }
-            Mail::Broadcast => turn.server.data.tracking.broadcast(&turn.server.mailboxes, self.index),
+            Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
             Mail::AwaitReceipt { client, receipt } => {
                 if let Some(conn) = turn.state().get_mut(client) {
-                    conn.session.receipt = Some(receipt);
+                    conn.session_mut().await_receipt(receipt);
                 }
             }
             Mail::Confirmed { client } => {
@@ -106,7 +106,7 @@ impl IoThread {
                 }
             }
             Mail::RedirectBroke { client, target } => {
-                self.push(turn, client, |session, out| tracking::redirect_broke(session, target, out));
+                self.push(turn, client, |session, out| store::redirect_broke(session, target, out));
             }
             Mail::Monitored { client, bytes } => self.push(turn, client, |session, out| {
                 if session.is(SessionFlags::MONITOR) {
@@ -157,8 +157,8 @@ impl IoThread {
             if turn.holds_for_receipt(conn) {
                 return Ok(());
             }
-            conn.session.receipt = None;
-            if conn.is_interrupted {
+            conn.session_mut().forget_receipt();
+            if conn.is_interrupted() {
                 worker.input.unread.insert(token);
             }
             worker.flush(turn, conn)
@@ -168,8 +168,8 @@ impl IoThread {
     /// Appends data to the output of a client that has not sent a command. It is written after the whole
     /// mailbox was read.
     fn push(&mut self, turn: &mut Turn<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
-        self.push_to_output(turn, client, Ticket::default(), |conn| {
-            append(&mut conn.session, conn.output.for_appending())
+        self.push_to_output(turn, client, Ticket::default(), |session, output| {
+            append(session, output.for_appending())
         });
     }
 
@@ -179,7 +179,7 @@ impl IoThread {
         turn: &mut Turn<'_>,
         client: u64,
         ticket: Ticket,
-        append: impl FnOnce(&mut Conn),
+        append: impl FnOnce(&mut Session, &mut Output),
     ) {
         let Some(token) = turn.state().token_of(client) else { return };
         let Some(mut conn) = turn.state().take(token) else { return };
@@ -189,14 +189,14 @@ impl IoThread {
 
     /// Looks at all connections, because a slow script has read and written their sockets.
     fn revisit_all(&mut self, turn: &mut Turn<'_>) {
-        let tokens: Vec<usize> = turn.state().iter().map(|conn| conn.token).collect();
+        let tokens: Vec<usize> = turn.state().iter().map(|conn| conn.token()).collect();
         tokens.into_iter().for_each(|token| self.revisit(turn, token));
     }
 
     /// Continues with the input and the output of a connection that another worker has served.
     pub(super) fn revisit(&mut self, turn: &mut Turn<'_>, token: usize) {
         self.worker.input.unread.insert(token);
-        self.work_on(turn, token, |worker, turn, conn| match conn.is_sent() && conn.waiting.is_some() {
+        self.work_on(turn, token, |worker, turn, conn| match conn.is_sent() && conn.is_waiting() {
             true => Ok(()),
             false => worker.flush(turn, conn),
         });
@@ -213,12 +213,12 @@ impl IoThread {
         let is_down = turn.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
         let mut to_check = Vec::new();
         for (token, conn) in turn.cell.iter_mut().flat_map(|state| state.iter_mut()) {
-            if conn.session.is(SessionFlags::LIMITED) {
-                self.worker.memory.note_user(&conn.session);
+            if conn.session().is(SessionFlags::LIMITED) {
+                self.worker.memory.note_user(conn.session());
             }
             limits::shrink_if_idle(conn, now_ms);
             conn.age_work();
-            if !conn.output.is_empty()
+            if !conn.output().is_empty()
                 || must_leave(conn)
                 || limits::has_timed_out(&turn.batch, conn, is_full)
             {
@@ -226,19 +226,21 @@ impl IoThread {
             }
         }
         for token in to_check {
-            if turn.state().get(token).is_some_and(|conn| conn.session.receipt.is_some()) {
+            if turn.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
                 // The thread that has to send the messages may run a slow script.
                 self.release(turn, token);
             }
             self.work_on(turn, token, |worker, turn, conn| {
                 if must_leave(conn) || limits::has_timed_out(&turn.batch, conn, is_full) {
                     // Otherwise, it would stay open for replies that are held.
-                    conn.close_asap |= conn.peer_closed;
+                    if conn.peer_closed() {
+                        conn.close_asap();
+                    }
                     return Err(Closed);
                 }
-                worker.outbox.commits.release(&server.data.commits, conn, &mut Vec::new());
-                if is_down && !conn.uncommitted.is_empty() {
-                    uncommitted::give_up(&server.data.commits, conn);
+                worker.outbox.commits.release(server.data.commits(), conn, &mut Vec::new());
+                if is_down && !conn.uncommitted().is_empty() {
+                    uncommitted::give_up(server.data.commits(), conn);
                     worker.flush(turn, conn)?;
                 }
                 if limits::is_over_limit(&turn.batch, conn) {
@@ -258,9 +260,6 @@ impl IoThread {
 fn would_wait_in_vain(conn: &Conn) -> bool {
     const SERVERS: SessionFlags =
         SessionFlags::SENTINEL.union(SessionFlags::MASTER).union(SessionFlags::REPLICA);
-    let waits = conn.held_until > 0
-        || !conn.uncommitted.is_empty()
-        || conn.waiting.is_some()
-        || conn.session.is(SessionFlags::SUBSCRIBED);
-    waits && !conn.session.flags.intersects(SERVERS)
+    let waits = conn.is_held() || conn.is_waiting() || conn.session().is(SessionFlags::SUBSCRIBED);
+    waits && !conn.session().is_any(SERVERS)
 }

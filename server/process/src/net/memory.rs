@@ -33,18 +33,18 @@ impl ClientEviction {
     #[inline]
     pub fn count(&mut self, turn: &Turn<'_>, conn: &mut Conn) {
         let is_user_limited = turn.limits_user_of(conn)
-            && conn.session.membership.as_ref().is_some_and(|own| own.usage.limit(Resource::Memory) > 0);
+            && conn.session().membership().is_some_and(|own| own.usage.limit(Resource::Memory) > 0);
         if is_user_limited || turn.batch.settings.client_memory_limit_bytes > 0 {
-            turn.server.client_memory.count(conn.session.thread, conn);
+            turn.server.client_memory.count(conn.session().thread(), conn);
         }
         if is_user_limited {
-            self.note_user(&conn.session);
+            self.note_user(conn.session());
         }
     }
 
     /// Remembers the user of a client if it exceeds its limit of memory.
     pub fn note_user(&mut self, session: &Session) {
-        let Some(membership) = &session.membership else { return };
+        let Some(membership) = session.membership() else { return };
         let is_known = |usage: &Arc<Usage>| Arc::ptr_eq(usage, &membership.usage);
         if membership.usage.is_over_memory() && !self.over_memory.iter().any(is_known) {
             self.over_memory.push(membership.usage.clone());
@@ -58,7 +58,7 @@ impl ClientEviction {
         let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
         limit_bytes > 0 && turn.server.client_memory.is_over(limit_bytes)
             || turn.limits_user_of(conn)
-                && conn.session.membership.as_ref().is_some_and(|own| own.usage.is_over_memory())
+                && conn.session().membership().is_some_and(|own| own.usage.is_over_memory())
     }
 
     /// Disconnects clients while a limit is exceeded.
@@ -82,9 +82,8 @@ impl ClientEviction {
             return self.over_memory.clear();
         }
         for usage in std::mem::take(&mut self.over_memory) {
-            let is_own = |conn: &Conn| {
-                conn.session.membership.as_ref().is_some_and(|own| Arc::ptr_eq(&own.usage, &usage))
-            };
+            let is_own =
+                |conn: &Conn| conn.session().membership().is_some_and(|own| Arc::ptr_eq(&own.usage, &usage));
             let is_over = || usage.is_over_memory();
             let closed =
                 turn.with_exclusive(|exclusive, _| close_largest(server, exclusive, now_ms, is_own, is_over));
@@ -133,8 +132,8 @@ fn close_largest(
     for (thread, state) in threads.iter_mut().enumerate() {
         for (token, conn) in state.iter_mut().filter(|(_, conn)| counts(conn)) {
             account.count(thread, conn);
-            if conn.counted_bytes > 0 && !conn.session.is(SessionFlags::NO_EVICT) {
-                victims.push((magnitude(conn.counted_bytes), conn.session.id, thread, token));
+            if conn.counted_bytes() > 0 && !conn.session().is(SessionFlags::NO_EVICT) {
+                victims.push((magnitude(conn.counted_bytes()), conn.session().id(), thread, token));
             }
         }
     }
@@ -147,10 +146,7 @@ fn close_largest(
         let Some(conn) = threads[thread].get_mut(id) else { continue };
         log::notice(&format!("Evicting client: {}", log::client_line(&View::of(conn).line(now_ms))));
         server.data.close_asap(proof, thread, conn);
-        // Free the memory now, not when the client's thread closes the connection.
-        (conn.input, conn.large, conn.output) = Default::default();
-        account.forget(thread, conn);
-        account.evicted.fetch_add(1, Relaxed);
+        account.evict(thread, conn);
         closed += 1;
     }
     closed

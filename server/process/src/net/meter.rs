@@ -14,7 +14,7 @@ use command_table::{Command, Flags, Group, table};
 use os::clock;
 use protocol::Argv;
 use protocol::request::{Limits, Progress, Step};
-use session::{Conn, Session, SessionFlags, Wait, Waiting};
+use session::{ClientMode, Conn, Session, SessionFlags, Wait};
 use stats::ThreadStats;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Meter {
 
     /// Whether a client with limits is delayed. If its user has used up a rate, the delay begins now.
     pub fn is_delayed(&mut self, conn: &mut Conn) -> bool {
-        match &conn.waiting {
+        match conn.waiting() {
             Some(waiting) => matches!(waiting.wait, Wait::Delayed),
             None => self.is_check_due() && self.delay_if_over_rate(conn),
         }
@@ -130,7 +130,7 @@ impl Meter {
 
     /// Whether a client with limits may be served now. Its new input is read in any case, because it can be a probe.
     pub fn may_serve(&mut self, conn: &mut Conn) -> bool {
-        conn.waiting.is_none() && conn.input.is_empty() && conn.is_sent() || !self.is_delayed(conn)
+        !conn.is_waiting() && conn.input().is_empty() && conn.is_sent() || !self.is_delayed(conn)
     }
 
     /// Whether a client with limits may run the command at the beginning of `input` now. If not, it is delayed.
@@ -139,10 +139,10 @@ impl Meter {
             return true;
         }
         let next = peek(input);
-        let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(&conn.session, command));
+        let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(conn.session(), command));
         // No check is scheduled for an exempt command, so the one after it gets here, too.
-        conn.session.flags.set(SessionFlags::BETWEEN_NODES, is_exempt);
-        self.work_for(&conn.session);
+        conn.session_mut().switch(ClientMode::BetweenNodes, is_exempt);
+        self.work_for(conn.session());
         let is_probe = next.is_some_and(|(command, is_short)| {
             is_short && command.spec.group == Group::Connection && !command.has(Flags::ADMIN)
         });
@@ -164,7 +164,7 @@ impl Meter {
         if std::mem::replace(&mut self.probed_second, second) != second {
             self.probes = HashMap::new();
         }
-        let count = self.probes.entry(conn.session.id).or_default();
+        let count = self.probes.entry(conn.session().id()).or_default();
         *count = count.saturating_add(1);
         *count <= PROBES_PER_SECOND
     }
@@ -172,10 +172,10 @@ impl Meter {
     /// Delays a client if its user has used up a rate. Returns whether it has.
     pub fn delay_if_over_rate(&mut self, conn: &mut Conn) -> bool {
         self.report_usage();
-        let Some(usage) = conn.session.metered_usage() else { return false };
+        let Some(usage) = conn.session().metered_usage() else { return false };
         let now_ms = clock::steady_ms();
         // Replicas and Sentinels are never delayed.
-        if conn.feed.is_some() || conn.session.is(SessionFlags::SENTINEL) {
+        if conn.feed().is_some() || conn.session().is(SessionFlags::SENTINEL) {
             return false;
         }
         if usage.wait_ms(now_ms).is_none() {
@@ -184,8 +184,7 @@ impl Meter {
             self.check_time = usage.limits_cpu().then(|| clock::monotonic() + TIME_PER_CHECK);
             return false;
         }
-        let delay = Some(Delay::begin(usage));
-        conn.waiting = Some(Waiting { delay, ..Waiting::new(Wait::Delayed, None) });
+        conn.delay(Delay::begin(usage));
         true
     }
 }
@@ -199,7 +198,7 @@ fn is_between_nodes(session: &Session, command: &Command) -> bool {
         "info" | "cluster|myid" => session.is(SessionFlags::BETWEEN_NODES),
         _ => command.spec.all_keys.is_some(),
     };
-    is_of_node && session.user.as_ref().is_some_and(|user| user.may_replicate())
+    is_of_node && session.user().is_some_and(|user| user.may_replicate())
 }
 
 /// Returns the command at the beginning of `input`, and whether it is complete and short enough for a probe.

@@ -20,7 +20,6 @@ mod delayed;
 mod input;
 mod io_thread;
 mod limits;
-mod login;
 mod lookahead;
 mod mail;
 mod memory;

@@ -15,25 +15,24 @@ use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
 use super::meter::Meter;
 use super::turn::Turn;
 use super::uncommitted::CommitWaits;
-use commands::exec::{Conditions, Replies};
+use commands::{Conditions, Replies};
 use config::AppendFsync;
 use keyspace::types::counted;
+use os::clock;
 use os::work_memory::{Charge, QUEUED};
-use os::{clock, write_some};
 use session::{
-    Conn, Output, SMALL_REPLIES_BYTES, SessionFlags, SharedString, Ticket, Wait, has_memory_limit,
+    Conn, Output, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags, SharedString, Ticket, Wait,
+    has_memory_limit,
 };
 use stats::ThreadStats;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use store::Commits;
 use write_log::ReplyGate;
 
-/// The minimum capacity of the buffer for replies.
-pub const REPLIES_BYTES: usize = 64 * 1024;
 /// Replies are sent in the middle of a pipeline if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
@@ -45,16 +44,16 @@ const COLLECTED_BYTES: usize = 1024;
 /// What the thread is doing. It decides whether output can be left for later.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// It runs commands, and will send deferred output at the end of the batch.
+    /// The thread runs commands, and will send deferred output at the end of the batch.
     Serving,
-    /// Likewise, and several clients have sent commands, so small replies are deferred. A client on the same machine
+    /// Like `Serving`, and several clients have sent commands, so small replies are deferred. A client on the same machine
     /// then finds all replies when it wakes up, and is not woken up for each of them.
     Collecting,
-    /// It ends the batch.
+    /// The thread ends the batch.
     Flushing,
-    /// It closes the connection, so there is no later occasion.
+    /// The thread closes the connection, so no output can be deferred.
     Closing,
-    /// It runs a slow script. The slots of the script are locked, so nothing can be sent to replicas.
+    /// The thread runs a slow script. The slots of the script are locked, so nothing can be sent to replicas.
     BesideScript,
 }
 
@@ -137,28 +136,34 @@ impl Outbox {
         let mut moved = 0;
         for (at, string) in strings {
             self.string_bytes += at - moved + string.range.len();
-            conn.output.extend_from_slice(&self.replies.bytes[moved..at]);
-            conn.output.append_string(string);
+            conn.output_mut().extend_from_slice(&self.replies.bytes[moved..at]);
+            conn.output_mut().append_string(string);
             moved = at;
         }
         self.replies.bytes.drain(..moved);
     }
 
     /// Appends output that is not a reply. It is sent with the deferred output, or when `ticket` is committed.
-    pub fn push(&mut self, turn: &Turn<'_>, conn: &mut Conn, ticket: Ticket, append: impl FnOnce(&mut Conn)) {
-        let (was_empty, old_bytes) = (conn.output.is_empty(), conn.output.len());
-        append(conn);
-        if !ticket.is_none() && conn.output.len() > old_bytes {
+    pub fn push(
+        &mut self,
+        turn: &Turn<'_>,
+        conn: &mut Conn,
+        ticket: Ticket,
+        append: impl FnOnce(&mut Session, &mut Output),
+    ) {
+        let (was_empty, old_bytes) = (conn.output().is_empty(), conn.output().len());
+        conn.push(append);
+        if !ticket.is_none() && conn.output().len() > old_bytes {
             self.commits.hold(conn, old_bytes, ticket);
-            self.commits.release(&turn.server.data.commits, conn, &mut Vec::new());
-            if conn.uncommitted.is_empty() && !was_empty {
-                self.deferred.push(conn.token);
+            self.commits.release(turn.server.data.commits(), conn, &mut Vec::new());
+            if conn.uncommitted().is_empty() && !was_empty {
+                self.deferred.push(conn.token());
             }
         }
         // Older output waits for an event already. But if there is too much, the client is disconnected.
-        let is_due = if was_empty { !conn.output.is_empty() } else { is_over_limit(&turn.batch, conn) };
+        let is_due = if was_empty { !conn.output().is_empty() } else { is_over_limit(&turn.batch, conn) };
         if is_due {
-            self.deferred.push(conn.token);
+            self.deferred.push(conn.token());
         }
     }
 
@@ -170,28 +175,28 @@ impl Outbox {
         meter: &mut Meter,
         conn: &mut Conn,
     ) -> Result<(), Closed> {
-        if conn.session.is(SessionFlags::CHANGED_CLUSTER)
+        if conn.session().is(SessionFlags::CHANGED_CLUSTER)
             && let Some(cluster) = &turn.server.cluster
         {
-            cluster.write_changes_of(&mut conn.session);
+            cluster.write_changes_of(conn.session_mut());
         }
         self.hold_uncommitted(conn);
         self.string_bytes = 0;
-        self.awaits_mail |= conn.session.receipt.is_some();
+        self.awaits_mail |= conn.session().receipt().is_some();
         let shows_keys = mem::take(&mut self.replies.show_keys);
-        let mut shown_offset = conn.session.last_write_offset;
+        let mut shown_offset = conn.session().last_write_offset();
         if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(Conditions::DISK_FAILED) {
             // The replies can show the writes of all clients, and clients must not see what a power failure could undo.
             if shows_keys {
-                shown_offset = turn.server.data.log.end();
+                shown_offset = turn.server.data.log().end();
             }
-            if !conn.output.is_empty() {
-                shown_offset = shown_offset.max(conn.held_until);
+            if !conn.output().is_empty() {
+                shown_offset = shown_offset.max(conn.held_until());
             }
         }
         if turn.server.disk.aof.replies().holds(shown_offset, clock::steady_ms) {
-            conn.held_until = shown_offset;
-            self.awaits_log |= shown_offset > conn.session.last_write_offset;
+            conn.hold_for_disk(shown_offset);
+            self.awaits_log |= shown_offset > conn.session().last_write_offset();
         }
         self.flush(turn, meter, conn)
     }
@@ -199,20 +204,20 @@ impl Outbox {
     /// Lets the new replies wait for the writes that they show.
     #[inline]
     fn hold_uncommitted(&mut self, conn: &mut Conn) {
-        if !conn.session.ticket.is_none() {
+        if !conn.session().ticket().is_none() {
             self.commits.hold_replies(conn, self.string_bytes);
         }
     }
 
     /// Sends as much of a connection's output as may leave now, keeps the rest, and checks its limits.
     pub fn flush(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) -> Result<(), Closed> {
-        let bytes = conn.output.len() + self.replies.bytes.len();
+        let bytes = conn.output().len() + self.replies.bytes.len();
         if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&turn.batch, conn, bytes) {
             self.replies.bytes = Vec::with_capacity(REPLIES_BYTES);
             return Err(close_for_output(&turn.batch, &self.stats, conn));
         }
-        if !conn.uncommitted.is_empty() {
-            self.commits.release(&turn.server.data.commits, conn, &mut self.replies.bytes);
+        if !conn.uncommitted().is_empty() {
+            self.commits.release(turn.server.data.commits(), conn, &mut self.replies.bytes);
         }
         let allowance = self.allowance(turn, meter, conn);
         if let Allowance::Nothing(until) = allowance {
@@ -221,9 +226,9 @@ impl Outbox {
                 return Ok(());
             }
         } else {
-            let is_closing = conn.session.is(SessionFlags::CLOSE_AFTER_REPLY);
+            let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
             if is_closing && conn.may_close_in_order() {
-                conn.socket.cork();
+                conn.socket().cork();
             }
             if let Err(error) = self.write(turn, meter, conn, allowance) {
                 conn.note_write_error(&error);
@@ -231,14 +236,12 @@ impl Outbox {
             }
             // If the socket did not take everything, the connection stays open until it has.
             if is_closing && conn.is_sent() {
-                if conn.may_close_in_order() {
-                    conn.socket.end_output();
-                }
+                conn.end_output();
                 return Err(Closed);
             }
         }
-        if conn.output.is_empty() {
-            conn.soft_limit_since_ms = None;
+        if conn.output().is_empty() {
+            conn.note_drained();
         } else if is_over_limit(&turn.batch, conn) {
             return Err(close_for_output(&turn.batch, &self.stats, conn));
         }
@@ -248,16 +251,16 @@ impl Outbox {
     /// Decides how much of a connection's output may leave now.
     #[inline]
     fn allowance(&self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) -> Allowance {
-        if conn.held_until > 0 && awaits_disk(turn, conn) {
+        if conn.held_until() > 0 && awaits_disk(turn, conn) {
             return Allowance::Nothing(Until::OnDisk);
         }
-        if conn.uncommitted.free_bytes() == 0 {
+        if conn.uncommitted().free_bytes() == 0 {
             return Allowance::Nothing(Until::Committed);
         }
         let new_bytes = self.replies.bytes.len();
-        let is_closing = conn.session.is(SessionFlags::CLOSE_AFTER_REPLY);
+        let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
         // The replicas get a write before its client gets the reply.
-        if turn.server.replication.holds_replies(conn.session.last_write_offset) {
+        if turn.server.replication.holds_replies(conn.session().last_write_offset()) {
             match self.phase {
                 Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
                     return Allowance::Nothing(Until::EndOfBatch);
@@ -276,12 +279,12 @@ impl Outbox {
                 Allowance::Nothing(Until::EndOfBatch)
             }
             Phase::Closing | Phase::BesideScript => Allowance::UpTo(usize::MAX),
-            _ if conn.session.is(SessionFlags::LIMITED) => limited_allowance(meter, conn, new_bytes),
-            _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token) => {
+            _ if conn.session().is(SessionFlags::LIMITED) => limited_allowance(meter, conn, new_bytes),
+            _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token()) => {
                 Allowance::Nothing(Until::NextBatch)
             }
-            // Such a client gets all that its socket accepts, because delayed output could exceed its limit.
-            _ if has_memory_limit(&conn.session, &turn.batch.settings) => Allowance::UpTo(usize::MAX),
+            // A client with a memory limit gets all that its socket accepts, because delayed output could exceed its limit.
+            _ if has_memory_limit(conn.session(), &turn.batch.settings) => Allowance::UpTo(usize::MAX),
             _ => Allowance::UpTo(WRITE_BYTES),
         }
     }
@@ -289,13 +292,13 @@ impl Outbox {
     /// Moves the new replies to the connection, and remembers to look at it again.
     #[inline]
     fn keep(&mut self, conn: &mut Conn, until: Until) {
-        conn.output.append(&mut self.replies.bytes);
+        conn.output_mut().append(&mut self.replies.bytes);
         match until {
-            Until::EndOfBatch => self.deferred.push(conn.token),
-            Until::OnDisk if !conn.output.is_empty() || conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) => {
-                self.held.push(conn.token);
-                self.held_from = self.held_from.min(conn.held_until);
-                self.held_until = self.held_until.max(conn.held_until);
+            Until::EndOfBatch => self.deferred.push(conn.token()),
+            Until::OnDisk if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {
+                self.held.push(conn.token());
+                self.held_from = self.held_from.min(conn.held_until());
+                self.held_until = self.held_until.max(conn.held_until());
             }
             Until::OnDisk | Until::Committed | Until::Confirmed | Until::NextBatch | Until::EndOfDelay => {}
         }
@@ -311,66 +314,36 @@ impl Outbox {
         allowance: Allowance,
     ) -> io::Result<()> {
         let (Allowance::UpTo(max_bytes) | Allowance::Metered(max_bytes)) = allowance else { return Ok(()) };
-        debug_assert!(conn.held_until == 0, "output leaves before its writes are in the AOF");
         if self.replies.bytes.is_empty() && conn.is_sent() {
             return Ok(());
         }
         self.stats.writes.add(1);
         loop {
-            let written = self.write_part(conn, max_bytes.min(conn.uncommitted.free_bytes()))?;
+            let written = conn.send(&mut self.replies.bytes, max_bytes, turn.batch.now_ms)?;
             self.spare.set(counted(self.replies.bytes.capacity()).saturating_sub(counted(REPLIES_BYTES)));
-            conn.uncommitted.note_sent(written);
             self.stats.net_out_bytes.add(written as u64);
-            conn.session.totals.out_bytes += written as u64;
-            // The time of the master shows when it was last heard from.
-            if written > 0 && conn.master.is_none() {
-                conn.session.last_used_ms = turn.batch.now_ms;
-            }
-            if written < max_bytes || conn.output.is_empty() {
+            if written < max_bytes || conn.output().is_empty() {
                 return Ok(());
             }
             if let Allowance::UpTo(_) = allowance {
-                self.unwritten.insert(conn.token);
+                self.unwritten.insert(conn.token());
                 return Ok(());
             }
-            if conn.waiting.is_none() && meter.delay_if_over_rate(conn) {
+            if !conn.is_waiting() && meter.delay_if_over_rate(conn) {
                 return Ok(());
             }
         }
-    }
-
-    /// Writes up to `max_bytes` to the socket. Returns how many it has accepted.
-    #[inline]
-    fn write_part(&mut self, conn: &mut Conn, max_bytes: usize) -> io::Result<usize> {
-        let replies = &mut self.replies.bytes;
-        if replies.is_empty() || !conn.output.is_empty() {
-            conn.output.append(replies);
-            conn.socket.flush()?;
-            return conn.output.write_to(&mut conn.socket, max_bytes);
-        }
-        let written = write_some(&mut conn.socket, &replies[..replies.len().min(max_bytes)])?;
-        if replies.capacity() <= 4 * FLUSH_BYTES {
-            conn.output.extend_from_slice(&replies[written..]);
-            replies.clear();
-        } else {
-            // The buffer of a large reply is not used again, so the rest can stay in it.
-            conn.output = Output::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
-        }
-        Ok(written)
     }
 
     /// Closes the connection, unless it is in the middle of a pipeline. Then the replies are discarded, and the commands
     /// that were read still run, as in Redis.
     #[cold]
     fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
-        let wait = conn.waiting.as_ref().map(|waiting| waiting.wait);
-        if !conn.is_interrupted && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search)) {
+        let wait = conn.wait();
+        if !conn.is_interrupted() && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search)) {
             return Err(Closed);
         }
-        // If the error was temporary, later replies would take the place of the discarded ones.
-        conn.socket.shutdown();
-        conn.peer_closed = true;
-        conn.output = Output::default();
+        conn.abandon_output();
         self.replies.bytes.clear();
         Ok(())
     }
@@ -387,14 +360,14 @@ impl Outbox {
     pub fn close(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) {
         self.hold_uncommitted(conn);
         self.discard_replies();
-        let is_unwritten = self.unwritten.remove(&conn.token);
-        let is_held = conn.held_until > 0 || conn.session.receipt.is_some();
-        let is_kept = || is_unwritten || is_held || self.deferred.contains(&conn.token);
-        if conn.close_asap || conn.output.is_empty() || !is_kept() {
+        let is_unwritten = self.unwritten.remove(&conn.token());
+        let is_held = conn.held_until() > 0 || conn.session().receipt().is_some();
+        let is_kept = || is_unwritten || is_held || self.deferred.contains(&conn.token());
+        if conn.is_closing() || conn.output().is_empty() || !is_kept() {
             return;
         }
         let disk = &turn.server.disk;
-        if conn.held_until > 0 && awaits_disk(turn, conn) {
+        if conn.held_until() > 0 && awaits_disk(turn, conn) {
             disk.aof.write_batch(&turn.batch.settings, &self.stats);
         }
         let phase = mem::replace(&mut self.phase, Phase::Closing);
@@ -475,12 +448,12 @@ fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
     let disk = &turn.server.disk;
     if !disk.saves.aof_write_ok.load(Relaxed) {
         // Reads go on while the disk fails. Only replies to writes wait for it.
-        conn.held_until = conn.held_until.min(conn.session.last_write_offset);
+        conn.release_beyond(conn.session().last_write_offset());
     }
-    if !disk.aof.replies().is_shut(conn.held_until) {
-        conn.held_until = 0;
+    if !disk.aof.replies().is_shut(conn.held_until()) {
+        conn.release_beyond(0);
     }
-    conn.held_until > 0
+    conn.held_until() > 0
 }
 
 /// Returns the allowance of a client whose user has limits. New replies are sent at once, as far as the socket accepts
@@ -489,11 +462,11 @@ fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
 fn limited_allowance(meter: &mut Meter, conn: &mut Conn, new_bytes: usize) -> Allowance {
     const GETS_MESSAGES: SessionFlags =
         SessionFlags::SUBSCRIBED.union(SessionFlags::MONITOR).union(SessionFlags::TRACKING);
-    if conn.output.is_empty() {
+    if conn.output().is_empty() {
         return Allowance::UpTo(usize::MAX);
     }
-    if new_bytes == 0 && conn.session.flags.intersects(GETS_MESSAGES) && meter.is_delayed(conn) {
+    if new_bytes == 0 && conn.session().is_any(GETS_MESSAGES) && meter.is_delayed(conn) {
         return Allowance::Nothing(Until::EndOfDelay);
     }
-    Allowance::Metered(conn.session.membership.as_ref().map_or(usize::MAX, |own| own.usage.bytes_per_check()))
+    Allowance::Metered(conn.session().membership().map_or(usize::MAX, |own| own.usage.bytes_per_check()))
 }

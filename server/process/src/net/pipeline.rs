@@ -23,7 +23,7 @@ impl PipelineLimit {
     #[inline]
     pub fn new(conn: &Conn, input_bytes: usize) -> PipelineLimit {
         // There is no time limit for the master, because clients may know of its writes already.
-        let is_timed = input_bytes > CHECK_BYTES && conn.master.is_none();
+        let is_timed = input_bytes > CHECK_BYTES && !conn.is_master();
         let deadline = is_timed.then(|| clock::monotonic() + MAX_TIME);
         PipelineLimit { reply_bytes: 0, deadline, check_at: CHECK_BYTES }
     }

@@ -102,26 +102,26 @@ impl IoThread {
         let mut mail = server.mailboxes.begin_moves(exclusive.proof(), from);
         for &(client, to) in moves {
             let source = &mut exclusive.threads[from];
-            let token = source.get_mut(client).filter(|conn| mail.allows(conn)).map(|conn| conn.token);
+            let token = source.get_mut(client).filter(|conn| mail.allows(conn)).map(|conn| conn.token());
             let Some(mut conn) = token.and_then(|token| source.take(token)) else { continue };
-            source.release(conn.token, client);
+            source.release(&conn);
             // Closing the socket removes it in any case.
-            let _ = self.poll.registry().deregister(conn.socket.source());
+            let _ = self.poll.registry().deregister(conn.source());
             self.waits.unwatch(&server.stats, &mut conn);
-            self.worker.outbox.allow_next_part(conn.token);
+            self.worker.outbox.allow_next_part(conn.token());
             server.client_memory.forget(from, &mut conn);
             server.client_memory.count(to, &mut conn);
-            server.data.pubsub.move_subscriber(&conn.session, to);
+            server.data.pubsub().move_subscriber(conn.session(), to);
             mail.assign(&mut conn, to);
-            conn.token = exclusive.threads[to].reserve(client);
-            exclusive.threads[to].put(conn.token, conn);
+            exclusive.threads[to].reserve(&mut conn);
+            exclusive.threads[to].put(conn);
         }
     }
 
     /// Begins to serve a connection that another thread has moved here.
     pub(super) fn adopt(&mut self, turn: &mut Turn<'_>, client: u64) {
         let Some(conn) = turn.state().get_mut(client) else { return };
-        let token = conn.token;
+        let token = conn.token();
         match self.watch_socket(conn) {
             Ok(()) => self.revisit(turn, token),
             Err(_) => self.work_on(turn, token, |_, _, _| Err(super::Closed)),
@@ -141,7 +141,7 @@ impl IoThread {
         self.worker.meter.report_usage();
         // Entries of closed connections in these lists would keep the thread awake.
         self.worker.input.unread.clear();
-        self.worker.outbox.forget_all(&server.data.commits);
+        self.worker.outbox.forget_all(server.data.commits());
         self.waits = Waits::default();
         self.worker.shrink(false);
     }
@@ -155,7 +155,7 @@ impl IoThread {
                 Mail::Connection(_) | Mail::KeyReady { .. } | Mail::Redirected { .. } => {
                     turn.server.mailboxes.post(0, message)
                 }
-                Mail::Broadcast => turn.server.data.tracking.broadcast(&turn.server.mailboxes, self.index),
+                Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
                 Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
                 // The others are about connections of this thread.
                 _ => {}
@@ -166,7 +166,8 @@ impl IoThread {
 
 /// Returns the clients of thread `index` that belong to another one of the first `threads` threads, with that thread.
 fn distribute(state: &IoState, index: usize, threads: usize) -> Vec<(u64, usize)> {
-    let with_thread = state.iter().map(|conn| (conn.session.id, (conn.session.id % threads as u64) as usize));
+    let with_thread =
+        state.iter().map(|conn| (conn.session().id(), (conn.session().id() % threads as u64) as usize));
     with_thread.filter(|&(_, to)| to != index).collect()
 }
 
@@ -174,7 +175,7 @@ fn distribute(state: &IoState, index: usize, threads: usize) -> Vec<(u64, usize)
 fn share(state: &IoState, percent: u64) -> Vec<u64> {
     let total = state.iter().map(|conn| conn.recent_work()).sum();
     let movable = state.iter().filter(|conn| conn.is_movable());
-    choose(movable.map(|conn| (conn.session.id, conn.recent_work())).collect(), total, percent)
+    choose(movable.map(|conn| (conn.session().id(), conn.recent_work())).collect(), total, percent)
 }
 
 /// Chooses clients whose work is at most `percent` of `total`. Returns none if they would have too little.

@@ -16,12 +16,12 @@ pub fn check_unwanted_reply(
     out: &mut Vec<u8>,
     start: usize,
 ) {
-    let name = |conn: &Conn| match conn.session.last_command {
+    let name = |conn: &Conn| match conn.session().last_command() {
         Some(command) => command.full_name.to_string(),
         None => String::from_utf8_lossy(argv.name()).to_ascii_lowercase(),
     };
-    for failure in std::mem::take(&mut conn.session.failures) {
-        let (us, them) = if conn.master.is_some() { ("replica", "master") } else { ("master", "replica") };
+    for failure in conn.session_mut().take_failures(0) {
+        let (us, them) = if conn.is_master() { ("replica", "master") } else { ("master", "replica") };
         let text = format!(
             "'{}' after processing the command '{}'",
             log::error_reply(failure.error.as_bytes()),
@@ -29,19 +29,19 @@ pub fn check_unwanted_reply(
         );
         server.stats.unexpected_errors.fetch_add(1, Relaxed);
         log::warning(&format!("== CRITICAL == This {us} is sending an error to its {them}: {text}"));
-        if conn.master.is_some() && !conn.close_asap {
+        if conn.is_master() && !conn.is_closing() {
             handle_stream_error(server, conn, failure.error.kind(), text);
         }
     }
-    if conn.feed.is_some() {
+    if conn.feed().is_some() {
         log::warning(&format!(
             "Replica generated a reply to command '{}', disconnecting it: id={} addr={}",
             name(conn),
-            conn.session.id,
-            conn.session.peer
+            conn.session().id(),
+            conn.session().peer()
         ));
         out.truncate(start);
-        conn.close_asap = true;
+        conn.close_asap();
     }
 }
 

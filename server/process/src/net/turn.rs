@@ -1,6 +1,6 @@
 //! A batch of commands of one thread, with the thread's lock of the gate.
 
-use commands::exec::{Batch, Conditions};
+use commands::{Batch, Conditions};
 use node::Server;
 use session::{Conn, Exclusive, IoState, SessionFlags};
 use stats::ThreadStats;
@@ -29,7 +29,7 @@ impl<'s> Turn<'s> {
         loop {
             match server.gate.try_enter(index) {
                 Some(cell) => return Some(Turn::begin_in(server, index, cell)),
-                None if server.data.busy.is_any() => return None,
+                None if server.data.busy().is_any() => return None,
                 None => {}
             }
         }
@@ -73,7 +73,7 @@ impl<'s> Turn<'s> {
 
     /// Requires: the thread has released its lock.
     fn run_exclusively<R>(&self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
-        let exclusive = self.server.gate.enter_exclusive_unless(|| self.server.data.busy.is_any());
+        let exclusive = self.server.gate.enter_exclusive_unless(|| self.server.data.busy().is_any());
         exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)))
     }
 
@@ -92,21 +92,21 @@ impl<'s> Turn<'s> {
     /// Whether the limits of a client's user apply. Beside a slow script, they do not, so that SCRIPT KILL gets through.
     #[inline]
     pub fn limits_user_of(&self, conn: &Conn) -> bool {
-        conn.session.is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
+        conn.session().is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
     }
 
     /// Whether a client's output waits for the invalidation messages of its writes. During a slow script, they may not be
     /// sent for long, and SCRIPT KILL must get through.
     #[inline]
     pub fn holds_for_receipt(&self, conn: &Conn) -> bool {
-        conn.session.awaits_receipt() && !self.server.data.busy.is_any()
+        conn.session().awaits_receipt() && !self.server.data.busy().is_any()
     }
 
     /// Sends the write log to all replicas.
     pub fn feed_replicas(&self, stats: &ThreadStats) {
         let server = self.server;
         if server.replication.has_replicas() {
-            server.replication.feed(&server.data.log, &self.batch.settings, self.batch.now_ms, stats);
+            server.replication.feed(server.data.log(), &self.batch.settings, self.batch.now_ms, stats);
         }
     }
 }

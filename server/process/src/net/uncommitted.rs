@@ -1,10 +1,8 @@
 //! The connections of a thread whose output waits for [commits](store).
 
-use protocol::{Reply, ReplyError};
-use session::{Conn, Output, Receipts, SessionFlags, Ticket, Uncommitted};
+use session::{Conn, Receipts, Ticket};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
-use std::sync::atomic::Ordering::Relaxed;
 use store::{Commits, Fate};
 
 #[derive(Default)]
@@ -25,16 +23,16 @@ pub struct CommitWaits {
 impl CommitWaits {
     /// Holds the output of a connection that follows its first `free_bytes`.
     pub fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: Ticket) {
-        conn.uncommitted.hold(free_bytes, ticket);
-        self.tokens.insert(conn.token);
+        conn.hold_for_commit(free_bytes, ticket);
+        self.tokens.insert(conn.token());
         (self.needs_acks, self.is_in_use) = (true, true);
     }
 
     /// Holds the new replies to a client, of which `moved_bytes` are in its output already.
     #[inline(never)]
     pub fn hold_replies(&mut self, conn: &mut Conn, moved_bytes: usize) {
-        let ticket = mem::take(&mut conn.session.ticket);
-        self.hold(conn, conn.output.len().saturating_sub(moved_bytes), ticket);
+        let ticket = conn.take_ticket();
+        self.hold(conn, conn.output().len().saturating_sub(moved_bytes), ticket);
     }
 
     /// Keeps the receipts of a message until its ticket has released it.
@@ -46,16 +44,16 @@ impl CommitWaits {
     /// Releases the output whose writes are committed. `replies` are the end of that output.
     #[inline(never)]
     pub fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
-        while let Some(ticket) = conn.uncommitted.first() {
+        while let Some(ticket) = conn.uncommitted().first() {
             match commits.fate(ticket) {
-                Fate::Committed => conn.uncommitted.release_first(),
+                Fate::Committed => conn.note_commit(),
                 Fate::Pending => {
-                    self.tokens.insert(conn.token);
+                    self.tokens.insert(conn.token());
                     self.is_in_use = true;
                     return;
                 }
                 Fate::Unknown => {
-                    conn.output.append(replies);
+                    conn.output_mut().append(replies);
                     give_up(commits, conn);
                 }
             }
@@ -89,7 +87,7 @@ impl CommitWaits {
         self.is_in_use = !self.tokens.is_empty() || !self.receipts.is_empty();
         let before = mem::replace(&mut self.counted, self.tokens.len());
         if before != self.counted {
-            commits.waiting_clients.fetch_add(self.counted as i64 - before as i64, Relaxed);
+            commits.count_waiting(self.counted as i64 - before as i64);
         }
     }
 
@@ -101,14 +99,9 @@ impl CommitWaits {
     }
 }
 
-/// Replaces the output that waits by one error, and ends the connection. Nobody knows where the later replies begin.
+/// Replaces the output that waits by one error, and ends the connection.
 #[cold]
 pub fn give_up(commits: &Commits, conn: &mut Conn) {
-    let mut kept = Vec::new();
-    // Writing to a `Vec` cannot fail.
-    let _ = conn.output.write_to(&mut kept, conn.uncommitted.free_bytes());
-    Reply::new(&mut kept, conn.session.resp).error(&ReplyError::UNCOMMITTED);
-    (conn.output, conn.uncommitted) = (Output::from((kept, 0)), Uncommitted::default());
-    conn.session.flags.insert(SessionFlags::CLOSE_AFTER_REPLY);
-    commits.errors.fetch_add(1, Relaxed);
+    conn.give_up_commits();
+    commits.count_error();
 }

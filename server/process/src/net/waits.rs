@@ -8,7 +8,7 @@
 //! ```
 
 use super::delayed::DelayedClients;
-use commands::exec::Batch;
+use commands::Batch;
 use node::{Server, Service};
 use os::{Shrink, clock};
 use protocol::{Reply, Resp};
@@ -46,23 +46,22 @@ impl Waits {
     /// Adds a client that has begun to wait. Does nothing for other clients.
     #[inline]
     pub fn watch(&mut self, stats: &Stats, conn: &mut Conn) {
-        if let Some(waiting) = &mut conn.waiting
-            && !std::mem::replace(&mut waiting.is_watched, true)
+        if conn.note_watched(true)
+            && let Some(&Waiting { wait, deadline_ms, .. }) = conn.waiting()
         {
-            let (wait, deadline_ms) = (waiting.wait, waiting.deadline_ms);
             self.add(stats, conn, wait, deadline_ms);
         }
     }
 
     fn add(&mut self, stats: &Stats, conn: &Conn, wait: Wait, deadline_ms: Option<i64>) {
-        self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, conn.session.id)));
-        if let (Wait::Delayed, Some(membership)) = (wait, &conn.session.membership) {
-            self.delayed.add(&membership.usage, conn.session.id);
+        self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, conn.session().id())));
+        if let (Wait::Delayed, Some(membership)) = (wait, conn.session().membership()) {
+            self.delayed.add(&membership.usage, conn.session().id());
         }
         // Clients that wait for keys are counted by the thread that serves them.
         if wait.is_polled() {
-            debug_assert!(!self.tokens_for(wait).contains(&conn.token), "a client waits twice");
-            self.tokens_for(wait).push_back(conn.token);
+            debug_assert!(!self.tokens_for(wait).contains(&conn.token()), "a client waits twice");
+            self.tokens_for(wait).push_back(conn.token());
             stats.blocked.fetch_add(1, Relaxed);
             stats.timed_waits.fetch_add(usize::from(deadline_ms.is_some()), Relaxed);
         }
@@ -75,20 +74,19 @@ impl Waits {
     /// Ends the wait of a client, if it waits.
     pub fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<Waiting> {
         self.unwatch(stats, conn);
-        let waiting = conn.waiting.take()?;
-        conn.session.blocked = None;
-        Some(waiting)
+        conn.end_wait()
     }
 
     /// Removes a client from the lists of this thread. It still waits, until a thread watches it again.
     pub fn unwatch(&mut self, stats: &Stats, conn: &mut Conn) {
-        let Some(waiting) = &mut conn.waiting else { return };
+        let was_watched = conn.note_watched(false);
+        let Some(waiting) = conn.waiting() else { return };
         if let Some(deadline_ms) = waiting.deadline_ms {
-            self.deadlines.remove(&(deadline_ms, conn.session.id));
+            self.deadlines.remove(&(deadline_ms, conn.session().id()));
         }
-        if std::mem::take(&mut waiting.is_watched) && waiting.wait.is_polled() {
+        if was_watched && waiting.wait.is_polled() {
             let tokens = self.tokens_for(waiting.wait);
-            let index = tokens.iter().position(|&token| token == conn.token);
+            let index = tokens.iter().position(|&token| token == conn.token());
             debug_assert!(index.is_some(), "a waiting client is in no list");
             index.and_then(|index| tokens.remove(index));
             tokens.shrink_if_sparse();
@@ -124,11 +122,11 @@ impl Waits {
 
 /// Whether its timeout ends the wait of a client. If it was blocked on keys, it cannot be served any more afterwards.
 pub fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
-    match conn.waiting.as_ref().map(|waiting| waiting.wait) {
+    match conn.wait() {
         Some(Wait::Keys) => {
-            let Some(waiter) = conn.session.blocked.clone() else { return false };
+            let Some(waiter) = conn.session().blocked().cloned() else { return false };
             // Otherwise, the client has been served, and its reply is in the mailbox.
-            let was_blocked = data.forget_waiter(&mut conn.session);
+            let was_blocked = data.forget_waiter(conn.session_mut());
             if was_blocked {
                 data.count_unblocked(stats, &waiter, None);
             }
@@ -212,7 +210,7 @@ impl<'s> WaitCheck<'s> {
                 server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
             }
             Wait::Unpaused => !server.data.are_writes_paused(),
-            Wait::SlotHeld { changes } => server.data.holds.slot_changes() > *changes,
+            Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
             Wait::Stalled => {
                 server.stalls.service() == Service::Normal
                     && server.data.paused() != PauseScope::Keys

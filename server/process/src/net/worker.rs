@@ -1,24 +1,25 @@
 //! Serves one connection at a time: reads its input, parses and runs its commands, and sends the replies.
 
+use super::admission::TOO_MANY_CLIENTS;
 use super::busy_server::ClientServer;
 use super::input::{self, Input, Parser};
 use super::limits::{close_for_query, is_abandoned, is_query_too_large};
 use super::memory::ClientEviction;
 use super::meter::Meter;
-use super::outbox::{Outbox, Phase, REPLIES_BYTES};
+use super::outbox::{Outbox, Phase};
 use super::pipeline::PipelineLimit;
 use super::turn::Turn;
-use super::{Closed, login, replication};
+use super::{Closed, replication};
 use command_table::Flags;
-use commands::exec::usage::Sizes;
-use commands::exec::{Batch, Conditions, Executor, Invocation, Outcome, SpecialAccess};
+use commands::{Batch, Conditions, Executor, Invocation, Outcome, Sizes, SpecialAccess};
 use node::Server;
 use os::clock;
-use protocol::Argv;
 use protocol::request::{Limits, Progress, Step};
-use session::{Conn, Debugger, Request, Session, SessionFlags, Wait};
+use protocol::{Argv, Reply};
+use session::{Conn, Debugger, REPLIES_BYTES, Request, Session, SessionFlags, Wait};
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The maximum length of an argument in the master's stream.
 const MASTER_BULK_MAX: i64 = u32::MAX as i64;
@@ -91,21 +92,21 @@ impl Worker {
         }
         if turn.holds_for_receipt(conn) {
             // Further writes would make the replies wait for ever more messages.
-            conn.is_interrupted = true;
+            conn.interrupt();
             return Ok(());
         }
-        if mem::take(&mut conn.is_interrupted) {
-            self.input.unread.insert(conn.token);
-            conn.session.last_used_ms = turn.batch.now_ms;
+        if conn.end_interruption() {
+            self.input.unread.insert(conn.token());
+            conn.note_use(turn.batch.now_ms);
             return self.run_kept_input(turn, conn);
         }
         if self.outbox.replies.bytes.capacity() == 0 {
-            // Growing with the replies, it would evict keys later.
+            // A buffer that grows with the replies would cause evictions later.
             self.outbox.replies.bytes.reserve(REPLIES_BYTES);
         }
         let len = self.input.receive(conn, &self.executor.stats, turn)?;
         if len == 0 {
-            return if conn.input.is_empty() { Ok(()) } else { self.run_kept_input(turn, conn) };
+            return if conn.input().is_empty() { Ok(()) } else { self.run_kept_input(turn, conn) };
         }
         // Nothing is left from the last read, so the data is parsed without a copy.
         let buffer = mem::take(&mut self.input.buffer);
@@ -122,23 +123,17 @@ impl Worker {
 
     /// Runs the commands that the connection has kept, and sends the replies.
     pub fn run_kept_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
-        let mut input = mem::take(&mut conn.input);
-        let used = self.run_input(turn, conn, &input)?;
-        if used < input.len() {
-            input.drain(..used);
-            conn.input = input;
-            conn.keep_incomplete(&[]);
-        }
+        conn.consume(|conn, input| self.run_input(turn, conn, input))?;
         self.end_input(turn, conn)
     }
 
     /// Checks the input that has not run, and sends the replies to the rest.
     #[inline]
     fn end_input(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
-        if conn.close_asap {
+        if conn.is_closing() {
             return Err(Closed);
         }
-        if conn.master.is_some() {
+        if conn.is_master() {
             turn.server.replication.received(conn);
         } else if is_query_too_large(conn, turn.batch.settings.query_buffer_limit_bytes) {
             return Err(close_for_query(&turn.batch, &self.executor.stats, conn));
@@ -149,8 +144,8 @@ impl Worker {
     /// Runs the commands in `data`. Returns the number of bytes they took.
     fn run_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
         turn.server.replication.check_link(conn);
-        if conn.session.is(SessionFlags::MASTER) && conn.waiting.is_none() && !conn.close_asap {
-            if turn.server.data.busy.is_any() {
+        if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
+            if turn.server.data.busy().is_any() {
                 conn.start_waiting(Wait::Unpaused);
             } else {
                 turn.server.replication.begin_applying();
@@ -179,7 +174,7 @@ impl Worker {
         let mut limit = PipelineLimit::new(conn, data.len());
         // The master has accepted the command, whatever the limit of this node is.
         let bulk_max =
-            if conn.master.is_some() { MASTER_BULK_MAX } else { turn.batch.settings.proto_max_bulk_len };
+            if conn.is_master() { MASTER_BULK_MAX } else { turn.batch.settings.proto_max_bulk_len };
         while self.may_run(turn, conn, &data[at..]) {
             let buf = &data[at..];
             if let Some(reply_bytes) = self.outbox.overflow() {
@@ -196,16 +191,13 @@ impl Worker {
                 self.interrupt(conn);
                 break;
             }
-            let limits = |session: &Session| Limits {
-                bulk_max,
-                unauthenticated: !session.is(SessionFlags::AUTHENTICATED) && !session.must_obey(),
-            };
+            let limits = |session: &Session| Limits { bulk_max, unauthenticated: session.is_anonymous() };
             let parsed = match ahead.pop() {
-                None if buf[0] == b'*' && progress.is_fresh() && !limits(&conn.session).unauthenticated => {
+                None if buf[0] == b'*' && progress.is_fresh() && !limits(conn.session()).unauthenticated => {
                     // The keys of a script follow its name and their number.
-                    let key_index = if runs_scripts(&conn.session) { 3 } else { 1 };
-                    let db = turn.server.data.keyspace.db(conn.session.db);
-                    ahead.fill(buf, &limits(&conn.session), db, key_index);
+                    let key_index = if runs_scripts(conn.session()) { 3 } else { 1 };
+                    let db = turn.server.data.keyspace().db(conn.session().db());
+                    ahead.fill(buf, &limits(conn.session()), db, key_index);
                     ahead.pop()
                 }
                 parsed => parsed,
@@ -215,7 +207,7 @@ impl Worker {
                 command.invocation.slot = parsed.slot;
                 self.run_command(turn, conn, &command).then_some(parsed.consumed)
             } else {
-                self.parse_and_run(turn, conn, progress, buf, &limits(&conn.session))
+                self.parse_and_run(turn, conn, progress, buf, &limits(conn.session()))
             };
             let Some(consumed) = consumed else { break };
             at += consumed;
@@ -227,11 +219,11 @@ impl Worker {
     #[inline(always)]
     fn may_run(&mut self, turn: &Turn<'_>, conn: &mut Conn, input: &[u8]) -> bool {
         const CHECKED: SessionFlags = SessionFlags::CLOSE_AFTER_REPLY.union(SessionFlags::LIMITED);
-        if conn.waiting.is_some() || conn.close_asap {
+        if conn.is_waiting() || conn.is_closing() {
             return false;
         }
-        !conn.session.flags.intersects(CHECKED)
-            || !conn.session.is(SessionFlags::CLOSE_AFTER_REPLY)
+        !conn.session().is_any(CHECKED)
+            || !conn.session().is(SessionFlags::CLOSE_AFTER_REPLY)
                 && (!turn.limits_user_of(conn) || self.meter.may_run(conn, input))
     }
 
@@ -239,22 +231,22 @@ impl Worker {
     /// rate, or must wait for invalidation messages.
     fn send_between_commands(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<bool, Closed> {
         // Commands remain, and they run even if the socket fails.
-        conn.is_interrupted = true;
+        conn.interrupt();
         let result = self.send_replies(turn, conn);
-        conn.is_interrupted = false;
+        conn.end_interruption();
         clock::note_wait();
         result?;
         if turn.limits_user_of(conn) {
             self.meter.report_usage();
         }
-        Ok(!self.memory.is_reached(turn, conn) && conn.waiting.is_none() && !turn.holds_for_receipt(conn))
+        Ok(!self.memory.is_reached(turn, conn) && !conn.is_waiting() && !turn.holds_for_receipt(conn))
     }
 
     /// Lets the rest of a connection's input run in the next batch.
     #[cold]
     fn interrupt(&mut self, conn: &mut Conn) {
-        conn.is_interrupted = true;
-        self.input.unread.insert(conn.token);
+        conn.interrupt();
+        self.input.unread.insert(conn.token());
     }
 
     /// Handles the beginning of `buf`, which was not parsed ahead. Returns the number of bytes that it took, or `None` if
@@ -271,7 +263,7 @@ impl Worker {
         let out = &mut self.outbox.replies.bytes;
         let consumed = match progress.resume(buf, limits) {
             Ok(Step::NeedMore) => return None,
-            Ok(Step::Command { consumed }) if conn.large.is_some() => {
+            Ok(Step::Command { consumed }) if conn.has_large_arguments() => {
                 // If it must run again, its progress is kept, because its large arguments cannot be parsed again.
                 if !self.run_large_command(turn, conn, progress, &buf[..consumed]) {
                     return None;
@@ -291,7 +283,7 @@ impl Worker {
                 Some(consumed)
             }
             Err(error) => {
-                self.executor.refuse_bytes(&mut conn.session, &error, out);
+                self.executor.refuse_bytes(conn.session_mut(), &error, out);
                 turn.server.replication.check_protocol_error(conn, &error);
                 Some(buf.len())
             }
@@ -309,23 +301,21 @@ impl Worker {
         progress: &mut Progress,
         raw: &[u8],
     ) -> bool {
-        let Some(large) = conn.large.take() else { return true };
-        large.whole.mark(&mut progress.ranges);
-        let mut command = Incoming::new(Argv::new(raw, &progress.ranges).with_large(&large.whole), raw);
-        command.invocation.large = Some(&large.whole);
-        command.len += large.whole.total_bytes();
-        let has_run = self.run_command(turn, conn, &command);
-        clock::note_wait();
-        if !has_run {
-            conn.large = Some(large);
-        }
-        has_run
+        conn.consume_large(|conn, large| {
+            large.mark(&mut progress.ranges);
+            let mut command = Incoming::new(Argv::new(raw, &progress.ranges).with_large(large), raw);
+            command.invocation.large = Some(large);
+            command.len += large.total_bytes();
+            let has_run = self.run_command(turn, conn, &command);
+            clock::note_wait();
+            has_run
+        })
     }
 
     /// Runs one command. Returns false if it must run again later, so its bytes must stay in the input.
     #[inline(always)]
     fn run_command(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, command: &Incoming<'_>) -> bool {
-        let outcome = match runs_scripts(&conn.session) {
+        let outcome = match runs_scripts(conn.session()) {
             true => Outcome::NeedsBusyServer,
             false => self.execute(&mut turn.batch, conn, command, SpecialAccess::default()),
         };
@@ -354,12 +344,12 @@ impl Worker {
             Outcome::Postponed => conn.start_waiting(Wait::Unpaused),
             Outcome::Stalled => conn.start_waiting(Wait::Stalled),
             Outcome::SlotHeld => {
-                conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds.slot_changes() })
+                conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds().slot_changes() })
             }
             Outcome::Wait(wait) => conn.start_waiting(wait),
             Outcome::NeedsFirstThread => {
-                self.leaving.push(conn.session.id);
-                conn.is_interrupted = true;
+                self.leaving.push(conn.session().id());
+                conn.interrupt();
             }
             Outcome::Done => {}
             Outcome::NeedsExclusive | Outcome::NeedsBusyServer => {
@@ -386,7 +376,7 @@ impl Worker {
         let outcome = turn.with_exclusive_for_client(|exclusive, batch| {
             // Another thread may have changed the master before this one got exclusive access.
             server.replication.check_link(conn);
-            if conn.close_asap {
+            if conn.is_closing() {
                 return Outcome::Done;
             }
             let mut busy_server = ClientServer::new(server, index, None);
@@ -401,7 +391,7 @@ impl Worker {
         server.replication.check_link(conn);
         // A slow script prevents exclusive access. The master's commands wait for its end. Others run as
         // during a slow script, so most of them fail with BUSY.
-        outcome.unwrap_or_else(|| match conn.session.is(SessionFlags::MASTER) {
+        outcome.unwrap_or_else(|| match conn.session().is(SessionFlags::MASTER) {
             true => Outcome::Postponed,
             false => self.execute(&mut Batch::begin_busy(server), conn, command, SpecialAccess::default()),
         })
@@ -420,17 +410,17 @@ impl Worker {
             SessionFlags::MASTER.union(SessionFlags::REPLICA).union(SessionFlags::RESERVED);
         let replies = &mut self.outbox.replies;
         let start = replies.bytes.len();
-        let outcome = self.executor.execute(batch, &mut conn.session, &command.invocation, access, replies);
+        let outcome = self.executor.execute(batch, conn.session_mut(), &command.invocation, access, replies);
         let sizes = Sizes { request: command.len, reply: replies.bytes.len().saturating_sub(start) };
-        if conn.session.request.is_some() || conn.session.flags.intersects(SPECIAL) {
-            if batch.settings.counts_slots() || !conn.session.is(SessionFlags::MASTER) {
-                self.executor.record_any(batch, &conn.session, command.invocation.argv, sizes, &outcome);
+        if conn.session().request().is_some() || conn.session().is_any(SPECIAL) {
+            if batch.settings.counts_slots() || !conn.session().is(SessionFlags::MASTER) {
+                self.executor.record_any(batch, conn.session(), command.invocation.argv, sizes, &outcome);
             }
             if matches!(outcome, Outcome::Done | Outcome::Wait(_)) {
                 self.finish(batch, conn, command, start);
             }
         } else if sizes.total() >= batch.settings.recorded_from_bytes {
-            self.executor.record(batch, &conn.session, &command.invocation, sizes, &outcome);
+            self.executor.record(batch, conn.session(), &command.invocation, sizes, &outcome);
         }
         outcome
     }
@@ -439,53 +429,57 @@ impl Worker {
     #[cold]
     fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &Incoming<'_>, start: usize) {
         let (server, out) = (&self.executor.server, &mut self.outbox.replies.bytes);
-        if conn.session.is(SessionFlags::RESERVED) {
-            login::check_reserved(&server.stats, conn, out, start);
+        if conn.session().is(SessionFlags::RESERVED) && !conn.session_mut().claim_reserved() {
+            server.stats.rejected_connections.fetch_add(1, Relaxed);
+            out.truncate(start);
+            Reply::new(out, conn.session().resp()).error(&TOO_MANY_CLIENTS);
         }
-        if !conn.session.failures.is_empty() || out.len() > start && conn.feed.is_some() {
+        if !conn.session().failures().is_empty() || out.len() > start && conn.feed().is_some() {
             replication::check_unwanted_reply(server, conn, command.invocation.argv, out, start);
         }
-        match conn.session.request.take().map(|request| *request) {
+        match conn.session_mut().take_request() {
             None => {}
             // Beside a slow script, nothing is delayed or counted for users.
             Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
-            Some(Request::AwaitIndexes(_)) if conn.session.is(SessionFlags::CLOSE_AFTER_REPLY) => {}
+            Some(Request::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
             // A successor of the master needs the rest of its stream at once.
-            Some(Request::AwaitIndexes(_)) if conn.master.is_some() && conn.peer_closed => {}
+            Some(Request::AwaitIndexes(_)) if conn.is_master() && conn.peer_closed() => {}
             Some(Request::LoginFailed { delay_ms }) => {
-                login::delay_reply(conn, out.split_off(start), delay_ms)
+                conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
             Some(Request::AwaitIndexes(resume)) => {
                 // Later messages must not overtake the reply. The master gets none.
                 let is_held = !conn
-                    .session
-                    .flags
-                    .intersects(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED | SessionFlags::MASTER);
+                    .session()
+                    .is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED | SessionFlags::MASTER);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
-                conn.is_interrupted = true;
+                conn.interrupt();
             }
-            Some(Request::UserChanged) => self.meter.work_for(&conn.session),
+            Some(Request::UserChanged) => self.meter.work_for(conn.session()),
             Some(Request::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
             Some(Request::Debug) => debug_scripts(conn),
-            Some(Request::ShareSocket(take)) => match conn.socket.duplicate() {
+            Some(Request::ShareSocket(take)) => match conn.socket().duplicate() {
                 Ok(socket) => take(socket),
-                Err(_) => conn.close_asap = true,
+                Err(_) => conn.close_asap(),
             },
             Some(request) => {
                 if request.is_sync() {
                     // From now on, other threads write to the socket, too.
-                    conn.output.append(out);
-                    if !conn.session.ticket.is_none() || !conn.uncommitted.is_empty() {
-                        // The stream would overtake replies that wait for a commit.
-                        conn.close_asap = true;
+                    conn.output_mut().append(out);
+                    if !conn.session().ticket().is_none()
+                        || !conn.uncommitted().is_empty()
+                        || conn.is_master()
+                    {
+                        // The stream would overtake replies that wait for a commit, or go back to its source.
+                        conn.close_asap();
                         return;
                     }
                 }
                 server.replication.serve_request(conn, request);
             }
         }
-        if conn.master.is_some() {
+        if conn.is_master() {
             let Invocation { argv, large, .. } = command.invocation;
             server.replication.applied(conn, argv, command.raw, large, &mut self.outbox.replies.bytes);
         }
@@ -495,14 +489,14 @@ impl Worker {
 /// Whether the next command will probably run a script, because the last one did.
 #[inline]
 fn runs_scripts(session: &Session) -> bool {
-    session.last_command.is_some_and(|last| last.has(Flags::RUNS_SCRIPT))
+    session.last_command_has(Flags::RUNS_SCRIPT)
 }
 
 /// SCRIPT DEBUG SYNC: connects the debugger of the next script to the client's socket.
 #[cold]
 fn debug_scripts(conn: &mut Conn) {
-    match conn.socket.duplicate() {
-        Ok(socket) => conn.session.debugger = Some(Box::new(Debugger::new(socket))),
+    match conn.socket().duplicate() {
+        Ok(socket) => conn.session_mut().attach_debugger(Box::new(Debugger::new(socket))),
         Err(error) => os::log::warning(&format!("Can't hand a client's socket to the debugger: {error}")),
     }
 }

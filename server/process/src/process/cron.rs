@@ -30,9 +30,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
                 return false;
             }
             let began = clock::monotonic();
-            let _one_broadcast = server.data.tracking.begin_round(&server.mailboxes);
+            let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
             let is_behind = expire(&server.config, &server.data, &mut expiry, TURN.min(period / 4), &stats);
-            server.replication.feed(&server.data.log, &server.settings(), clock::now_ms(), &stats);
+            server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), &stats);
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
             is_behind
         });
@@ -64,11 +64,11 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             server.replication.cron(second as u64);
             server.disk.cron(&settings, now_ms);
         }
-        let _one_broadcast = server.data.tracking.begin_round(&server.mailboxes);
-        if server.data.tracking.is_untidy(settings.tracking_table_max_keys) {
+        let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+        if server.data.tracking().is_untidy(settings.tracking_table_max_keys) {
             let _no_exclusive = server.gate.enter_background();
             let max_keys = settings.tracking_table_max_keys;
-            let mut given_up = server.data.tracking.tidy(&server.data.keyspace, max_keys, period / 10);
+            let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
             server.data.send_invalidations(&mut given_up);
         }
         is_behind = expire(&server.config, &server.data, &mut expiry, period / 4, &stats);
@@ -76,11 +76,11 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             idmp_second = second;
         }
         server.data.retry_waiters(now_ms);
-        if !server.data.is_replica() && server.data.own_expiries.count() > 0 {
-            server.data.own_expiries.forget();
+        if !server.data.is_replica() && server.data.own_expiries().count() > 0 {
+            server.data.own_expiries().forget();
         }
         // Sends what this thread has written, and disconnects replicas that lag too much.
-        server.replication.feed(&server.data.log, &settings, now_ms, &stats);
+        server.replication.feed(server.data.log(), &settings, now_ms, &stats);
         let took = began.elapsed();
         stats.cron_nanos.add(took.as_nanos() as u64);
         stats.cycles.end(&stats, took);

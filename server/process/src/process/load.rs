@@ -1,6 +1,6 @@
 //! Loads the dataset before the server accepts commands.
 
-use commands::exec::replay::Loader;
+use commands::Loader;
 use config::Settings;
 use disk::LoadError;
 use node::Server;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
-    let sole = server.data.loading.begin_alone(server.gate.enter_exclusive().proof());
+    let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let files = if settings.appendonly {
         make_aof_folder(&settings)?;
         Loader::new(server, &sole).open_aof()?
@@ -32,7 +32,7 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let exclusive = server.gate.enter_exclusive();
     server.replication.note_start(exclusive.proof(), &files);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
-    server.data.loading.end_alone(exclusive.proof(), sole);
+    server.data.loading().end_alone(exclusive.proof(), sole);
     server.cluster.iter().for_each(|cluster| cluster.note_loaded());
     drop(exclusive);
     if server.searches.demote_foreign_catalog() {
@@ -65,12 +65,12 @@ pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
     if let Some(cluster) = &server.cluster {
         // The state machine of the bus names the master later.
-        server.data.history.set_replica(exclusive.proof(), cluster.view(|machine| !machine.is_master()));
+        server.data.history().set_replica(exclusive.proof(), cluster.view(|machine| !machine.is_master()));
     } else if let Some((host, port)) = &settings.replicaof {
         server.replication.follow(&mut exclusive, Master::at(host, *port), false);
     }
     // The files may contain the replication offset. Otherwise, a full synchronization is necessary.
-    server.data.history.set_unknown(server.replication.is_replica());
+    server.data.history().set_unknown(server.replication.is_replica());
 }
 
 fn make_aof_folder(settings: &Settings) -> Result<(), LoadError> {

@@ -11,7 +11,7 @@ use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
-use store::tracking::Invalidations;
+use store::Invalidations;
 use store::{Throttle, lazyfree};
 use threads::Loading;
 
@@ -43,7 +43,7 @@ pub fn run(server: &Server) {
             PassState::Running => check_at.min(work_at),
             PassState::Complete => continue,
         };
-        if server.data.limits.wait_until_outdated(wake_at.saturating_duration_since(clock::monotonic())) {
+        if server.data.limits().wait_until_outdated(wake_at.saturating_duration_since(clock::monotonic())) {
             check_at = clock::monotonic();
         }
     }
@@ -87,7 +87,7 @@ impl MemoryMonitor<'_> {
     /// Asks the policy, and acts on its decision. Returns the time until the next check.
     fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
         let (changes, is_loading) =
-            (self.server.data.changes(), self.server.data.loading.get() != Loading::No);
+            (self.server.data.changes(), self.server.data.loading().get() != Loading::No);
         self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
         self.read_limits_if_due();
         let measured_bytes = self.measure_snapshot_if_due();
@@ -104,8 +104,8 @@ impl MemoryMonitor<'_> {
 
     fn sample(&self, settings: &Settings) -> Sample {
         let Server { data, scripts, client_memory, disk, .. } = self.server;
-        let (log_bytes, lag_bytes) = data.log.memory_bytes();
-        let offered_bytes = data.log.offered_bytes().min(log_bytes - lag_bytes);
+        let (log_bytes, lag_bytes) = data.log().memory_bytes();
+        let offered_bytes = data.log().offered_bytes().min(log_bytes - lag_bytes);
         Sample {
             now_ms: clock::steady_ms(),
             resident_bytes: memory::resident().anonymous_bytes,
@@ -128,11 +128,11 @@ impl MemoryMonitor<'_> {
             is_snapshot_for_tools: self.server.replication.full_syncs.is_streaming_to_tools(),
             pass: self.pass,
             is_written: self.is_written,
-            is_loading: data.loading.get() != Loading::No,
+            is_loading: data.loading().get() != Loading::No,
             is_replica: data.is_replica(),
             at_limit: store::AtLimit::of(data, settings),
-            is_eviction_unfinished: data.eviction.is_unfinished(),
-            is_outgrown: data.limits.is_outgrown(),
+            is_eviction_unfinished: data.eviction().is_unfinished(),
+            is_outgrown: data.limits().is_outgrown(),
             is_purged: false,
             is_purging: lazyfree::is_purging(),
         }
@@ -141,9 +141,9 @@ impl MemoryMonitor<'_> {
     /// Returns the time until the next check.
     fn carry_out(&mut self, plan: &Plan, settings: &Settings) -> Duration {
         let server = self.server;
-        let has_held_writes = self.holds_writes || server.data.limits.holds_writes();
-        server.data.limits.set(plan);
-        self.holds_writes = server.data.limits.holds_writes();
+        let has_held_writes = self.holds_writes || server.data.limits().holds_writes();
+        server.data.limits().set(plan);
+        self.holds_writes = server.data.limits().holds_writes();
         if has_held_writes && !self.holds_writes {
             server.mailboxes.wake_all();
         }
@@ -158,7 +158,7 @@ impl MemoryMonitor<'_> {
         if let Some(limit_bytes) = plan.lag_limit_bytes {
             let mut stricter = settings.clone();
             stricter.buffer_limits.replica.hard_bytes = limit_bytes;
-            server.replication.feed(&server.data.log, &stricter, clock::now_ms(), &self.stats);
+            server.replication.feed(server.data.log(), &stricter, clock::now_ms(), &self.stats);
         }
         if plan.purges_all_threads {
             lazyfree::purge(&server.mailboxes);
@@ -168,8 +168,8 @@ impl MemoryMonitor<'_> {
             self.throttle = Throttle::new(server.gate.threads());
         }
         match plan.pass {
-            Some(pace) => server.data.defrag.run(pace, server.data.eviction.evicted_keys()),
-            None if self.pass != PassState::None => server.data.defrag.end(),
+            Some(pace) => server.data.defrag().run(pace, server.data.eviction().evicted_keys()),
+            None if self.pass != PassState::None => server.data.defrag().end(),
             None => {}
         }
         self.pass = if plan.pass.is_some() { PassState::Running } else { PassState::None };
@@ -180,22 +180,22 @@ impl MemoryMonitor<'_> {
     /// the script finds the same keys until its end. Returns whether it has stopped only to take another sample.
     fn evict_while_idle(&self, settings: &Settings) -> bool {
         let (Server { data, gate, mailboxes, .. }, started) = (self.server, clock::monotonic());
-        let _one_broadcast = data.tracking.begin_round(mailboxes);
+        let _one_broadcast = data.tracking().begin_round(mailboxes);
         while started.elapsed() < BUSY_INTERVAL {
             let is_idle = (0..gate.threads()).all(|thread| !gate.is_in_batch(thread));
             let Some(exclusive) = is_idle.then(|| gate.try_enter_exclusive()).flatten() else { return false };
             // CONFIG SET may have raised the limit meanwhile.
-            if !std::ptr::eq(&*data.settings(), settings) {
+            if !std::ptr::eq(&*self.server.settings(), settings) {
                 return true;
             }
-            let (mut told, evicted) = (Invalidations::default(), data.eviction.evicted_keys());
+            let (mut told, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
             store::make_room(data, settings, clock::now_ms(), &mut told);
             data.send_invalidations(&mut told);
             if !(1..data.counted_bytes()).contains(&settings.maxmemory_bytes) {
-                data.eviction.set_unfinished(false);
+                data.eviction().set_unfinished(false);
             }
             drop(exclusive);
-            if data.eviction.evicted_keys() == evicted {
+            if data.eviction().evicted_keys() == evicted {
                 return false;
             }
             std::thread::sleep(MIN_REST);
@@ -207,18 +207,18 @@ impl MemoryMonitor<'_> {
     fn defragment(&mut self, settings: &Settings) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
-        let mut progress = data.defrag.step(&data.keyspace, settings);
+        let mut progress = data.defrag().step(data.keyspace(), settings);
         let mut waited = Duration::ZERO;
         while progress == Progress::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
             waited += self.throttle.pause_if_due();
-            progress = data.defrag.step(&data.keyspace, settings);
+            progress = data.defrag().step(data.keyspace(), settings);
         }
         if progress == Progress::Complete {
             self.pass = PassState::Complete;
         }
         // Beyond this, the thread has had to wait for a core.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
-        let rest = took * (100 - data.defrag.cpu_percent()) / data.defrag.cpu_percent();
+        let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
         rest.saturating_sub(waited).max(if progress == Progress::Blocked {
             BLOCKED_DELAY
         } else {
@@ -261,7 +261,7 @@ impl MemoryMonitor<'_> {
         {
             let usable_bytes = limit_bytes.unwrap_or_else(container::system_memory_bytes);
             self.server.config.note_usable_memory(exclusive.proof(), usable_bytes);
-            self.server.data.eviction.set_unfinished(true);
+            self.server.data.eviction().set_unfinished(true);
             drop(exclusive);
             self.limit_bytes = limit_bytes;
             log::notice(&format!(

@@ -64,7 +64,7 @@ impl Attempt<'_> {
             self.wait_for_first_aof_base();
         }
         // If nothing is saved, the results of slow scripts do not matter.
-        server.data.busy.set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
+        server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
         // From here on, no command is acknowledged. If saving fails, the threads continue when this is dropped.
         let exclusive = server.gate.enter_exclusive();
         // A part of a dataset must not replace the files on disk. A full sync may have begun since the request.
@@ -83,7 +83,7 @@ impl Attempt<'_> {
             Err(reason) => {
                 log::warning(&reason);
                 log::warning("Errors trying to shut down the server. Check the logs for more information.");
-                server.data.busy.set_ending(false);
+                server.data.busy().set_ending(false);
                 drop(exclusive);
                 self.give_up();
                 false
@@ -93,7 +93,7 @@ impl Attempt<'_> {
 
     /// A Sentinel has no dataset.
     fn has_whole_dataset(&self) -> bool {
-        self.server.data.loading.get() == Loading::No
+        self.server.data.loading().get() == Loading::No
             && !self.server.data.is_incomplete()
             && self.server.sentinel.is_none()
     }
@@ -101,7 +101,7 @@ impl Attempt<'_> {
     /// Rewrites an AOF that lacks the writes of a replica's own clients, for at most `shutdown-timeout`.
     fn store_unlogged_writes(&self) {
         let (server, aof) = (self.server, &self.server.disk.aof);
-        if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy.is_any() {
+        if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy().is_any() {
             return;
         }
         log::notice("Rewriting the AOF before shutting down, because clients have written to this replica.");
@@ -159,7 +159,7 @@ impl Attempt<'_> {
             log::notice("Waiting for replicas before shutting down.");
             self.server.shutdown.set_deadline(Some(deadline_ms));
             // A failover may be waiting for a replica to reach the end of the log.
-            self.server.replication.request_acks_if(|| !self.server.data.holds.has(HoldOwner::Failover));
+            self.server.replication.request_acks_if(|| !self.server.data.holds().has(HoldOwner::Failover));
         }
         wait_while(deadline_ms, || lagging() && !self.server.shutdown.is_aborted());
         self.server.shutdown.set_deadline(None);
@@ -168,7 +168,7 @@ impl Attempt<'_> {
 
     /// Pauses writes, which replicas might miss, and takes this node out of elections. Or undoes this.
     fn set_leaving(&self, is_leaving: bool) {
-        self.server.data.holds.set_writes_held(HoldOwner::Shutdown, is_leaving);
+        self.server.data.holds().set_writes_held(HoldOwner::Shutdown, is_leaving);
         if let Some(cluster) = &self.server.cluster {
             cluster.with(|machine, _| machine.set_leaving(is_leaving));
         }
@@ -184,7 +184,7 @@ impl Attempt<'_> {
         loop {
             let may_begin = clock::steady_ms()
                 < if self.server.replication.has_replicas() { deadline_ms } else { connected_by_ms };
-            match cluster.with(|machine, cx| machine.hand_over(cx, self.server.data.log.end())) {
+            match cluster.with(|machine, cx| machine.hand_over(cx, self.server.data.log().end())) {
                 HandoverProgress::Done => break,
                 _ if self.server.shutdown.is_aborted() => return,
                 HandoverProgress::Running => {}
@@ -200,14 +200,14 @@ impl Attempt<'_> {
         wait_while(deadline_ms, || !cluster.is_settled());
         // The writes that have waited get a redirection, so their clients know that they have not run.
         if self.server.replication.is_replica() {
-            self.server.data.holds.release(HoldOwner::Shutdown);
+            self.server.data.holds().release(HoldOwner::Shutdown);
             std::thread::sleep(REDIRECT_TIME);
         }
     }
 
     /// Returns how many bytes of the log a replica has not acknowledged.
     fn lag(&self, replica: &Replica) -> u64 {
-        self.server.data.log.end().saturating_sub(replica.acked_offset)
+        self.server.data.log().end().saturating_sub(replica.acked_offset)
     }
 
     /// Logs which replicas have not received everything.

@@ -92,9 +92,9 @@ fn eval(lua: &mut Lua, code: &[u8]) -> Result<()> {
 /// Runs a command as if the script had called it, and logs its reply.
 fn call(lua: &mut Lua, shared: &Shared, words: &[Vec<u8>]) -> Result<()> {
     let argv: ArgVec = words.iter().map(Vec::as_slice).collect();
-    with_debugger(|debugger| debugger.is_stepping = true);
+    with_debugger(|debugger| debugger.set_stepping(true));
     let result = run_command(lua, &shared.names, argv.as_argv());
-    with_debugger(|debugger| debugger.is_stepping = false);
+    with_debugger(|debugger| debugger.set_stepping(false));
     if result == Err(Error::Interrupted) { Err(Error::Interrupted) } else { Ok(()) }
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn breakpoint(lua: &mut Lua) -> Result<usize> {
 
 /// redis.debug: shows values in the debugger's console.
 pub(crate) fn log_values(lua: &mut Lua) -> Result<usize> {
-    let Some(current) = with_debugger(|debugger| debugger.current_line) else { return Ok(0) };
+    let Some(current) = with_debugger(|debugger| debugger.current_line()) else { return Ok(0) };
     let mut line = lua.buffer();
     line.extend(format!("<debug> line {current}: ").as_bytes())?;
     for (position, &value) in lua.args().iter().enumerate() {
@@ -168,7 +168,7 @@ fn log_value(lua: &Lua, prefix: &[u8], value: Value) -> Result<()> {
 #[inline]
 pub(crate) fn call_and_log(host: &mut dyn Host, argv: Argv<'_>) -> CallResult {
     match host.debugger() {
-        Some(debugger) if debugger.is_stepping => log_command(debugger, argv),
+        Some(debugger) if debugger.is_stepping() => log_command(debugger, argv),
         _ => return host.call(argv),
     }
     let called = host.call(argv);

@@ -27,7 +27,7 @@ const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
 
 pub struct Contents {
     /// The newest one, with which keys are read.
-    pub(super) schema: ArcSwap<Definition>,
+    pub(crate) schema: ArcSwap<Definition>,
     index: Mutex<Arc<Index>>,
     /// The keys for [`Definition::deletes_only_written_keys`].
     pub(super) written: Mutex<HashSet<Box<[u8]>>>,
@@ -40,7 +40,7 @@ pub struct Contents {
     /// Writers pay for merges by the time of their changes, and for the graphs by the number of vectors that they have changed.
     merge_shares: Shares,
     graph_shares: Shares,
-    pub(super) queue: Mutex<Queue>,
+    pub(crate) queue: Mutex<Queue>,
     pub journal: Journal,
     readers: Mutex<Readers>,
     /// The figures of `index`, for threads that must not wait for its lock.
@@ -110,7 +110,7 @@ impl Contents {
     }
 
     /// Returns an estimate of the memory that is kept only until the indexer has done its work.
-    pub fn garbage_bytes(&self) -> u64 {
+    pub(crate) fn garbage_bytes(&self) -> u64 {
         self.queue.lock().garbage_bytes() as u64
     }
 
@@ -129,7 +129,7 @@ impl Contents {
     }
 
     /// Adds a change. Returns whether it is the only pending one.
-    pub(super) fn push(
+    pub(crate) fn push(
         &self,
         key: Key,
         document: Option<Document>,
@@ -183,7 +183,7 @@ impl Contents {
     }
 
     /// Does a step of the merges that are due, of which new ones may take `spare_bytes`. Returns whether there may be more to do.
-    pub(super) fn merge_some(&self, spare_bytes: usize) -> bool {
+    pub(crate) fn merge_some(&self, spare_bytes: usize) -> bool {
         if !self.may_merge.load(Relaxed) {
             return false;
         }
@@ -221,7 +221,7 @@ impl Contents {
     }
 
     /// Does a step of the work that frees [`Contents::garbage_bytes`]. Returns false if there is none.
-    pub(super) fn free_some(&self) -> bool {
+    pub(crate) fn free_some(&self) -> bool {
         self.apply_some(u64::MAX)
             | (self.orphan_bytes.load(Relaxed) > 0 && self.update_graph())
             | self.merge_some(0)

@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 /// Where the scan of the existing keys continues.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct ScanPosition {
+pub(crate) struct ScanPosition {
     pub slot: usize,
     pub cursor: u64,
 }
 
 /// Why an index reads the existing keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scan {
+pub(crate) enum Scan {
     /// A command has created or altered it. This stops at `maxmemory`.
     New,
     /// The keys have been loaded or replaced.
@@ -30,9 +30,9 @@ pub struct LiveIndex {
     pub(super) last_use: super::temporary::LastUse,
     contents: Arc<Contents>,
     /// `None` after the scan.
-    pub(super) scan: Mutex<Option<ScanPosition>>,
+    pub(crate) scan: Mutex<Option<ScanPosition>>,
     /// Its scan is [`Scan::New`].
-    pub(super) is_new: bool,
+    pub(crate) is_new: bool,
     /// The number of fields that were complete before FT.ALTER. Searches of these need not wait for the scan.
     pub old_fields: Option<usize>,
 }

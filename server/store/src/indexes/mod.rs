@@ -10,7 +10,6 @@
 
 mod contents;
 mod cost;
-mod feed;
 mod graphs;
 mod journal;
 mod live;
@@ -19,13 +18,13 @@ mod temporary;
 
 pub use contents::Contents;
 pub use cost::{Payer, nanos_of_writers};
-pub use feed::{Access, Fields, with_source};
 pub use journal::WrittenKeys;
 pub use live::LiveIndex;
+pub(crate) use live::{Scan, ScanPosition};
+pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
 
 use crate::lazyfree;
 use arc_swap::ArcSwap;
-use live::Scan;
 use os::log;
 use parking_lot::Mutex;
 use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Kind, Record};
@@ -108,7 +107,7 @@ impl IndexSet {
     }
 
     /// Returns an index once for each of its prefixes that the key has.
-    fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Arc<LiveIndex>> {
+    pub(crate) fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Arc<LiveIndex>> {
         self.by_prefix.range(..=key.len()).filter_map(|(&len, prefixes)| prefixes.get(&key[..len])).flatten()
     }
 
@@ -135,13 +134,13 @@ impl IndexSet {
 pub struct Indexes {
     is_in_cluster: bool,
     is_any: AtomicBool,
-    set: ArcSwap<IndexSet>,
+    pub(crate) set: ArcSwap<IndexSet>,
     /// Held while `set` is replaced.
     changing: Mutex<()>,
     loaded_graphs: Mutex<Option<Arc<graphs::LoadedGraphs>>>,
     /// The names of the indexes that have got work since the indexer has last asked.
     woken: Mutex<BTreeSet<Vec<u8>>>,
-    scan_steps: AtomicU64,
+    pub(crate) scan_steps: AtomicU64,
     indexer: OnceLock<Thread>,
 }
 
@@ -189,7 +188,7 @@ impl Indexes {
     /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and the index that it replaces.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    fn merge(
+    pub(crate) fn merge(
         &self,
         other: Catalog,
         scan: impl Fn(&Definition, Option<&LiveIndex>) -> Option<Scan>,
@@ -262,7 +261,10 @@ impl Indexes {
         }
         self.is_any.store(!set.live.is_empty(), Relaxed);
         self.set.store(Arc::new(set));
-        gone.into_iter().for_each(lazyfree::drop_index);
+        for index in gone {
+            let bytes = index.memory_bytes();
+            lazyfree::drop_index(index, bytes);
+        }
     }
 
     /// Makes the current thread the one that is unparked when there is work.
@@ -275,7 +277,7 @@ impl Indexes {
         std::mem::take(&mut self.woken.lock())
     }
 
-    fn wake_for(&self, name: &[u8]) {
+    pub(crate) fn wake_for(&self, name: &[u8]) {
         self.woken.lock().insert(name.to_vec());
         self.wake();
     }

@@ -15,16 +15,16 @@ const RECENT: usize = 4;
 /// A removal takes about as long as a change with so many [`Document::growth_bytes`].
 const REMOVAL_BYTES: usize = 1024;
 /// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
-pub(super) const BEHIND_BYTES: usize = 768 << 10;
+pub(crate) const BEHIND_BYTES: usize = 768 << 10;
 /// The limit of the backlog, which is about 64 MB of text.
 const BACKLOG_MAX_BYTES: usize = 1536 << 20;
 /// An empty queue keeps its tables if they have room for at most so many changes.
 const KEPT_CHANGES: usize = 1024;
 
 /// A high estimate of the memory that the pending changes of all indexes will need.
-pub(super) static GROWTH: Account = Account::new();
+pub(crate) static GROWTH: Account = Account::new();
 /// The memory that they and the indexer will free. It is a part of [`QUEUED`].
-pub(super) static GARBAGE: Account = Account::new();
+pub(crate) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
 
@@ -40,7 +40,7 @@ pub(super) struct Size {
 }
 
 /// Has one change for each key, so it is never longer than the index is or will be.
-pub(super) struct Queue {
+pub(crate) struct Queue {
     /// `None` removes the key. The number is the change's part of `growth`.
     pending: HashMap<Key, (Option<Document>, usize, Payer)>,
     /// The keys in the order of their first pending change, with its number.
@@ -174,7 +174,7 @@ impl Queue {
         self.growth.bytes() + self.removals * REMOVAL_BYTES
     }
 
-    pub(super) fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.work_bytes() > self.backlog_bytes + BEHIND_BYTES
     }
 
@@ -189,7 +189,7 @@ impl Queue {
     }
 
     /// Whether as much has been applied as writers have added to a backlog.
-    pub(super) fn has_only_backlog(&self) -> bool {
+    pub(crate) fn has_only_backlog(&self) -> bool {
         self.has_backlog() && self.work_bytes() <= self.backlog_bytes
     }
 
@@ -231,7 +231,7 @@ impl Queue {
         self.garbage.set(due_bytes + pending_bytes);
     }
 
-    pub(super) fn garbage_bytes(&self) -> usize {
+    pub(crate) fn garbage_bytes(&self) -> usize {
         self.garbage.bytes()
     }
 }

@@ -1,10 +1,7 @@
 //! The idle time of TEMPORARY indexes, and the removal of their keys.
 
 use super::LiveIndex;
-use crate::Dataset;
-use crate::effects::Effects;
 use os::{Shrink, clock, log};
-use protocol::Slot;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// A time of the steady clock, in milliseconds.
@@ -32,7 +29,7 @@ impl LiveIndex {
     }
 
     /// Notes whether a client of this node has written the present value of a key.
-    pub(super) fn set_written(&self, key: &[u8], is_written: bool) {
+    pub(crate) fn set_written(&self, key: &[u8], is_written: bool) {
         if !self.definition.deletes_only_written_keys() {
             return;
         }
@@ -63,15 +60,5 @@ impl LiveIndex {
 
     pub fn is_overdue(&self) -> bool {
         self.definition.idle_max_ms.is_some_and(|max_ms| self.idle_ms() >= max_ms)
-    }
-}
-
-impl Dataset {
-    /// Removes a key of database 0. Requires: exclusive access.
-    pub fn remove_document(&self, key: &[u8], why: crate::RemovalReason) {
-        let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
-        self.write_slot(slot, &mut Effects::default(), |slot, effects| {
-            _ = self.remove(slot, key, why, effects)
-        });
     }
 }

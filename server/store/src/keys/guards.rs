@@ -235,7 +235,7 @@ impl<'a> Keys<'a> {
         }
     }
 
-    pub fn is_any_locked(&self) -> bool {
+    pub(crate) fn is_any_locked(&self) -> bool {
         match &self.guards {
             Guards::One(..) => true,
             Guards::Many(many) => !many.guards.is_empty(),

@@ -4,8 +4,8 @@
 //! [recorded](crate::changes) when the command ends or unlocks its slots. So a handler cannot hide one by mistake.
 
 use super::Keys;
-use crate::changes::{Change, ChangeKind};
-use crate::effects::{Effects, WriteAccess};
+use crate::changes::Change;
+use crate::effects::{ChangeKind, Effects, WriteAccess};
 use command_table::{Command, Flags, KeyFlags};
 use config::Classes;
 use protocol::Argv;

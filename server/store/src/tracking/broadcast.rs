@@ -84,7 +84,7 @@ impl Broadcasts {
 
     /// Adds a client to its prefixes.
     pub(super) fn join(&self, session: &Session, options: &TrackingOptions) {
-        let listener = Listener { client: session.id, thread: session.thread, no_loop: options.no_loop };
+        let listener = Listener { client: session.id(), thread: session.thread(), no_loop: options.no_loop };
         let mut prefixes = self.prefixes.write();
         for prefix in &options.prefixes {
             prefixes.entry(prefix.clone()).or_default().push(listener);

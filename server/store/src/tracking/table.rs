@@ -136,14 +136,14 @@ fn try_lock(keyspace: &Keyspace, (db, slot): DbSlot) -> Option<SlotGuard<'_>> {
 impl Tracking {
     /// Remembers that a client has read `key`.
     pub fn remember(&self, slot: &mut SlotGuard<'_>, key: &[u8], session: &Session) {
-        if !session.tracking.as_ref().is_some_and(|options| options.remembers()) {
+        if !session.tracking().is_some_and(|options| options.remembers()) {
             return;
         }
         let prune = |readers: &mut Vec<u64>| {
             let clients = self.clients.read();
             readers.retain(|client| clients.contains_key(client));
         };
-        self.table.change(slot, |readers| readers.add(key, session.id, prune));
+        self.table.change(slot, |readers| readers.add(key, session.id(), prune));
     }
 
     /// Forgets all tracked keys of a database.

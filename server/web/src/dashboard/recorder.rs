@@ -32,11 +32,11 @@ impl Recorder {
             is_master: !server.replication.is_replica(),
             memory_bytes: memory::used_bytes(),
             maxmemory_bytes: settings.maxmemory_bytes,
-            keys: server.data.keyspace.len() as u64,
+            keys: server.data.keyspace().len() as u64,
             clients: (stats.connected.load(Relaxed) - replicas.len() as i64).max(0) as u64,
             p99_micros: self.calls.as_ref().and_then(|earlier| p99_micros(earlier, &calls)),
             replica_lag_bytes: online
-                .map(|replica| server.data.log.end().saturating_sub(replica.acked_offset))
+                .map(|replica| server.data.log().end().saturating_sub(replica.acked_offset))
                 .max(),
             traffic: traffic(server),
         });
@@ -54,7 +54,7 @@ fn traffic(server: &Server) -> Traffic {
         net_in_bytes: stats.sum(|t| &t.net_in_bytes) + stats.sum(|t| &t.repl_in_bytes),
         net_out_bytes: stats.sum(|t| &t.net_out_bytes) + stats.sum(|t| &t.repl_out_bytes),
         errors: stats.errors().iter().filter(|(code, _)| !is_redirect(code)).map(|(_, count)| count).sum(),
-        evictions: server.data.eviction.evicted_keys(),
+        evictions: server.data.eviction().evicted_keys(),
         cpu_micros: ((cpu.system + cpu.user) * 1e6) as u64,
     }
 }

@@ -32,10 +32,10 @@ pub(super) fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         step(cx, cluster, |machine, bus| machine.replicate_no_one(bus));
         return reply_ok(cx, Ok(()));
     }
-    let (id, empty) = (args.bytes()?, cx.server.data.keyspace.is_empty());
+    let (id, empty) = (args.bytes()?, cx.server.data.keyspace().is_empty());
     let result = step(cx, cluster, |machine, bus| machine.replicate(bus, id, empty));
     if result.is_ok() {
-        cluster.replication.accept_master();
+        cx.server.replication.accept_master();
     }
     reply_ok(cx, result)
 }
@@ -59,8 +59,8 @@ pub(super) fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         return Err(ReplyError::SYNTAX);
     };
-    let empty = cx.server.data.keyspace.is_empty();
-    let has_catalog = !cx.server.data.indexes.current().catalog.is_empty();
+    let empty = cx.server.data.keyspace().is_empty();
+    let has_catalog = !cx.server.data.indexes().current().catalog.is_empty();
     let result = step(cx, cluster, |machine, bus| machine.reset(bus, hard, empty));
     if result.is_ok() {
         crate::admin::restore_state::abandon(cx);

@@ -201,7 +201,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     let (migrations, importer) =
         (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
-    cx.session.request = Some(Box::new(Request::ShareSocket(Box::new(import))));
+    cx.session.ask(Request::ShareSocket(Box::new(import)));
     cx.wait = Some(Wait::HandedOver);
     Ok(())
 }

@@ -65,7 +65,7 @@ pub(super) fn delslotsrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResu
 }
 
 pub(super) fn flushslots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let (cluster, empty) = (settled_for_change(cx)?, cx.server.data.keyspace.is_empty());
+    let (cluster, empty) = (settled_for_change(cx)?, cx.server.data.keyspace().is_empty());
     let result = step(cx, cluster, |machine, bus| machine.flush_slots(bus, empty));
     reply_ok(cx, result)
 }
@@ -144,12 +144,12 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn send_to_replicas(cx: &mut Cx<'_>, argv: Argv<'_>) {
-    cx.keys.effects.also_for_replicas(&cx.server.data.log, cx.session.db, &argv.iter().collect::<Vec<_>>());
+    cx.keys.effects.also_for_replicas(cx.server.data.log(), cx.session.db(), &Vec::from_iter(argv.iter()));
 }
 
 /// Makes the reply wait until so many replicas have applied the command.
 fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> HandlerResult {
-    let log = &cx.server.data.log;
+    let log = cx.server.data.log();
     let offset = cx.keys.append_to_log().unwrap_or_else(|| log.end());
     cx.server.replication.request_acks();
     let deadline_ms = crate::common::deadline(timeout_ms, cx.now_ms)?;

@@ -125,7 +125,7 @@ fn perform(
         Reaction::SwitchAof => switch_aof(proof, &server.disk.aof, old.appendonly && !moves, new)?,
         Reaction::ChangeFsync => server.disk.aof.fsync_changed(proof, old.appendfsync),
         Reaction::ReviewCommits => server.replication.reconfigure_commits(proof),
-        Reaction::ResizeBacklog => server.data.log.set_backlog_bytes(new.repl_backlog_bytes),
+        Reaction::ResizeBacklog => server.data.log().set_backlog_bytes(new.repl_backlog_bytes),
         Reaction::SetDefaultPassword => {
             server.acl.require_password(&new.requirepass);
             apply_to_sessions(cx, proof);
@@ -182,7 +182,7 @@ fn check_memory(config: &Config, data: &Dataset, maxmemory_bytes: u64) {
              current memory usage ({used_bytes}). This will result in key eviction and/or the inability to \
              accept new write commands depending on the maxmemory-policy."
         ));
-        data.eviction.set_unfinished(true);
+        data.eviction().set_unfinished(true);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The hash commands.
 
-pub mod access;
-pub mod expire;
+mod access;
+mod expire;
 pub(super) mod syntax;
 mod type_commands;
 

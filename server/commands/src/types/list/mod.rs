@@ -1,7 +1,7 @@
 //! The list commands. Those that block are in `wait.rs`.
 
 mod move_many;
-pub mod wait;
+mod wait;
 mod type_commands;
 
 use crate::common::prelude::*;

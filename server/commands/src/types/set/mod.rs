@@ -1,6 +1,6 @@
 //! The set commands. Those that combine several sets are in `algebra.rs`.
 
-pub mod algebra;
+mod algebra;
 mod expire;
 mod type_commands;
 

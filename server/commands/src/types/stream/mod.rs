@@ -4,18 +4,18 @@
 //! delivered or claimed, XGROUP SETID for how far the group has read, and XGROUP CREATECONSUMER. The commands and options
 //! of Redis 8 are logged as older commands, and where that is impossible as [wrapped](persistence::aof::wrapped) ones.
 
-pub mod add;
+mod add;
 mod budget;
-pub mod claim;
-pub mod delete;
-pub mod group;
-pub mod idempotency;
-pub mod info;
+mod claim;
+mod delete;
+mod group;
+mod idempotency;
+mod info;
 mod log;
-pub mod pending;
-pub mod range;
-pub mod read;
-pub mod release;
+mod pending;
+mod range;
+mod read;
+mod release;
 mod type_commands;
 
 use crate::common::element;

@@ -194,7 +194,7 @@ fn wait(cx: &mut Cx<'_>, query: &Query<'_>, after: &[StreamId]) {
         let groups = query.keys.iter().filter_map(|key| cx.keys.held_stream(key)?.group(reader.group));
         let oldest_ms =
             groups.filter_map(ConsumerGroup::next_claim_delivery_time_ms).fold(cx.now_ms, i64::min);
-        cx.server.data.waiters.retry_at(cx.session.id, oldest_ms.saturating_add(min_idle_ms));
+        cx.server.data.waiters().retry_at(cx.session.id(), oldest_ms.saturating_add(min_idle_ms));
     }
 }
 

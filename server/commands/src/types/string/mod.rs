@@ -1,14 +1,14 @@
 //! The commands that read and write whole strings. Bitmaps and HyperLogLogs are strings, too.
 
-pub mod bitmap;
-pub mod bitop;
-pub mod compare;
-pub mod counter;
-pub mod hyperloglog;
-pub mod increx;
-pub mod lcs;
-pub mod options;
-pub mod range;
+mod bitmap;
+mod bitop;
+mod compare;
+mod counter;
+mod hyperloglog;
+mod increx;
+mod lcs;
+pub(crate) mod options;
+mod range;
 mod type_commands;
 
 use crate::common::expiry::{Expiry, ExpiryOption, ExpiryUnit, expire_now, is_past};
@@ -17,7 +17,7 @@ use keyspace::SharedObject;
 use keyspace::types::string::{PatchedString, StringValue};
 use options::{log_set, set_key_flags, set_with_options};
 use protocol::Reply;
-use session::{Request, Session, SharedString, min_shared_bytes};
+use session::{Session, SharedString};
 use std::ops::Range;
 
 /// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
@@ -73,22 +73,14 @@ fn large_part_of(
 ) -> Option<SharedString> {
     let bytes = object.as_contiguous()?;
     let range = range(bytes.len());
-    (range.len() >= min_shared_bytes(session).max(bytes.len() / SENT_DIRECTLY_DIVISOR))
+    (range.len() >= session.min_shared_bytes().max(bytes.len() / SENT_DIRECTLY_DIVISOR))
         .then(|| SharedString { object: object.clone(), range })
 }
 
 pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string: SharedString) {
     reply.bulk_head(string.range.len());
-    place_string(reply, session, string);
+    session.send_string(reply.out.len(), string);
     reply.raw(b"\r\n");
-}
-
-fn place_string(reply: &Reply<'_>, session: &mut Session, string: SharedString) {
-    let placed = (reply.out.len(), string);
-    match session.request.as_deref_mut() {
-        Some(Request::SendStrings(strings)) => strings.push(placed),
-        _ => session.request = Some(Box::new(Request::SendStrings(vec![placed]))),
-    }
 }
 
 #[cold]
@@ -103,7 +95,7 @@ fn reply_in_pieces(
     let (base, mut at) = (string.shared_base().filter(|_| sends_directly), 0);
     for piece in string.pieces(0..string.len()) {
         match base.and_then(|base| large_part_of(base, session, |_| at..at + piece.len())) {
-            Some(part) => place_string(reply, session, part),
+            Some(part) => session.send_string(reply.out.len(), part),
             None => reply.room_for(piece.len()).into_iter().for_each(|out| out.extend_from_slice(piece)),
         }
         at += piece.len();
@@ -213,7 +205,7 @@ fn getset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_value(cx, key)?;
     cx.keys.begin_next_use();
     store(cx, key, value, None);
-    cx.keys.effects.rewrite(cx.session.db, &[b"SET", key, value]);
+    cx.keys.effects.rewrite(cx.session.db(), &[b"SET", key, value]);
     Ok(())
 }
 
@@ -221,7 +213,7 @@ fn getdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     if reply_value(cx, key)? {
         cx.keys.remove(key);
-        cx.keys.effects.rewrite(cx.session.db, &[b"DEL", key]);
+        cx.keys.effects.rewrite(cx.session.db(), &[b"DEL", key]);
         cx.keys.changed(key, Classes::GENERIC, "del");
     }
     Ok(())
@@ -242,7 +234,7 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !reply_value(cx, key)? {
         return Ok(());
     }
-    let db = cx.session.db;
+    let db = cx.session.db();
     match expiry {
         Expiry::Keep => {}
         Expiry::Remove => {

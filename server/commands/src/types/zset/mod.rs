@@ -1,10 +1,10 @@
 //! The sorted set commands.
 
-pub mod algebra;
-pub mod geo;
+mod algebra;
+mod geo;
 mod moves;
-pub mod pop;
-pub mod range;
+mod pop;
+mod range;
 mod type_commands;
 
 use crate::common::portable::with_decimal_numbers;

@@ -1,7 +1,7 @@
 //! The geospatial commands. A location is a geohash, stored as the score in a sorted set.
 
 mod partial_sort;
-pub mod search;
+pub(crate) mod search;
 
 use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;

@@ -1,11 +1,7 @@
 //! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
 
-use super::LiveIndex;
-use super::cost::Payer;
-use super::live::{Scan, ScanPosition};
-use super::queue::{BEHIND_BYTES, GARBAGE, GROWTH};
-use crate::changes::ChangeKind;
-use crate::effects::Effects;
+use crate::effects::{ChangeKind, Effects};
+use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition};
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -96,7 +92,7 @@ impl Dataset {
     }
 
     /// Whether the indexes are still reading the keys that were loaded.
-    pub(super) fn is_scanning_after_load(&self) -> bool {
+    pub(crate) fn is_scanning_after_load(&self) -> bool {
         !self.keyspace.dbs()[0].is_empty()
             && self.indexes.set.load().iter().any(|index| !index.is_new && index.scan.lock().is_some())
     }

@@ -1,0 +1,134 @@
+//! The query buffer of a connection.
+
+use super::Conn;
+use crate::large_arguments::{LARGE_ARGUMENT_BYTES, LargeArguments};
+use os::Socket;
+use protocol::request::Progress;
+use std::io::{self, Read};
+use std::mem;
+use transport::Received;
+
+/// How much is read beyond the end of a large argument. Often, another one follows, and [`Conn::receive_large`] reads
+/// the rest of it without a copy.
+const BEYOND_LARGE_BYTES: usize = 1024;
+
+impl Conn {
+    reader!(input: &[u8]);
+    reader!(is_interrupted: bool);
+
+    /// Reads directly into a large argument that is arriving. Returns `None` if this is not possible.
+    pub fn receive_large(&mut self) -> Option<io::Result<Received>> {
+        let large = self.large.as_mut()?;
+        match &self.socket {
+            Socket::Tcp(stream) => large.read_from(stream),
+            Socket::Unix(stream) => large.read_from(stream),
+            Socket::Tls(..) => None,
+        }
+    }
+
+    /// Reads from the socket into `buffer`.
+    #[inline]
+    pub fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        let mut len = buffer.len();
+        if let Some(missing) = self.large.as_ref().and_then(|large| large.missing_at(self.input.len()))
+            && !matches!(self.socket, Socket::Tls(..))
+        {
+            len = len.min(missing + BEYOND_LARGE_BYTES);
+        }
+        self.socket.receive(&mut buffer[..len])
+    }
+
+    /// Keeps bytes that were read, for a large argument that is arriving or behind the others.
+    pub fn keep(&mut self, bytes: &[u8]) {
+        let rest = match &mut self.large {
+            Some(large) => large.receive(bytes),
+            None => bytes,
+        };
+        self.input.extend_from_slice(rest);
+    }
+
+    /// Keeps bytes that are no whole command yet, behind those that are kept already. If a large argument has begun there, it
+    /// is moved to memory of its own.
+    pub fn keep_incomplete(&mut self, rest: &[u8]) {
+        let begun = self.progress.as_mut().and_then(|progress| {
+            let len = progress.take_large(LARGE_ARGUMENT_BYTES)?;
+            Some((progress.understood(), len))
+        });
+        let Some((at, len)) = begun else { return self.input.extend_from_slice(rest) };
+        self.large.get_or_insert_default().begin(at, len);
+        if self.input.is_empty() {
+            self.input = rest[..at].to_vec();
+            self.keep(&rest[at..]);
+        } else {
+            self.input.extend_from_slice(rest);
+            let argument = self.input.split_off(at);
+            self.input.shrink_to_fit();
+            self.keep(&argument);
+        }
+    }
+
+    /// Bytes read and not run yet.
+    #[inline]
+    pub fn unread_bytes(&self) -> usize {
+        self.input.len() + self.large.as_ref().map_or(0, |large| large.total_bytes())
+    }
+
+    /// Reads through `buffer` into the query buffer, for commands that run later.
+    pub fn read_ahead(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.socket.read(buffer).inspect(|&len| self.input.extend_from_slice(&buffer[..len]))
+    }
+
+    #[inline]
+    pub fn note_received(&mut self, bytes: usize, now_ms: i64) {
+        self.session.totals.in_bytes += bytes as u64;
+        self.note_use(now_ms);
+    }
+
+    /// Lends the query buffer to `run`, which returns how many bytes it has used. Keeps the rest.
+    #[inline]
+    pub fn consume<E>(&mut self, run: impl FnOnce(&mut Conn, &[u8]) -> Result<usize, E>) -> Result<(), E> {
+        let mut input = mem::take(&mut self.input);
+        let used = run(self, &input)?;
+        if used < input.len() {
+            input.drain(..used);
+            self.input = input;
+            self.keep_incomplete(&[]);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub fn has_large_arguments(&self) -> bool {
+        self.large.is_some()
+    }
+
+    /// Lends the large arguments to `run`, which returns whether their command has run. If not, they are kept.
+    pub fn consume_large(&mut self, run: impl FnOnce(&mut Conn, &LargeArguments) -> bool) -> bool {
+        let Some(large) = self.large.take() else { return true };
+        let has_run = run(self, &large.whole);
+        self.large = (!has_run).then_some(large);
+        has_run
+    }
+
+    /// Keeps the state of parsing an incomplete command, until [`Conn::resume_parsing`].
+    pub fn suspend_parsing(&mut self, progress: Progress) {
+        self.progress = Some(Box::new(progress));
+    }
+
+    #[inline]
+    pub fn resume_parsing(&mut self) -> Option<Box<Progress>> {
+        self.progress.take()
+    }
+
+    /// Interrupts a pipeline: the commands in the query buffer must run before more is read.
+    #[inline]
+    pub fn interrupt(&mut self) {
+        self.is_interrupted = true;
+    }
+
+    /// Returns whether the pipeline was interrupted.
+    #[inline]
+    pub fn end_interruption(&mut self) -> bool {
+        mem::take(&mut self.is_interrupted)
+    }
+}

@@ -1,0 +1,136 @@
+//! The output of a connection, and the writes that it waits for.
+
+use super::{Conn, REPLIES_BYTES};
+use crate::output::REUSED_BYTES_MAX;
+use crate::uncommitted::Uncommitted;
+use crate::{Output, Session, Ticket};
+use config::BufferLimit;
+use os::write_some;
+use protocol::{Reply, ReplyError};
+use std::io::{self, Write};
+use std::mem;
+
+impl Conn {
+    reader!(output: &Output);
+    reader!(held_until: u64);
+    reader!(uncommitted: &Uncommitted);
+
+    /// Returns the output buffer, for appending. Only the connection sends from it.
+    #[inline]
+    pub fn output_mut(&mut self) -> &mut Output {
+        &mut self.output
+    }
+
+    /// Lets `append` add a message that depends on the session.
+    #[inline]
+    pub fn push(&mut self, append: impl FnOnce(&mut Session, &mut Output)) {
+        append(&mut self.session, &mut self.output);
+    }
+
+    /// Whether output waits for the AOF or a commit.
+    #[inline]
+    pub fn is_held(&self) -> bool {
+        self.held_until > 0 || !self.uncommitted.is_empty()
+    }
+
+    /// Holds all output until the AOF has the log up to `offset`.
+    #[inline]
+    pub fn hold_for_disk(&mut self, offset: u64) {
+        self.held_until = offset;
+    }
+
+    /// Stops waiting for the AOF to get the log beyond `offset`.
+    #[inline]
+    pub fn release_beyond(&mut self, offset: u64) {
+        self.held_until = self.held_until.min(offset);
+    }
+
+    /// Forgets the offsets beyond `offset`, at which the log begins again.
+    pub fn forget_offsets(&mut self, offset: u64) {
+        self.release_beyond(offset);
+        self.session.last_write_offset = self.session.last_write_offset.min(offset);
+    }
+
+    /// Holds the output that follows its first `free_bytes`, until the writes of `ticket` are committed.
+    pub fn hold_for_commit(&mut self, free_bytes: usize, ticket: Ticket) {
+        self.uncommitted.hold(free_bytes, ticket);
+    }
+
+    /// Removes the ticket of the new replies from the session. The caller must hold them.
+    #[inline]
+    pub fn take_ticket(&mut self) -> Ticket {
+        mem::take(&mut self.session.ticket)
+    }
+
+    /// Releases the output of the first ticket.
+    pub fn note_commit(&mut self) {
+        self.uncommitted.release_first();
+    }
+
+    /// Replaces the uncommitted output by one error. Ends the connection, because the number of replaced replies is unknown.
+    pub fn give_up_commits(&mut self) {
+        let mut kept = Vec::new();
+        // Writing to a `Vec` cannot fail.
+        let _ = self.output.write_to(&mut kept, self.uncommitted.free_bytes());
+        Reply::new(&mut kept, self.session.resp).error(&ReplyError::UNCOMMITTED);
+        (self.output, self.uncommitted) = (Output::from((kept, 0)), Uncommitted::default());
+        self.session.close_after_reply();
+    }
+
+    /// Whether the output exceeds the hard limit, or has exceeded the soft one for too long.
+    pub fn exceeds(&mut self, limit: &BufferLimit, now_ms: i64) -> bool {
+        limit.is_exceeded(self.output.len() as u64, now_ms, &mut self.soft_limit_since_ms)
+    }
+
+    /// Restarts the time of the soft limit, because the output buffer is empty.
+    #[inline]
+    pub fn note_drained(&mut self) {
+        self.soft_limit_since_ms = None;
+    }
+
+    /// Sends up to `max_bytes` of the output and the new `replies`, but nothing uncommitted. Keeps the rest. Returns how many
+    /// bytes the socket has accepted.
+    #[inline]
+    pub fn send(&mut self, replies: &mut Vec<u8>, max_bytes: usize, now_ms: i64) -> io::Result<usize> {
+        debug_assert!(self.held_until == 0, "output leaves before its writes are in the AOF");
+        let written = self.write(replies, max_bytes.min(self.uncommitted.free_bytes()))?;
+        self.uncommitted.note_sent(written);
+        self.session.totals.out_bytes += written as u64;
+        // The idle time of the master shows when it was last heard from.
+        if written > 0 && !self.is_master() {
+            self.note_use(now_ms);
+        }
+        Ok(written)
+    }
+
+    #[inline]
+    fn write(&mut self, replies: &mut Vec<u8>, max_bytes: usize) -> io::Result<usize> {
+        if replies.is_empty() || !self.output.is_empty() {
+            self.output.append(replies);
+            self.socket.flush()?;
+            return self.output.write_to(&mut self.socket, max_bytes);
+        }
+        let written = write_some(&mut self.socket, &replies[..replies.len().min(max_bytes)])?;
+        if replies.capacity() <= REUSED_BYTES_MAX {
+            self.output.extend_from_slice(&replies[written..]);
+            replies.clear();
+        } else {
+            // The buffer of a large reply is not used again, so the rest can stay in it.
+            self.output = Output::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
+        }
+        Ok(written)
+    }
+
+    /// Whether the socket has accepted everything.
+    #[inline]
+    pub fn is_sent(&self) -> bool {
+        self.output.is_empty() && !self.socket.has_unsent()
+    }
+
+    /// Writes the output buffer, as far as the socket accepts it. Only for a client that becomes a replica: its socket
+    /// then belongs to its [`Feed`](crate::Feed).
+    pub fn flush(&mut self) -> io::Result<usize> {
+        self.socket.flush()?;
+        self.output.write_to(&mut self.socket, usize::MAX)
+    }
+}

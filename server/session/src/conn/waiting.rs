@@ -1,0 +1,82 @@
+//! The wait of a client for something other than its socket. It runs no command meanwhile.
+
+use super::Conn;
+use crate::Wait;
+use acl::Delay;
+
+/// The reason why a client waits.
+pub struct Waiting {
+    pub wait: Wait,
+    /// The timeout, as in its thread's list.
+    pub deadline_ms: Option<i64>,
+    /// Counts the client as delayed ([`Wait::Delayed`]).
+    _delay: Option<Delay>,
+    /// The reply to a wrong password ([`Wait::LoginFailed`]).
+    pub late_reply: Vec<u8>,
+    /// The client is in the lists of its thread.
+    is_watched: bool,
+}
+
+impl Waiting {
+    fn new(wait: Wait, deadline_ms: Option<i64>) -> Waiting {
+        Waiting { wait, deadline_ms, _delay: None, late_reply: Vec::new(), is_watched: false }
+    }
+}
+
+impl Conn {
+    reader!(waiting: Option<&Waiting>);
+
+    #[inline]
+    pub fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    #[inline]
+    pub fn wait(&self) -> Option<Wait> {
+        self.waiting().map(|waiting| waiting.wait)
+    }
+
+    /// Lets the client wait as its command has asked.
+    pub fn start_waiting(&mut self, wait: Wait) {
+        debug_assert!(self.waiting.is_none(), "a waiting client has run a command");
+        let deadline_ms = match wait {
+            Wait::Keys => self.session.blocked.as_ref().and_then(|waiter| waiter.deadline_ms),
+            Wait::Replicas { deadline_ms, .. } => deadline_ms,
+            _ => None,
+        };
+        self.waiting = Some(Waiting::new(wait, deadline_ms));
+    }
+
+    /// Lets the client wait until its user is within its rates.
+    pub fn delay(&mut self, delay: Delay) {
+        self.waiting = Some(Waiting { _delay: Some(delay), ..Waiting::new(Wait::Delayed, None) });
+    }
+
+    /// Lets the client wait for the reply to a wrong password.
+    pub fn delay_reply(&mut self, late_reply: Vec<u8>, deadline_ms: i64) {
+        self.waiting = Some(Waiting { late_reply, ..Waiting::new(Wait::LoginFailed, Some(deadline_ms)) });
+    }
+
+    /// Notes whether a waiting client is in the lists of its thread. Returns whether this is a change.
+    #[inline]
+    pub fn note_watched(&mut self, is_watched: bool) -> bool {
+        let Some(waiting) = &mut self.waiting else { return false };
+        std::mem::replace(&mut waiting.is_watched, is_watched) != is_watched
+    }
+
+    /// Lets a wait for replicas time out at its next check.
+    pub fn expire_wait(&mut self) {
+        if let Some(Waiting { wait: Wait::Replicas { deadline_ms, .. }, .. }) = &mut self.waiting {
+            *deadline_ms = Some(0);
+        }
+    }
+
+    /// Notes that the caller posts the reply, so that nothing else ends the wait.
+    pub fn answer_wait(&mut self) {
+        self.waiting.iter_mut().for_each(|waiting| waiting.wait = Wait::Answered);
+    }
+
+    pub fn end_wait(&mut self) -> Option<Waiting> {
+        self.waiting.take().inspect(|_| self.session.blocked = None)
+    }
+}

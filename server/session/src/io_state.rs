@@ -1,0 +1,97 @@
+//! The connections of the IO threads.
+
+use crate::{Conn, Exclusive};
+use foldhash::HashMap;
+use os::Shrink;
+use threads::ProvesExclusive;
+
+/// The connections of one IO thread. They are protected by its lock of the gate.
+#[derive(Default)]
+pub struct IoState {
+    /// The connections by token. A connection is removed while it is being served.
+    conns: Vec<Option<Box<Conn>>>,
+    free: Vec<usize>,
+    by_id: HashMap<u64, usize>,
+}
+
+impl IoState {
+    /// Gives a connection its token. The caller must then [`IoState::put`] it.
+    pub fn reserve(&mut self, conn: &mut Conn) {
+        conn.token = self.free.pop().unwrap_or_else(|| {
+            self.conns.push(None);
+            self.conns.len() - 1
+        });
+        self.by_id.insert(conn.session.id, conn.token);
+    }
+
+    /// Removes a connection to serve it.
+    #[inline]
+    pub fn take(&mut self, token: usize) -> Option<Box<Conn>> {
+        self.conns.get_mut(token)?.take()
+    }
+
+    #[inline]
+    pub fn put(&mut self, conn: Box<Conn>) {
+        let token = conn.token;
+        debug_assert!(self.conns[token].is_none(), "two connections have one token");
+        self.conns[token] = Some(conn);
+    }
+
+    /// Frees the token of a connection that was removed.
+    pub fn release(&mut self, conn: &Conn) {
+        self.by_id.remove(&conn.session.id);
+        self.free.push(conn.token);
+    }
+
+    /// Frees the room of closed connections, if they far outnumber the open ones.
+    pub fn shrink(&mut self) {
+        if self.free.len() > 8 * self.by_id.len() {
+            self.free.sort_unstable();
+            while self.free.pop_if(|token| *token + 1 == self.conns.len()).is_some() {
+                self.conns.pop();
+            }
+            // The lowest tokens are used first.
+            self.free.reverse();
+            self.free.shrink_if_sparse();
+            self.conns.shrink_if_sparse();
+            self.by_id.shrink_if_sparse();
+        }
+    }
+
+    pub fn get(&self, token: usize) -> Option<&Conn> {
+        self.conns.get(token)?.as_deref()
+    }
+
+    pub fn get_mut(&mut self, id: u64) -> Option<&mut Conn> {
+        let token = self.token_of(id)?;
+        self.conns[token].as_deref_mut()
+    }
+
+    pub fn token_of(&self, id: u64) -> Option<usize> {
+        self.by_id.get(&id).copied()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Conn> {
+        self.conns.iter().filter_map(|conn| conn.as_deref())
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (usize, &mut Conn)> {
+        self.conns.iter_mut().enumerate().filter_map(|(token, conn)| Some((token, conn.as_deref_mut()?)))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+}
+
+/// Exclusive access for commands with the flag [`EXCLUSIVE`](command_table::Flags::EXCLUSIVE).
+pub trait ExclusiveAccess: ProvesExclusive {
+    /// Returns the connections of all IO threads.
+    fn threads(&mut self) -> Vec<&mut IoState>;
+}
+
+impl ExclusiveAccess for Exclusive<'_> {
+    fn threads(&mut self) -> Vec<&mut IoState> {
+        self.threads.iter_mut().map(|guard| &mut **guard).collect()
+    }
+}

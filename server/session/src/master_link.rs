@@ -1,0 +1,78 @@
+//! The part of the master's stream that has run, but is not in the write log yet.
+
+use crate::LargeArguments;
+use write_log::{Audience, Part, WriteLog};
+
+/// The buffer of a transaction shrinks to this size after use.
+const KEPT_BYTES: usize = 64 * 1024;
+
+/// The state of the connection to the master.
+#[derive(Default)]
+pub struct MasterLink {
+    /// The bytes of an unfinished transaction.
+    held: Vec<u8>,
+    /// The commands in `held` that stay out of the AOF.
+    unstored: Vec<std::ops::Range<usize>>,
+    /// The number of commands in `held`.
+    held_commands: usize,
+    /// The master has sent REPLCONF GETACK, the only command to which it gets a reply.
+    reply_wanted: bool,
+}
+
+impl MasterLink {
+    reader!(held: &[u8]);
+
+    /// Appends a command to the log, or holds it until its transaction `is_whole`. The AOF gets it if it `is_stored`.
+    #[inline]
+    pub fn append(
+        &mut self,
+        log: &WriteLog,
+        bytes: &[u8],
+        large: &LargeArguments,
+        is_stored: bool,
+        is_whole: bool,
+    ) {
+        if is_whole && is_stored && self.held.is_empty() {
+            log.append_stream_parts(bytes, large.parts());
+        } else {
+            // A transaction is appended as a whole, because no replica may resume inside it.
+            let start = self.held.len();
+            large.append_command(bytes, &mut self.held);
+            self.held_commands += 1;
+            if !is_stored {
+                self.unstored.push(start..self.held.len());
+            }
+            if is_whole {
+                self.append_held(log);
+            }
+        }
+    }
+
+    fn append_held(&mut self, log: &WriteLog) {
+        const MULTI_AND_EXEC: usize = 2;
+        let stored = std::mem::take(&mut self.held_commands) - self.unstored.len();
+        if self.unstored.is_empty() {
+            log.append_stream(&self.held);
+        } else if stored <= MULTI_AND_EXEC {
+            log.append_transient(&self.held);
+        } else {
+            let parts = self.unstored.iter().map(|range| (range.clone(), Part::For(Audience::Replicas)));
+            log.append_stream_parts(&self.held, parts);
+        }
+        self.unstored.clear();
+        self.held.clear();
+        self.held.shrink_to(KEPT_BYTES);
+    }
+
+    pub fn want_reply(&mut self) {
+        self.reply_wanted = true;
+    }
+
+    /// Removes the reply to a command, unless the master has asked for it.
+    #[inline]
+    pub fn settle_reply(&mut self, out: &mut Vec<u8>) {
+        if !std::mem::take(&mut self.reply_wanted) {
+            out.clear();
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The user of a session, and the flags that follow from its rules.
+
+use super::{Session, SessionFlags};
+use crate::request::Request;
+use acl::{Acl, Membership, User};
+use std::sync::Arc;
+
+impl Session {
+    pub fn user_name(&self) -> &[u8] {
+        self.user.as_ref().map_or(b"(superuser)", |user| &user.name)
+    }
+
+    pub fn is_user(&self, user: &Arc<User>) -> bool {
+        self.user.as_ref().is_some_and(|own| Arc::ptr_eq(own, user))
+    }
+
+    /// Gives the session a user. Returns false if the user must not have more connections. Then nothing changes.
+    pub fn log_in(&mut self, user: Arc<User>) -> bool {
+        if !self.join(&user) {
+            return false;
+        }
+        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN);
+        self.flags.insert(SessionFlags::AUTHENTICATED);
+        self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
+        self.user = Some(user);
+        self.recognize_sentinel();
+        true
+    }
+
+    /// Completes an AUTH that [`Session::log_in`] has accepted.
+    pub fn note_password(&mut self, password: &[u8]) {
+        self.password_fingerprint = Some(acl::Hash::of(password).fingerprint());
+        self.ask(Request::UserChanged);
+    }
+
+    /// Returns this session with the rights of a user, for a check outside a connection. It counts for no limit of the user.
+    pub fn acting_as(self, user: Arc<User>) -> Session {
+        Session { user: Some(user), ..self }
+    }
+
+    /// Decides whether a connection above `maxclients` may stay: only that of an administrator. Another one ends after its reply.
+    pub fn claim_reserved(&mut self) -> bool {
+        self.flags.remove(SessionFlags::RESERVED);
+        let may_stay =
+            self.is(SessionFlags::AUTHENTICATED) && self.user().is_some_and(|user| user.is_admin());
+        if !may_stay {
+            self.request = None;
+            self.close_after_reply();
+        }
+        may_stay
+    }
+
+    /// Whether the client has yet to authenticate.
+    #[inline]
+    pub fn is_anonymous(&self) -> bool {
+        !self.is(SessionFlags::AUTHENTICATED) && !self.must_obey()
+    }
+
+    /// CLIENT SETNAME. The name decides whether the client counts as a Sentinel.
+    pub fn rename(&mut self, name: String) {
+        self.name = name;
+        self.recognize_sentinel();
+    }
+
+    /// Stops treating the client as a Sentinel, whatever its name is.
+    pub fn deny_sentinel(&mut self) {
+        self.flags.insert(SessionFlags::NO_SENTINEL);
+        self.recognize_sentinel();
+    }
+
+    /// Whether a new connection with the same credentials would be refused.
+    pub fn has_outdated_login(&self) -> bool {
+        let Some(user) = &self.user else { return false };
+        let rules = user.rules();
+        let is_accepted = match self.password_fingerprint {
+            Some(own) => rules.passwords.iter().any(|hash| hash.fingerprint() == own),
+            // Without AUTH, only a certificate leads to another user.
+            None => *user.name != *b"default",
+        };
+        !(rules.is_on && (rules.needs_no_password || is_accepted))
+    }
+
+    /// Updates [`SessionFlags::SENTINEL`] after a change of the name, the user or its rules.
+    fn recognize_sentinel(&mut self) {
+        let has_name = self.name.starts_with("sentinel-")
+            && (self.name.ends_with("-cmd") || self.name.ends_with("-pubsub"));
+        let is_sentinel = has_name
+            && !self.is(SessionFlags::NO_SENTINEL)
+            && self.user.as_ref().is_some_and(|user| user.may_set_role());
+        self.flags.set(SessionFlags::SENTINEL, is_sentinel);
+    }
+
+    /// Returns how this server sees a connection that it has accepted. `None` for a Unix socket.
+    pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
+        Some(protocol::link::Endpoints::new(self.peer.parse().ok()?, self.local.parse().ok()?))
+    }
+
+    /// Returns the usage for which the present command counts.
+    #[inline]
+    pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
+        let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));
+        self.membership.as_ref().filter(|_| !is_exempt).map(|membership| &membership.usage)
+    }
+
+    /// Counts the connection for a user instead of its present one. Returns false if the user must not have more
+    /// connections.
+    fn join(&mut self, user: &User) -> bool {
+        if !self.membership.as_ref().is_some_and(|own| Arc::ptr_eq(&own.usage, &user.usage)) {
+            let Some(membership) = Membership::begin(&user.usage) else { return false };
+            self.membership = Some(membership);
+        }
+        self.flags.set(SessionFlags::LIMITED, user.usage.is_limited());
+        true
+    }
+
+    /// Gives a client that has not authenticated the rights of the default user, if that needs no password and may have
+    /// another connection.
+    fn join_default(&mut self, acl: &Acl) -> bool {
+        let is_open = acl.default.rules().needs_no_login() && self.join(&acl.default);
+        if !is_open {
+            self.membership = None;
+            self.flags.remove(SessionFlags::LIMITED);
+        }
+        is_open
+    }
+
+    /// Resets the session to that of a client that has not authenticated.
+    pub fn log_out(&mut self, acl: &Acl) {
+        let rules = acl.default.rules();
+        self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::SENTINEL);
+        let is_open = self.join_default(acl);
+        self.flags.set(SessionFlags::AUTHENTICATED, is_open);
+        self.flags.set(SessionFlags::RESTRICTED, !rules.is_unrestricted());
+        self.user = Some(acl.default.clone());
+    }
+
+    /// Updates the flags after a change of ACL rules.
+    pub fn refresh_rights(&mut self, acl: &Acl) {
+        let Some(user) = self.user.clone() else { return };
+        self.flags.set(SessionFlags::RESTRICTED, !user.rules().is_unrestricted());
+        self.recognize_sentinel();
+        // A client that has not authenticated is accepted as long as the default user needs no password.
+        if self.is(SessionFlags::ACCEPTED_WITHOUT_LOGIN) || !self.is(SessionFlags::AUTHENTICATED) {
+            let is_open = self.join_default(acl);
+            self.flags.set(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::AUTHENTICATED, is_open);
+        } else {
+            self.flags.set(SessionFlags::LIMITED, user.usage.is_limited());
+        }
+    }
+}
