@@ -69,7 +69,7 @@ pub(crate) enum HandshakeError {
 }
 
 /// The keys of this node and of those that it has met.
-pub struct Identities {
+pub(crate) struct Identities {
     path: PathBuf,
     keys: Mutex<Keys>,
     /// Locked during a save.
@@ -86,7 +86,7 @@ struct Keys {
 
 impl Identities {
     /// Reads the keys. A node that has none gets a new one, which is saved before its first handshake.
-    pub fn open(conf: &Path) -> io::Result<Identities> {
+    pub(crate) fn open(conf: &Path) -> io::Result<Identities> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
         let keys = match text_file::read(&path, Syntax::Nodes) {
             Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
@@ -103,7 +103,7 @@ impl Identities {
     }
 
     /// Returns the node ID that belongs to this node's key.
-    pub fn own_id(&self) -> NodeId {
+    pub(crate) fn own_id(&self) -> NodeId {
         id_of(&self.keys.lock().public)
     }
 
@@ -144,7 +144,7 @@ impl Identities {
     }
 
     /// Forgets the key of a node, so that it is accepted with another one.
-    pub fn forget(&self, id: &NodeId) {
+    pub(crate) fn forget(&self, id: &NodeId) {
         let mut keys = self.keys.lock();
         keys.is_changed |= keys.others.remove(id).is_some();
     }

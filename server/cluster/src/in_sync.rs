@@ -11,6 +11,7 @@ impl Cluster {
     /// Tells the server whom to wait for, and until when to serve. Requires: no message about that has been sent yet.
     pub(crate) fn follow_commit_rule(&self, core: &mut Core) {
         let Core { machine, rule, .. } = core;
+        self.is_synchronous.store(machine.is_synchronous(), Relaxed);
         self.replication.set_standing_in_shard(machine);
         if machine.commit_rule() != rule.as_ref() {
             *rule = machine.commit_rule().cloned();
@@ -36,7 +37,7 @@ impl Cluster {
 
     /// Whether the shard of this node is synchronous.
     pub fn is_synchronous(&self) -> bool {
-        self.replication.in_sync.is_synchronous.load(Relaxed)
+        self.is_synchronous.load(Relaxed)
     }
 
     /// Sends messages to the other nodes when the writes of `ticket` are committed, and all earlier messages are sent.

@@ -36,7 +36,8 @@ use apply::{Apply, Decisions};
 use arc_swap::ArcSwap;
 use bus::Task;
 use cluster_bus::{
-    Action, Config as BusConfig, Cx as BusCx, Event, ForClients, LogLevel, Machine, NodeIp, NodesConf, Seed,
+    Action, Config as BusConfig, Cx as BusCx, Event, ForClients, LinkId, LogLevel, Machine, NodeId, NodeIp,
+    NodesConf, Seed,
 };
 use conf_file::ConfFile;
 use config::{Config, Identity, NoFailover, ReplicationMode, Settings};
@@ -46,7 +47,7 @@ use os::work_memory::BUS;
 use os::{Tls, clock, log};
 use parking_lot::Mutex;
 use queues::{Compactor, Outgoing, Queued};
-use renewal::Renewal;
+use renewal::{Proof, Renewal};
 use replication::Replication;
 use saves::Saves;
 use session::{Gate, HoldOwner, Mailboxes, PauseScope, Shared, Ticket, UNTIL_RELEASED};
@@ -80,9 +81,9 @@ pub struct Cluster {
     /// Actions that concern sockets, for the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<Task>,
     bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<Task>>>,
-    pub links: LinkStates,
-    pub identities: Arc<Identities>,
-    pub renewal: Mutex<Renewal>,
+    links: LinkStates,
+    identities: Arc<Identities>,
+    renewal: Mutex<Renewal>,
     /// Decisions that concern the dataset or the role.
     decisions: Decisions,
     conf: ConfFile,
@@ -93,6 +94,7 @@ pub struct Cluster {
     /// The files that the server has started with are still being loaded.
     is_starting: AtomicBool,
     has_transfers: AtomicBool,
+    is_synchronous: AtomicBool,
 }
 
 struct Core {
@@ -142,6 +144,7 @@ impl Cluster {
             replication,
             routing: ArcSwap::from_pointee(routing),
             has_transfers: AtomicBool::new(has_transfers),
+            is_synchronous: AtomicBool::new(false),
             core: PartMutex::new(core),
             to_bus,
             bus_end: Mutex::new(Some(bus_end)),
@@ -172,6 +175,22 @@ impl Cluster {
     /// Whether the shard has atomic migrations. Does not wait for the state machine.
     pub fn has_transfers(&self) -> bool {
         self.has_transfers.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size of the messages that wait for the socket of a link.
+    pub fn unsent_bytes(&self, link: LinkId) -> usize {
+        self.links.unsent_bytes(link)
+    }
+
+    /// Returns how a link was secured, and whether the present settings call for a new one.
+    pub fn security_of(&self, link: LinkId) -> (Proof, bool) {
+        let renewal = self.renewal.lock();
+        (renewal.proof(link), renewal.is_outdated(link))
+    }
+
+    /// Forgets how a node has authenticated, after CLUSTER FORGET.
+    pub fn forget_identity(&self, node: &NodeId) {
+        self.identities.forget(node);
     }
 
     /// Returns the memory of the links to other nodes.

@@ -9,43 +9,43 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The size of the unsent messages of one link. A message counts from the decision to send it until the socket has
 /// accepted it.
 #[derive(Default)]
-pub struct Unsent(AtomicUsize);
+pub(crate) struct Unsent(AtomicUsize);
 
 impl Unsent {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Subtracts bytes that the socket has accepted.
-    pub fn sent(&self, bytes: usize) {
+    pub(crate) fn sent(&self, bytes: usize) {
         self.0.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
 #[derive(Default)]
-pub struct LinkStates(Mutex<HashMap<LinkId, Arc<Unsent>>>);
+pub(crate) struct LinkStates(Mutex<HashMap<LinkId, Arc<Unsent>>>);
 
 impl LinkStates {
     /// Returns the counter of a link, which may not be open yet.
-    pub fn unsent(&self, link: LinkId) -> Arc<Unsent> {
+    pub(crate) fn unsent(&self, link: LinkId) -> Arc<Unsent> {
         self.0.lock().entry(link).or_default().clone()
     }
 
-    pub fn add(&self, link: LinkId, bytes: usize) {
+    pub(crate) fn add(&self, link: LinkId, bytes: usize) {
         self.unsent(link).0.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Removes a link.
-    pub fn forget(&self, link: LinkId) {
+    pub(crate) fn forget(&self, link: LinkId) {
         self.0.lock().remove(&link);
     }
 
     /// Returns the size of the unsent messages of a link.
-    pub fn unsent_bytes(&self, link: LinkId) -> usize {
+    pub(crate) fn unsent_bytes(&self, link: LinkId) -> usize {
         self.0.lock().get(&link).map_or(0, |unsent| unsent.bytes())
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.lock().len()
     }
 }

@@ -93,13 +93,13 @@ struct Probes {
 
 /// What the bus thread must do at a tick.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub struct Due {
+pub(crate) struct Due {
     pub close: Vec<LinkId>,
     pub probe: Vec<(LinkId, SocketAddr)>,
 }
 
 /// The open links, and the settings that they shall have.
-pub struct Renewal {
+pub(crate) struct Renewal {
     policy: Policy,
     auth: ClusterAuth,
     /// Links that the policy forbids are kept until this time.
@@ -110,13 +110,13 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    pub fn new(settings: &Settings) -> Renewal {
+    pub(crate) fn new(settings: &Settings) -> Renewal {
         let (policy, auth) = (Policy::new(settings), settings.cluster_auth);
         Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 
     /// Applies the settings after CONFIG SET. A new secret begins the grace period, and another change ends it.
-    pub fn reconfigure(&mut self, settings: &Settings, now_ms: i64) {
+    pub(crate) fn reconfigure(&mut self, settings: &Settings, now_ms: i64) {
         let policy = Policy::new(settings);
         if policy.best() != self.policy.best() {
             self.grace_until_ms = now_ms + GRACE_MS;
@@ -133,7 +133,7 @@ impl Renewal {
     }
 
     /// Adds a link. `address` is set if this node has connected.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         link: LinkId,
         node: Option<NodeId>,
@@ -147,7 +147,7 @@ impl Renewal {
         self.links.insert(link, OpenLink { node, proof, probes });
     }
 
-    pub fn remove(&mut self, link: LinkId) {
+    pub(crate) fn remove(&mut self, link: LinkId) {
         self.links.remove(&link);
     }
 
@@ -159,17 +159,17 @@ impl Renewal {
     }
 
     /// Returns how a link was opened. It has proved nothing before it is open.
-    pub fn proof(&self, link: LinkId) -> Proof {
+    pub(crate) fn proof(&self, link: LinkId) -> Proof {
         self.links.get(&link).map_or_else(Proof::default, |link| link.proof)
     }
 
     /// Whether a link was opened in another way than the best one that the settings allow.
-    pub fn is_outdated(&self, link: LinkId) -> bool {
+    pub(crate) fn is_outdated(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| link.proof != self.policy.best())
     }
 
     /// Returns the links to close after a handshake with a node has succeeded.
-    pub fn replaced_by(&self, node: NodeId, proof: Proof) -> Vec<LinkId> {
+    pub(crate) fn replaced_by(&self, node: NodeId, proof: Proof) -> Vec<LinkId> {
         if proof != self.policy.best() {
             return Vec::new();
         }
@@ -177,7 +177,7 @@ impl Renewal {
         outdated.map(|(id, _)| *id).collect()
     }
 
-    pub fn tick(&mut self, now_ms: i64) -> Due {
+    pub(crate) fn tick(&mut self, now_ms: i64) -> Due {
         let best = self.policy.best();
         self.is_settled = self.is_settled || self.links.values().all(|link| link.proof == best);
         if self.is_settled {

@@ -4,7 +4,6 @@ use crate::Task;
 use crate::job::{Failure, Operation, State};
 use crate::readers::{Backoff, Pace};
 use cluster_bus::{ReplicaKinds, Stage};
-use std::sync::atomic::Ordering::Relaxed;
 use store::{SlotDeletion, encode_syncslots};
 
 /// A step of the deletion ends after this many keys.
@@ -47,8 +46,10 @@ impl Task<'_> {
     }
 
     fn end(&self, has_moved: bool) {
-        let totals = &self.migrations.totals;
-        if has_moved { &totals.succeeded } else { &totals.failed }.fetch_add(1, Relaxed);
+        match has_moved {
+            true => self.migrations.totals.lock().succeeded += 1,
+            false => self.migrations.totals.lock().failed += 1,
+        }
         self.job.end(has_moved);
     }
 

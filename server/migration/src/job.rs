@@ -3,6 +3,7 @@
 use cluster_bus::{MigrationId, NodeId, SlotSet, Stage, Transfer};
 use os::{clock, log};
 use parking_lot::Mutex;
+use session::reader;
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
@@ -68,33 +69,34 @@ pub(crate) enum Failure {
     Other(String),
 }
 
+/// One migration. Its thread changes it; other crates can only [cancel](crate::Migrations::cancel) it.
 pub struct Job {
-    pub name: MigrationId,
-    pub operation: Operation,
-    pub slots: SlotSet,
+    pub(crate) name: MigrationId,
+    pub(crate) operation: Operation,
+    pub(crate) slots: SlotSet,
     /// The slots as the operator has named them.
-    pub ranges: String,
-    pub source: NodeId,
-    pub target: NodeId,
+    pub(crate) ranges: String,
+    pub(crate) source: NodeId,
+    pub(crate) target: NodeId,
     /// In Unix time, like the other times.
-    pub created_ms: i64,
+    pub(crate) created_ms: i64,
     status: Mutex<Status>,
-    pub acked_ms: AtomicI64,
+    pub(crate) acked_ms: AtomicI64,
     /// The keys of the snapshot that have been sent, or the keys that the target has.
-    pub keys: AtomicU64,
+    pub(crate) keys: AtomicU64,
     /// The keys of an export when it began.
-    pub keys_total: AtomicU64,
-    pub bytes: AtomicU64,
+    pub(crate) keys_total: AtomicU64,
+    pub(crate) bytes: AtomicU64,
     /// The memory of the keys of an import, if its source has told it.
     pub(crate) announced_bytes: AtomicU64,
     /// The import was admitted because keys with an expiry time can be evicted for it.
     pub(crate) evicts_volatile: AtomicBool,
     /// The writes that an export has not sent yet.
-    pub lag_bytes: AtomicU64,
-    /// What commands have made the snapshot of an export copy.
-    pub copied_bytes: AtomicU64,
+    pub(crate) lag_bytes: AtomicU64,
+    /// The size of the values that the snapshot of an export has copied, because commands were about to change them.
+    pub(crate) copied_bytes: AtomicU64,
     /// How long commands for the slots have waited.
-    pub hold_micros: AtomicU64,
+    pub(crate) hold_micros: AtomicU64,
 }
 
 #[derive(Clone)]
@@ -130,6 +132,21 @@ impl Status {
 }
 
 impl Job {
+    reader!(name: &MigrationId);
+    reader!(operation: Operation);
+    reader!(slots: &SlotSet);
+    reader!(ranges: &str);
+    reader!(source: &NodeId);
+    reader!(target: &NodeId);
+    reader!(created_ms: i64);
+    reader!(atomic acked_ms: i64);
+    reader!(atomic keys: u64);
+    reader!(atomic keys_total: u64);
+    reader!(atomic bytes: u64);
+    reader!(atomic lag_bytes: u64);
+    reader!(atomic copied_bytes: u64);
+    reader!(atomic hold_micros: u64);
+
     pub(crate) fn new(
         name: MigrationId,
         operation: Operation,

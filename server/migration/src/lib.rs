@@ -36,8 +36,6 @@ use session::{Gate, Shared};
 use stats::{Stats, ThreadStats};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 use store::Dataset;
 
 /// The migrations of this node.
@@ -55,17 +53,17 @@ pub struct Migrations {
     /// The statistics of the threads that have ended, for the next ones.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
     gains: Mutex<Gains>,
-    pub totals: Totals,
+    totals: Mutex<Totals>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Totals {
-    pub succeeded: AtomicU64,
-    pub failed: AtomicU64,
+    pub succeeded: u64,
+    pub failed: u64,
     /// Sent and received.
-    pub bytes: AtomicU64,
+    pub bytes: u64,
     /// How long commands for the slots of the last export have waited.
-    pub last_hold_micros: AtomicU64,
+    pub last_hold_micros: u64,
 }
 
 /// What the thread of a job works with.
@@ -74,6 +72,7 @@ struct Task<'a> {
     data: &'a Dataset,
     config: &'a Config,
     gate: &'a Gate,
+    disk: &'a Disk,
     replication: &'a Replication,
     cluster: &'a Cluster,
     job: &'a Job,
@@ -101,13 +100,17 @@ impl Migrations {
             cluster,
             jobs: Mutex::default(),
             idle_stats: Mutex::default(),
-            totals: Totals::default(),
+            totals: Mutex::default(),
         }
     }
 
     /// Returns the running migrations and the last ones that have ended, the newest first.
     pub fn jobs(&self) -> Vec<Arc<Job>> {
         self.jobs.lock().iter().cloned().collect()
+    }
+
+    pub fn totals(&self) -> Totals {
+        *self.totals.lock()
     }
 
     pub fn running(&self) -> Vec<Arc<Job>> {
@@ -216,7 +219,7 @@ impl Migrations {
         let settings = self.config.settings_shared();
         self.gains.lock().cron(self.cluster.routing(), &settings, &self.data, &self.disk);
         let mut jobs = self.jobs.lock();
-        let most = self.config.settings().slot_migration_log_max_len;
+        let most = settings.slot_migration_log_max_len;
         while jobs.len() > most
             && let Some(oldest) = jobs.iter().rposition(|job| !job.is_running())
         {
@@ -225,7 +228,7 @@ impl Migrations {
         if !self.cluster.has_transfers() || self.data.is_replica() || self.data.loading().is_alone() {
             return;
         }
-        // First, because a job ends after its transfer.
+        // The jobs are read before the transfers, because a job ends after its transfer.
         let running: Vec<MigrationId> =
             jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
         let mut inherited: Vec<Transfer> =
@@ -256,11 +259,9 @@ impl Migrations {
         jobs.push_front(job.clone());
         let (migrations, own) = (self.clone(), job.clone());
         let spawned = std::thread::Builder::new().name("migration".into()).spawn(move || {
-            let (data, cluster) = (&*migrations.data, &*migrations.cluster);
-            let stats = migrations.borrow_stats();
-            let Migrations { config, gate, replication, .. } = &*migrations;
-            let task =
-                Task { migrations: &migrations, data, config, gate, replication, cluster, job: &own, stats };
+            let (migrations, job, stats) = (&*migrations, &*own, migrations.borrow_stats());
+            let Migrations { data, config, gate, disk, replication, cluster, .. } = migrations;
+            let task = Task { migrations, data, config, gate, disk, replication, cluster, job, stats };
             work(&task);
             migrations.return_stats(task.stats);
         });
@@ -268,7 +269,7 @@ impl Migrations {
             // The next cron ends what the state machine has begun.
             self.stop(&job, Failure::Other(format!("Unable to start a thread: {error}")));
             job.end(false);
-            self.totals.failed.fetch_add(1, Relaxed);
+            self.totals.lock().failed += 1;
         }
     }
 
@@ -280,7 +281,7 @@ impl Migrations {
 impl Task<'_> {
     /// Records the migration in the state machine, when earlier ones of its slots have ended.
     fn begin(&self, stage: Stage) -> Result<(), Failure> {
-        let until_ms = clock::steady_ms() + self.config.settings_shared().repl_timeout_seconds as i64 * 1000;
+        let until_ms = clock::steady_ms() + self.settings().repl_timeout_seconds as i64 * 1000;
         let mut backoff = Backoff::default();
         loop {
             self.job.failure().map_or(Ok(()), Err)?;

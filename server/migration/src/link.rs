@@ -259,7 +259,7 @@ impl<'t> Link<'t> {
 
     fn count(&self, bytes: usize) {
         self.task.job.bytes.fetch_add(bytes as u64, Relaxed);
-        self.task.migrations.totals.bytes.fetch_add(bytes as u64, Relaxed);
+        self.task.migrations.totals.lock().bytes += bytes as u64;
     }
 
     fn wait_for(&self, event: PollFlags, timeout_ms: u16) {

@@ -14,7 +14,6 @@ use scripting::Scripts;
 use session::{Addresses, Audit, ClientMemory, Exclusive, Gate, Mailboxes, Monitors, Shared};
 use stats::Stats;
 use std::io;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use store::Dataset;
 use threads::MAX_IO_THREADS;
@@ -88,7 +87,7 @@ impl Server {
         let shared = new_shared(config.clone(), 1);
         let twin = Server::standalone(&shared, tls.clone(), acl.clone(), run_id.clone(), 1);
         twin.data.loading().end(twin.gate.enter_exclusive().proof());
-        twin.replication.good_replicas.store(self.replication.good_replicas.load(Relaxed), Relaxed);
+        twin.replication.copy_good_replicas(&self.replication);
         Server { started_ms: self.started_ms, ..twin }
     }
 

@@ -21,8 +21,8 @@
 //! the write log.
 
 use crate::Replication;
-use crate::link::MARK_LEN;
-use crate::master::ReplicaState;
+use crate::payload::MARK_LEN;
+use crate::replica::ReplicaState;
 use disk::{Encoding, Purpose, Recipient, SnapshotFormat};
 use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
@@ -76,7 +76,7 @@ pub(crate) struct Waiting {
     pub kind: Kind,
     /// The replica has sent PSYNC, so it expects `+FULLRESYNC` before the snapshot. After SYNC, it does not.
     pub expects_fullresync: bool,
-    /// It does not want the writes after the snapshot.
+    /// The client is a tool that does not want the writes after the snapshot.
     pub snapshot_only: bool,
     /// Its address in the log file.
     pub label: String,
@@ -131,7 +131,7 @@ impl FullSyncs {
     }
 
     /// Removes a replica that has disconnected.
-    pub fn forget(&self, client: u64) {
+    pub(crate) fn forget(&self, client: u64) {
         self.waiting.lock().retain(|replica| replica.client != client);
     }
 
@@ -326,7 +326,7 @@ impl Replication {
         if group.is_empty() { Err(io::Error::other("the replicas are gone")) } else { result }
     }
 
-    /// Does not look for the connection: while its PSYNC ends, that is in the cell of no IO thread.
+    /// Searches the feeds, not the connections: while PSYNC runs, its connection is taken out of the state of its IO thread.
     fn feed_of(&self, client: u64) -> Option<Arc<Feed>> {
         self.feeds.load().iter().find(|feed| feed.client() == client).cloned()
     }

@@ -27,12 +27,12 @@ const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 pub struct CommitRule {
     /// The [names](super::Replica::name) of the replicas that must have the writes.
     pub awaited: Vec<String>,
-    /// Without this, no write is committed.
+    /// While this is false, no write is committed.
     pub is_in_force: bool,
 }
 
 #[derive(Default)]
-pub struct InSync {
+pub(crate) struct InSync {
     rule: Mutex<Option<CommitRule>>,
     /// Only outside a cluster.
     roster: Mutex<Option<Roster<String>>>,
@@ -47,10 +47,9 @@ pub struct InSync {
     pub(crate) applying_thread: AtomicU32,
     /// On a replica: the master is Balas.
     pub(crate) tells_safe_offset: AtomicBool,
-    /// The next three are what the state machine of the bus says, in the methods of the same names.
-    pub is_synchronous: AtomicBool,
-    pub is_intact: AtomicBool,
-    pub must_keep_data: AtomicBool,
+    /// Copies of `Machine::is_intact` and `Machine::must_keep_data`, which can be read without the lock of the bus.
+    pub(crate) is_intact: AtomicBool,
+    pub(crate) must_keep_data: AtomicBool,
     bell: Bell,
 }
 
@@ -272,7 +271,6 @@ impl Replication {
 
     /// Takes over what the state machine of the bus says about this node.
     pub fn set_standing_in_shard(&self, machine: &cluster_bus::Machine) {
-        self.in_sync.is_synchronous.store(machine.is_synchronous(), Relaxed);
         self.in_sync.must_keep_data.store(machine.must_keep_data(), SeqCst);
         if self.in_sync.is_intact.swap(machine.is_intact(), Relaxed) != machine.is_intact() {
             self.recorder.ring();

@@ -12,6 +12,9 @@
 //!
 //! A replica appends its master's stream unchanged to its own write log. So its offset is that of the master,
 //! and it can serve partial resyncs after a failover.
+//!
+//! After the start, only [`Replication::follow`] and [`Replication::promote`] change the role. Both need exclusive access, so no
+//! command runs meanwhile. Their callers are REPLICAOF, FAILOVER with its PSYNC, and the cluster, for the decisions of its bus.
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod backup_pause;
@@ -35,13 +38,15 @@ mod target;
 mod transfer;
 mod watched;
 mod wire;
+mod attempt;
+mod replica;
 
 pub use backup_pause::BACKUP_PAUSE_MAX_MS;
 pub use failover::FailoverPlan;
 pub use in_sync::CommitRule;
 pub use log_entries::{EntryKind, LogEntry, all_entries};
-pub use master::{Replica, replica_label};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
+pub use replica::{Replica, replica_label};
 pub use target::Master;
 pub use watched::Watched;
 
@@ -52,7 +57,7 @@ use disk::Disk;
 use os::{Tls, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{Reply, ReplyError};
-use session::{Conn, Feed, Gate, Mail, Mailboxes, Shared};
+use session::{Conn, Feed, Gate, Mail, Mailboxes, Shared, reader};
 use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,7 +78,7 @@ pub struct Replication {
     tls: Arc<Tls>,
     link_state: AtomicCell<LinkState>,
     /// Replicas whose last acknowledgement is recent enough for `min-replicas-to-write`.
-    pub good_replicas: AtomicUsize,
+    good_replicas: AtomicUsize,
     replicas: PartMutex<BTreeMap<u64, Replica>>,
     /// The streams to the replicas. Changed only while `replicas` is locked.
     feeds: ArcSwap<Vec<Arc<Feed>>>,
@@ -86,13 +91,13 @@ pub struct Replication {
     /// with exclusive access, so commands of an old connection cannot change the dataset.
     link: AtomicU64,
     /// The time of the last data from the master, by [`clock::steady_ms`].
-    pub master_io_ms: AtomicI64,
+    master_io_ms: AtomicI64,
     /// Bytes of the stream that were received, but not applied yet.
-    pub unapplied_bytes: AtomicU64,
+    unapplied_bytes: AtomicU64,
     /// The time when the link to the master went down, by [`clock::steady_ms`]. 0 if it has never been up.
-    pub link_down_since_ms: AtomicI64,
+    link_down_since_ms: AtomicI64,
     /// This process has been connected to the current master, and still has the dataset of that time.
-    pub ever_synced: AtomicBool,
+    ever_synced: AtomicBool,
     /// The end of [`Replication::is_catching_up_after_start`].
     catches_up_at: AtomicU64,
     /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
@@ -105,14 +110,14 @@ pub struct Replication {
     /// See [`Watched::note_login`].
     shares_password: AtomicBool,
     recorder: recorder::Recorder,
-    pub in_sync: in_sync::InSync,
+    in_sync: in_sync::InSync,
     dialects: dialects::ReplicaDialects,
-    pub failover: failover::Failover,
+    failover: failover::Failover,
     failovers: Mutex<cluster_bus::Failovers>,
-    pub full_syncs: full_sync::FullSyncs,
+    full_syncs: full_sync::FullSyncs,
     backup_pause: Mutex<Option<backup_pause::Pause>>,
     /// The Unix time of the newest backup that `balas backup` has reported to this process.
-    pub last_backup_ms: Mutex<Option<i64>>,
+    last_backup_ms: Mutex<Option<i64>>,
 }
 
 /// The state of the connection to the master.
@@ -136,6 +141,14 @@ pub enum LinkState {
 }
 
 impl Replication {
+    reader!(failover: &failover::Failover);
+    reader!(full_syncs: &full_sync::FullSyncs);
+    reader!(atomic good_replicas: usize);
+    reader!(atomic link: u64);
+    reader!(atomic master_io_ms: i64);
+    reader!(atomic unapplied_bytes: u64);
+    reader!(atomic link_down_since_ms: i64);
+
     pub fn new(shared: &Shared, data: Arc<Dataset>, disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
         let recorder = recorder::Recorder::open(&shared.config);
         let settings = shared.config.settings_shared();
@@ -299,12 +312,6 @@ impl Replication {
         self.feeds.load().iter().for_each(|feed| feed.close());
     }
 
-    /// Returns the client that is the connection to the current master, or 0 if there is none.
-    #[inline]
-    pub fn link(&self) -> u64 {
-        self.link.load(Ordering::Relaxed)
-    }
-
     /// Whether a client is the connection to the current master.
     #[inline]
     pub(crate) fn is_link(&self, client: u64) -> bool {
@@ -318,6 +325,21 @@ impl Replication {
         // Redis compares whole seconds, too.
         let good = self.count_online(|replica| now_ms / 1000 - replica.acked_ms / 1000 <= max_lag_seconds);
         self.good_replicas.store(good, Ordering::Relaxed);
+    }
+
+    /// Gives a sandbox the good replicas of the real server, so that `min-replicas-to-write` treats both alike.
+    pub fn copy_good_replicas(&self, original: &Replication) {
+        self.good_replicas.store(original.good_replicas(), Ordering::Relaxed);
+    }
+
+    /// Notes the Unix time of a complete backup, unless a newer one is known.
+    pub fn note_backup(&self, unix_ms: i64) {
+        let mut last_ms = self.last_backup_ms.lock();
+        *last_ms = (*last_ms).max(Some(unix_ms));
+    }
+
+    pub fn last_backup_ms(&self) -> Option<i64> {
+        *self.last_backup_ms.lock()
     }
 
     /// Closes a connection, whichever thread has it.

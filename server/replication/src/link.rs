@@ -1,23 +1,23 @@
 //! The replica's side of replication: the thread that connects to the master.
 
+use crate::attempt::{LinkAttempt, fault};
 use crate::master_check::{
     CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17, Verdict,
 };
-use crate::target::{Consent, Master, Target};
-use crate::transfer::{FileFault, FullSync};
+use crate::payload::{FileFault, MARK_LEN};
+use crate::target::{Consent, Master};
+use crate::transfer::FullSync;
 use crate::{LinkState, Replication, Watched};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
 use protocol::lineage::Lineage;
-use session::{Conn, Exclusive, Mail, Session};
+use session::{Conn, Mail, Session};
 use socket2::SockRef;
-use stats::ThreadStats;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use threads::Locked;
 
 /// The delay between attempts.
 const RETRY: Duration = Duration::from_millis(500);
@@ -27,8 +27,6 @@ const RETRY_SOON: Duration = Duration::from_millis(100);
 const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
 /// The newest version of Valkey whose snapshots and commands Balas understands.
 const VALKEY_VERSION: &[u8] = b"9.1.0";
-/// The length of the marker after a snapshot of unknown length.
-pub(crate) const MARK_LEN: usize = 40;
 
 impl Replication {
     /// Runs the `replication` thread: connects to the master whenever there is one without a connection.
@@ -79,14 +77,6 @@ impl Replication {
     }
 }
 
-/// One attempt to connect to the master.
-pub(crate) struct LinkAttempt<'s> {
-    pub(crate) replication: &'s Arc<Replication>,
-    pub(crate) generation: u64,
-    pub(crate) master: Master,
-    pub(crate) stats: Arc<ThreadStats>,
-}
-
 /// The master's reply to PSYNC.
 enum Psync {
     Continue {
@@ -98,10 +88,6 @@ enum Psync {
     },
     /// The master does not have the command, or does not allow it.
     Unsupported,
-}
-
-pub(crate) fn fault(text: impl Into<String>) -> io::Error {
-    io::Error::other(text.into())
 }
 
 /// Tells a master the address at which this node can be reached.
@@ -123,24 +109,6 @@ pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::
 }
 
 impl LinkAttempt<'_> {
-    /// Takes exclusive access. Fails if the master has changed, because then this attempt must not change anything.
-    pub(crate) fn enter_exclusive(&self) -> io::Result<Exclusive<'_>> {
-        let exclusive = self.replication.gate.enter_exclusive();
-        self.still_follows().map(|()| exclusive)
-    }
-
-    /// Fails if the master has changed.
-    pub(crate) fn still_follows(&self) -> io::Result<()> {
-        self.lock_target().map(drop)
-    }
-
-    /// Locks the target. Fails if the master has changed.
-    pub(crate) fn lock_target(&self) -> io::Result<Locked<'_, Target>> {
-        let target = self.replication.target.lock();
-        let is_current = target.generation == self.generation;
-        is_current.then_some(target).ok_or_else(|| fault("the master to follow has changed"))
-    }
-
     /// Logs a step that each attempt takes. While the master is refused, a single warning stands for all attempts.
     fn log_step(&self, text: &str) {
         if self.replication.master_lost_data() { log::verbose(text) } else { log::notice(text) }
@@ -191,7 +159,7 @@ impl LinkAttempt<'_> {
             }
         };
         replication.link_state.store(LinkState::Sync);
-        // A candidate sets this flag first, and then gives up if it sees the state.
+        // A candidate sets `must_keep_data` before it reads the link state. So either its election or this sync gives up.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(fault("This replica stands for election, so it keeps its data."));

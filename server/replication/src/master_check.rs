@@ -12,7 +12,7 @@
 //! A replica that [outranks](Lineage::outranks) its master refuses it, and waits to be promoted.
 
 use crate::Replication;
-use crate::link::{LinkAttempt, fault};
+use crate::attempt::{LinkAttempt, fault};
 use crate::recorder::{BACKUP_MARK, OBJECTION_MS};
 use crate::target::{Consent, Master};
 use os::log;

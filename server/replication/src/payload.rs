@@ -1,9 +1,30 @@
 //! Reads the bytes of the master's snapshot from the connection.
 
-use crate::transfer::FileFault;
+use config::strerror;
 use peers::Peer;
 use persistence::storage::TemporaryFile;
 use std::io::{self, BufRead, Read, Write};
+
+/// The length of the marker after a snapshot of unknown length.
+pub(crate) const MARK_LEN: usize = 40;
+
+/// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileFault {
+    #[error("Opening the temp file needed for MASTER <-> REPLICA synchronization: {}", strerror(.0))]
+    Open(io::Error),
+    #[error(
+        "Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {}",
+        strerror(.0)
+    )]
+    Write(io::Error),
+}
+
+impl From<FileFault> for io::Error {
+    fn from(fault: FileFault) -> io::Error {
+        io::Error::other(fault)
+    }
+}
 
 /// With `repl-diskless-load flushdb`, the old dataset is dropped after this much of the snapshot. So it survives an empty
 /// snapshot that is refused, or an unknown RDB version.

@@ -3,7 +3,7 @@
 //! These commands have offsets, but change no data. So a master that has restarted from its files lacks them, and an old
 //! master may have sent some that its successor has not received.
 
-use crate::link::LinkAttempt;
+use crate::attempt::LinkAttempt;
 use crate::log_entries::{EntryKind, all_logged};
 use std::io;
 
@@ -30,7 +30,7 @@ impl LinkAttempt<'_> {
         // The replicas of this node have the removed part, too.
         replication.close_feeds(exclusive.proof());
         replication.disk.aof.go_back_to(exclusive.proof(), offset)?;
-        super::transfer::forget_offsets(&mut exclusive, offset);
+        crate::transfer::forget_offsets(&mut exclusive, offset);
         Ok(())
     }
 }

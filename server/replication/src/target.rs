@@ -1,9 +1,9 @@
 //! The master that this node follows, the changes of its role, and what its dataset is worth in an election.
 
-use crate::master::STOP_MARK;
 use crate::record::{ADDRESSES_MAX, Record};
+use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
-use cluster_bus::{Failover, Failovers, Provenance};
+use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
 use os::{clock, log};
 use sentinel::{Address, PLANNED_STOP_MS};
 use session::{Conn, ExclusiveAccess};
@@ -65,7 +65,7 @@ pub(crate) struct Target {
     master_stopped_ms: Option<i64>,
     /// This node was a master, and has accepted no other since.
     pub was_master: bool,
-    /// [`Record::masters`].
+    /// The masters that this server has followed, for [`Record::masters`].
     pub former_masters: Vec<Address>,
     pub consent: Consent,
     /// Why this node could not apply its master's data. A full sync ends this state.
@@ -97,7 +97,7 @@ impl Target {
         Target { was_master: last.was_master, former_masters, ..Target::default() }
     }
 
-    /// Adds the present master to the former ones. The first one stays, because original files name it.
+    /// Adds the present master to the former ones. The first one stays, because a configuration that was never rewritten names it.
     fn remember_master(&mut self) {
         let master = self.master.as_ref().filter(|master| master.node_id.is_none());
         let address = master.and_then(|master| Address::parse(&master.name()));
@@ -199,6 +199,22 @@ impl Replication {
                 .is_some_and(|at_ms| clock::steady_ms() - at_ms < PLANNED_STOP_MS),
             has_failed: target.failure.is_some(),
             master_lost_data: matches!(target.consent, Consent::Refused { .. }),
+        }
+    }
+
+    /// Returns the state of the link for elections.
+    pub fn master_link(&self) -> MasterLink {
+        // The state machine of the bus measures time by the stable wall clock.
+        let wall_ms = |steady_ms: i64| clock::stable_wall_ms() - (clock::steady_ms() - steady_ms);
+        // A command can delay the end of the connection, but not the last data that came before it.
+        let last_data_ms = wall_ms(self.master_io_ms.load(Ordering::Relaxed));
+        if !self.is_replica() || !self.ever_synced.load(Ordering::Relaxed) {
+            MasterLink::Never
+        } else if self.is_link_up() {
+            MasterLink::Up { last_interaction_ms: last_data_ms }
+        } else {
+            let down_ms = wall_ms(self.link_down_since_ms.load(Ordering::Relaxed));
+            MasterLink::Down { since_ms: down_ms.min(last_data_ms) }
         }
     }
 

@@ -11,9 +11,9 @@
 //! replication position. After a later error, its files stay. The file of a snapshot that was loaded becomes the RDB file of this node.
 
 use crate::Replication;
-use crate::link::{LinkAttempt, MARK_LEN, fault};
+use crate::attempt::{LinkAttempt, fault};
 use crate::master_check::Verdict;
-use crate::payload::{WithHead, receive_exactly, receive_until};
+use crate::payload::{FileFault, MARK_LEN, WithHead, receive_exactly, receive_until};
 use crate::target::Consent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
@@ -33,24 +33,6 @@ use threads::SoleAccess;
 
 /// Up to this much used memory, a small snapshot is loaded before the old dataset was freed.
 const SMALL_DATASET_BYTES: u64 = 32 << 20;
-
-/// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
-#[derive(Debug, thiserror::Error)]
-pub enum FileFault {
-    #[error("Opening the temp file needed for MASTER <-> REPLICA synchronization: {}", strerror(.0))]
-    Open(io::Error),
-    #[error(
-        "Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {}",
-        strerror(.0)
-    )]
-    Write(io::Error),
-}
-
-impl From<FileFault> for io::Error {
-    fn from(fault: FileFault) -> io::Error {
-        io::Error::other(fault)
-    }
-}
 
 impl Replication {
     /// Creates the file for the master's snapshot.

@@ -1,6 +1,6 @@
 //! The connection to the master until it is given to an IO thread.
 
-use crate::link::LinkAttempt;
+use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
 use peers::{Patience, Peer, Route};
 use std::io::{self, Write};

@@ -50,7 +50,7 @@ impl AccessClock {
 
     /// Returns the new access bits of a key that is used now and had the bits `before`.
     #[inline]
-    pub fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
+    pub(crate) fn touched(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         match self.counting {
             Counting::LastUse | Counting::LastChange => self.lru,
             Counting::Frequency(knobs) => access::lfu_touch(before, self.now_ms, knobs, rng),
@@ -59,7 +59,7 @@ impl AccessClock {
 
     /// Returns the access bits of a key that is created now.
     #[inline]
-    pub fn created(&self) -> u32 {
+    pub(crate) fn created(&self) -> u32 {
         match self.counting {
             Counting::LastUse | Counting::LastChange => self.lru,
             Counting::Frequency(_) => access::lfu_new(self.now_ms),

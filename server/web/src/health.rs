@@ -201,7 +201,7 @@ fn check_replica(
     if standing.master_lost_data {
         return Err(Obstacle::MasterLostData);
     }
-    let down_since_ms = replication.link_down_since_ms.load(Relaxed);
+    let down_since_ms = replication.link_down_since_ms();
     let has_data = down_since_ms > 0 && !data.history().is_unknown();
     let awaits_failover = clock::steady_ms() - down_since_ms < failover_ms(stalls, settings);
     if has_data && awaits_failover && settings.replica_serve_stale_data {

@@ -16,7 +16,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let (host, port) = (args.bytes()?, args.bytes()?);
     let server = cx.server.clone();
-    if server.replication.failover.is_under_way() {
+    if server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("ERR REPLICAOF not allowed while failing over."));
     }
     server.replication.watched().inspect(|watched| watched.note_login(cx.session));
@@ -231,7 +231,7 @@ fn failover_plan(args: &mut Args<'_>, now_ms: i64) -> Result<FailoverPlan, Reply
 
 fn check_failover(replication: &Replication, plan: &FailoverPlan) -> HandlerResult {
     let refused = |text: &'static str| Err(ReplyError::fixed(text));
-    if replication.failover.is_under_way() {
+    if replication.failover().is_under_way() {
         return refused("ERR FAILOVER already in progress.");
     }
     if replication.is_replica() {
@@ -256,7 +256,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::REPLICA) {
         return Err(ReplyError::fixed("ERR Already a replica"));
     }
-    if cx.server.replication.failover.is_under_way() {
+    if cx.server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while failing over"));
     }
     // A full sync is about to replace the dataset.
@@ -394,10 +394,8 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
 /// REPLCONF BACKUP-TIME: notes the Unix time of a complete backup, in milliseconds. 0 says only that backups are expected.
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
-    let server = cx.server;
-    let mut last_ms = server.replication.last_backup_ms.lock();
     // A time in the future would silence the alert.
-    *last_ms = Some(unix_ms.min(cx.now_ms).max(last_ms.unwrap_or(0)));
+    cx.server.replication.note_backup(unix_ms.min(cx.now_ms));
     cx.reply.ok();
     Ok(())
 }

@@ -87,7 +87,7 @@ pub(super) fn admit(
             Err(error)
                 if error.code() == b"REDIRECT"
                     && batch.writes_paused
-                    && server.replication.failover.is_under_way() =>
+                    && server.replication.failover().is_under_way() =>
             {
                 return Break(Outcome::Postponed);
             }

@@ -4,7 +4,6 @@ use super::{Batch, Conditions};
 use node::Server;
 use protocol::ReplyError;
 use session::Session;
-use std::sync::atomic::Ordering;
 
 /// The conditions under which a write can be refused.
 pub const CONDITIONS: Conditions =
@@ -57,7 +56,7 @@ fn check_server(server: &Server, batch: &Batch, writer: Writer) -> Result<(), Re
         return Err(Refusal::DiskFailed);
     }
     if batch.is(Conditions::NEEDS_REPLICAS)
-        && (server.replication.good_replicas.load(Ordering::Relaxed) < batch.settings.min_replicas_to_write
+        && (server.replication.good_replicas() < batch.settings.min_replicas_to_write
             || server.data.commits().lacks_replicas())
     {
         return Err(Refusal::TooFewReplicas);

@@ -74,7 +74,7 @@ figures! {
     }
 
     pub struct Link(cluster: &NodeCluster, index: usize, view: &LinkView) with {
-        let proof = cluster.renewal.lock().proof(view.link);
+        let (proof, is_outdated) = cluster.security_of(view.link);
     } {
         #[serde(skip)]
         number: usize = index => plain().names_line("bus_link");
@@ -82,7 +82,7 @@ figures! {
         direction: &'static str = if view.link.is_incoming() { "from" } else { "to" };
         authenticated: bool = proof.secret.is_some();
         tls: bool = proof.has_tls;
-        outdated: bool = cluster.renewal.lock().is_outdated(view.link);
+        outdated: bool = is_outdated;
     }
 }
 

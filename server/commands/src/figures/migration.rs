@@ -2,22 +2,21 @@
 
 use super::Source;
 use migration::{Job, Migrations};
-use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
     pub struct Migration(source: &Source<'_>, migrations: &Migrations) with {
-        let (running, totals) = (migrations.running(), &migrations.totals);
+        let (running, totals) = (migrations.running(), migrations.totals());
     } {
         /// Atomic slot migrations in which this node is the source or the target.
         slot_migrations_running: usize = running.len() => gauge("balas_slot_migrations_running");
         /// Atomic slot migrations that have moved their slots.
-        slot_migrations_succeeded: u64 = totals.succeeded.load(Relaxed) => counter("balas_slot_migrations_succeeded_total");
+        slot_migrations_succeeded: u64 = totals.succeeded => counter("balas_slot_migrations_succeeded_total");
         /// Atomic slot migrations that have failed or were cancelled.
-        slot_migrations_failed: u64 = totals.failed.load(Relaxed) => counter("balas_slot_migrations_failed_total");
+        slot_migrations_failed: u64 = totals.failed => counter("balas_slot_migrations_failed_total");
         /// Bytes that atomic slot migrations have sent and received.
-        slot_migration_bytes: u64 = totals.bytes.load(Relaxed) => counter("balas_slot_migration_bytes_total");
+        slot_migration_bytes: u64 = totals.bytes => counter("balas_slot_migration_bytes_total");
         /// How long commands for the slots of the last export have waited.
-        slot_migration_last_hold_us: u64 = totals.last_hold_micros.load(Relaxed)
+        slot_migration_last_hold_us: u64 = totals.last_hold_micros
             => gauge("balas_slot_migration_last_hold_seconds").divided_by(1e6);
         jobs: Vec<Running> = running.iter().enumerate().map(|(index, job)| Running::read(source, index, job)).collect();
     }
@@ -25,15 +24,15 @@ figures! {
     pub struct Running(source: &Source<'_>, index: usize, job: &Job) {
         #[serde(skip)]
         number: usize = index => plain().names_line("slot_migration");
-        name: String = job.name.to_string();
-        operation: &'static str = job.operation.into_str();
+        name: String = job.name().to_string();
+        operation: &'static str = job.operation().into_str();
         peer: String = job.peer().to_string();
         state: &'static str = job.status().state.into_str();
-        slots: usize = job.slots.len();
-        keys: u64 = job.keys.load(Relaxed);
-        keys_total: u64 = job.keys_total.load(Relaxed);
-        bytes: u64 = job.bytes.load(Relaxed);
-        elapsed_ms: i64 = (source.now_ms - job.created_ms).max(0);
+        slots: usize = job.slots().len();
+        keys: u64 = job.keys();
+        keys_total: u64 = job.keys_total();
+        bytes: u64 = job.bytes();
+        elapsed_ms: i64 = (source.now_ms - job.created_ms()).max(0);
     }
 }
 

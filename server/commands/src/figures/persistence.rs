@@ -32,7 +32,7 @@ figures! {
         rdb_changes_since_last_save: u64 = server.data.changes().saturating_sub(saves.changes_at_save.load(Relaxed))
             => gauge("redis_rdb_changes_since_last_save");
         /// Whether an RDB file or a full sync is being written.
-        rdb_bgsave_in_progress: bool = saves.saving.load(Relaxed) || server.replication.full_syncs.is_running()
+        rdb_bgsave_in_progress: bool = saves.saving.load(Relaxed) || server.replication.full_syncs().is_running()
             => gauge("redis_rdb_bgsave_in_progress");
         /// The Unix time of the last save.
         rdb_last_save_time: i64 = saves.last_save_ms.load(Relaxed) / 1000
@@ -80,7 +80,7 @@ figures! {
         /// Always 0, because there are no modules.
         module_fork_last_cow_size: u64 = 0 => gauge("redis_module_fork_last_cow_size");
         /// The Unix time at which the last complete backup began. 0 if a series of backups has had no success since the start.
-        last_backup_time: Option<i64> = server.replication.last_backup_ms.lock().map(|ms| ms / 1000)
+        last_backup_time: Option<i64> = server.replication.last_backup_ms().map(|ms| ms / 1000)
             => gauge("balas_last_backup_timestamp_seconds");
         /// Whether a restore is running, was interrupted, or waits for the disk.
         restore_in_progress: bool = restore != RestoreState::None => gauge("balas_restore_in_progress");

@@ -29,11 +29,11 @@ figures! {
         /// Replicas that are connected to this node.
         connected_slaves: usize = connected.len() => gauge("redis_connected_slaves");
         /// Replicas that count for min-replicas-to-write.
-        min_slaves_good_slaves: Option<usize> = needs_replicas.then(|| replication.good_replicas.load(Relaxed))
+        min_slaves_good_slaves: Option<usize> = needs_replicas.then(|| replication.good_replicas())
             => gauge("balas_good_replicas");
         slaves: Vec<Replica> = connected.iter().enumerate().map(|(index, replica)| Replica::read(index, replica)).collect()
             => unbounded();
-        master_failover_state: &'static str = replication.failover.state_name();
+        master_failover_state: &'static str = replication.failover().state_name();
         master_replid: String = history.replid;
         master_replid2: String = history.replid2;
         /// The replication offset of this node.
@@ -81,7 +81,7 @@ figures! {
     pub struct AsReplica(source: &Source<'_>, address: (String, u16)) with {
         let Source { server, settings, .. } = source;
         let (replication, failure) = (&server.replication, server.replication.failure());
-        let down_since_ms = replication.link_down_since_ms.load(Relaxed);
+        let down_since_ms = replication.link_down_since_ms();
     } {
         #[serde(flatten)]
         link: Link = Link::read(source, address);
@@ -115,12 +115,12 @@ figures! {
         /// Whether the replica receives the writes of its master.
         master_link_status: Status = Status::new(is_up, "up", "down") => gauge("redis_master_link_up");
         /// The time since the last data from the master; -1 without a link.
-        master_last_io_seconds_ago: i64 = if is_up { seconds_since(replication.master_io_ms.load(Relaxed)) } else { -1 }
+        master_last_io_seconds_ago: i64 = if is_up { seconds_since(replication.master_io_ms()) } else { -1 }
             => gauge("redis_master_last_io_seconds_ago");
         /// Whether the replica is receiving a snapshot.
         master_sync_in_progress: bool = replication.link_state() == LinkState::Sync
             => gauge("redis_master_sync_in_progress");
-        slave_read_repl_offset: u64 = offset + replication.unapplied_bytes.load(Relaxed);
+        slave_read_repl_offset: u64 = offset + replication.unapplied_bytes();
         /// The offset up to which the replica has applied the writes of its master.
         slave_repl_offset: u64 = offset => gauge("redis_slave_repl_offset");
         #[serde(skip)]

@@ -125,7 +125,7 @@ impl MemoryMonitor<'_> {
             snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),
             measured_bytes: None,
             is_snapshot_given_up: disk.snapshots.is_given_up(),
-            is_snapshot_for_tools: self.server.replication.full_syncs.is_streaming_to_tools(),
+            is_snapshot_for_tools: self.server.replication.full_syncs().is_streaming_to_tools(),
             pass: self.pass,
             is_written: self.is_written,
             is_loading: data.loading().get() != Loading::No,

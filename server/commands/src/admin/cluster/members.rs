@@ -43,7 +43,7 @@ pub(super) fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(super) fn forget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (cluster, id) = (settled_for_change(cx)?, args.bytes()?);
     if let Some(id) = NodeId::parse(id) {
-        cluster.identities.forget(&id);
+        cluster.forget_identity(&id);
     }
     let result = step(cx, cluster, |machine, bus| machine.forget(bus, id));
     reply_ok(cx, result)

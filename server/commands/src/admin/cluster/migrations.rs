@@ -10,7 +10,6 @@ use protocol::Slot;
 use protocol::number::parse_i64;
 use session::{Request, Wait};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 fn migrations<'a>(cx: &Cx<'a>) -> Result<&'a Arc<Migrations>, ReplyError> {
     cx.server.migrations.as_ref().ok_or(ReplyError::CLUSTER_DISABLED)
@@ -101,33 +100,30 @@ pub(super) fn getslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerRes
     let jobs = migrations(cx)?.jobs();
     cx.reply.array(jobs.len());
     for job in jobs {
-        let (status, operation) = (job.status(), job.operation.into_str().to_uppercase());
+        let (status, operation) = (job.status(), job.operation().into_str().to_uppercase());
         cx.reply.map(12);
         reply_texts(
             cx,
             [
-                ("name", job.name.as_str()),
+                ("name", job.name().as_str()),
                 ("operation", &operation),
-                ("slot_ranges", &job.ranges),
-                ("target_node", job.target.as_str()),
-                ("source_node", job.source.as_str()),
+                ("slot_ranges", job.ranges()),
+                ("target_node", job.target().as_str()),
+                ("source_node", job.source().as_str()),
             ],
         );
         reply_numbers(
             cx,
             [
-                ("create_time", job.created_ms / 1000),
+                ("create_time", job.created_ms() / 1000),
                 ("last_update_time", status.changed_ms / 1000),
-                ("last_ack_time", job.acked_ms.load(Relaxed) / 1000),
+                ("last_ack_time", job.acked_ms() / 1000),
             ],
         );
         reply_texts(cx, [("state", status.state.into_str()), ("message", &status.message())]);
         reply_numbers(
             cx,
-            [
-                ("cow_size", job.copied_bytes.load(Relaxed) as i64),
-                ("remaining_repl_size", job.lag_bytes.load(Relaxed) as i64),
-            ],
+            [("cow_size", job.copied_bytes() as i64), ("remaining_repl_size", job.lag_bytes() as i64)],
         );
     }
     Ok(())
@@ -147,7 +143,7 @@ fn reply_numbers<const N: usize>(cx: &mut Cx<'_>, fields: [(&str, i64); N]) {
 pub(super) fn cancelslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let (cluster, migrations) = (settled_for_change(cx)?, migrations(cx)?);
     let mut exports = migrations.running();
-    exports.retain(|job| job.operation == Operation::Export);
+    exports.retain(|job| job.operation() == Operation::Export);
     if exports.is_empty() {
         return Err(error("No migrations ongoing"));
     }
@@ -223,7 +219,7 @@ pub(super) fn migration(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     args.finish().map_err(|_| ReplyError::arity(cx.name()))?;
     let mut jobs = migrations.jobs();
-    jobs.retain(|job| id.is_none_or(|id| id == job.name.as_bytes()));
+    jobs.retain(|job| id.is_none_or(|id| id == job.name().as_bytes()));
     if is_status {
         cx.reply.array(jobs.len());
         jobs.iter().for_each(|job| reply_task(cx, job));
@@ -253,7 +249,7 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cluster.view(|machine| machine.check_import(&slots, &source)).map_err(refused)?;
     let overlaps = |job: &Arc<Job>| {
-        job.status().state == State::Connecting && slots.iter().any(|slot| job.slots.contains(slot))
+        job.status().state == State::Connecting && slots.iter().any(|slot| job.slots().contains(slot))
     };
     if migrations.running().iter().any(overlaps) {
         return Err(refused(CommandError::AlreadyImporting));
@@ -274,11 +270,11 @@ fn reply_task(cx: &mut Cx<'_>, job: &Job) {
     reply_texts(
         cx,
         [
-            ("id", job.name.as_str()),
-            ("slots", &job.slots.text(" ")),
-            ("source", job.source.as_str()),
-            ("dest", job.target.as_str()),
-            ("operation", if job.operation == Operation::Export { "migrate" } else { "import" }),
+            ("id", job.name().as_str()),
+            ("slots", &job.slots().text(" ")),
+            ("source", job.source().as_str()),
+            ("dest", job.target().as_str()),
+            ("operation", if job.operation() == Operation::Export { "migrate" } else { "import" }),
             ("state", state),
             ("last_error", &status.message()),
         ],
@@ -287,10 +283,10 @@ fn reply_task(cx: &mut Cx<'_>, job: &Job) {
         cx,
         [
             ("retries", 0),
-            ("create_time", job.created_ms),
-            ("start_time", job.created_ms),
+            ("create_time", job.created_ms()),
+            ("start_time", job.created_ms()),
             ("end_time", if status.state.is_final() { status.changed_ms } else { -1 }),
-            ("write_pause_ms", (job.hold_micros.load(Relaxed) / 1000) as i64),
+            ("write_pause_ms", (job.hold_micros() / 1000) as i64),
         ],
     );
 }

@@ -135,7 +135,7 @@ pub(super) fn links(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let links: Vec<_> = cluster
         .view(|machine| machine.links())
         .into_iter()
-        .map(|link| (cluster.links.unsent_bytes(link.link), link))
+        .map(|link| (cluster.unsent_bytes(link.link), link))
         .collect();
     cx.reply.array(links.len());
     for (waiting, link) in links {

@@ -1,0 +1,69 @@
+//! A replica, as its master knows it.
+
+use persistence::Dialect;
+use session::ReplicaHandshake;
+
+/// The last bytes from a master that is stopped in order. They begin a command that never ends, so they have no offset.
+pub(crate) const STOP_MARK: &[u8] = b"*0";
+
+/// The progress of a replica's full sync. After a partial resync, it is online immediately.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(const_into_str, serialize_all = "kebab-case")]
+pub enum ReplicaState {
+    #[strum(serialize = "wait_bgsave")]
+    WaitsForSnapshot,
+    /// The snapshot is complete and is being sent.
+    #[strum(serialize = "send_bulk")]
+    ReceivesFile,
+    Online,
+}
+
+/// A replica of this node. Other crates get copies.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    pub ip: String,
+    pub port: u16,
+    pub state: ReplicaState,
+    /// Its node ID in a cluster, and otherwise its address.
+    pub(crate) name: String,
+    /// The offset that counts for [synchronous replication](super::in_sync). `None` before its first acknowledgement.
+    pub(crate) safe_offset: Option<u64>,
+    /// The replica has the data up to `acked_offset`. After a full sync, this is false until it has loaded the snapshot.
+    pub has_data: bool,
+    pub acked_offset: u64,
+    /// The offset in the replica's AOF; `None` if it has none.
+    pub on_disk_offset: Option<u64>,
+    /// The time of the last acknowledgement, by [`os::clock::steady_ms`].
+    pub acked_ms: i64,
+    /// False for a replica that has sent SYNC instead of PSYNC. It sends no acknowledgements, so it has no timeout.
+    pub acknowledges: bool,
+    /// A tool that needs only the snapshot. INFO omits it, because Sentinels never forget a replica.
+    pub snapshot_only: bool,
+    /// The dialect whose commands it has. `None` if it is not a stock server.
+    pub(crate) dialect: Option<Dialect>,
+    pub(crate) knows_stop_mark: bool,
+}
+
+impl Replica {
+    pub fn is_online(&self) -> bool {
+        self.state == ReplicaState::Online
+    }
+
+    /// Returns its [`replica_label`].
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.ip, self.port)
+    }
+}
+
+/// Returns the IP address that a replica has announced, or else that of its connection.
+pub(crate) fn announced_ip<'a>(handshake: Option<&'a ReplicaHandshake>, peer: &'a str) -> &'a str {
+    match handshake {
+        Some(said) if !said.ip_address.is_empty() => &said.ip_address,
+        _ => peer.rsplit_once(':').map_or(peer, |(ip, _)| ip).trim_matches(['[', ']']),
+    }
+}
+
+/// Returns the name of a replica in log lines.
+pub fn replica_label(handshake: Option<&ReplicaHandshake>, peer: &str) -> String {
+    format!("{}:{}", announced_ip(handshake, peer), handshake.map_or(0, |said| said.listening_port))
+}
