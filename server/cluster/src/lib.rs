@@ -12,20 +12,20 @@
 //! machine on this node, but not its messages to other nodes.
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
-mod apply;
-mod bus;
 mod conf_file;
 mod facts;
-mod frames;
 mod endpoint;
+mod apply;
 mod identity;
 mod in_sync;
 mod link_states;
 mod queues;
 mod renewal;
 mod saves;
-mod secure;
 mod socket;
+mod secure;
+mod frames;
+mod bus;
 
 pub use apply::{promise_to_settle, run as run_applier, settle};
 pub use bus::{bind as bind_bus, run as run_bus};

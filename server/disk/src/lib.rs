@@ -2,12 +2,12 @@
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
 mod write_back;
-mod aof;
 mod dialect;
 mod error;
 mod old_files;
 mod saves;
 mod snapshot;
+mod aof;
 
 pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;

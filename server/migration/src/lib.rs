@@ -4,19 +4,19 @@
 //! Each migration is a [`Job`] with a thread of its own, so no IO thread encodes, applies or deletes its keys.
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
-mod ending;
-mod export;
 mod gains;
-mod import;
 mod job;
-mod link;
 mod readers;
-mod request;
-mod room;
+mod ending;
 mod stream;
-mod usage;
 mod walk;
+mod room;
+mod link;
+mod import;
+mod request;
+mod usage;
 mod writes;
+mod export;
 
 pub use import::{Applied, Applier};
 pub use job::{Job, Operation, State};

@@ -20,26 +20,26 @@ macro_rules! complain {
 }
 
 pub mod clock;
-pub mod crash;
 mod files;
 pub mod identity;
-pub mod limits;
-mod listen;
-mod http_listeners;
-pub mod log;
-pub mod memory;
-mod memory_limit;
-pub mod oom;
 pub mod random;
 mod shrink;
-mod shutdown;
 mod socket;
-pub mod supervised;
 mod text;
+pub mod log;
+pub mod crash;
+mod listen;
+mod http_listeners;
+mod memory_limit;
+pub mod oom;
+mod shutdown;
+pub mod supervised;
 pub mod title;
 mod tls;
 pub mod thread_state;
 pub mod work_memory;
+pub mod memory;
+pub mod limits;
 
 pub use files::{
     is_executable, remove_temporary, temporary_background_dump, temporary_dump, temporary_full_sync,

@@ -5,10 +5,10 @@ mod commandlog;
 mod expiry;
 mod histogram;
 mod history;
-pub mod hotkeys;
 pub mod latency;
 mod slots;
 mod top_keys;
+pub mod hotkeys;
 mod transfer;
 
 pub use commandlog::LogKind;

@@ -3,13 +3,13 @@
 //! `tests/models` tests these files with loom.
 #![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
 
-mod batch_clocks;
+pub mod sync;
 mod bell;
-mod gate;
-mod loading;
 mod mailbox;
 mod ordered;
-pub mod sync;
+mod gate;
+mod batch_clocks;
+mod loading;
 
 pub use batch_clocks::BatchClocks;
 pub use bell::Bell;

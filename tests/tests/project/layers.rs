@@ -1,41 +1,13 @@
 //! The order of the `mod` lines in a crate's root file shows its layers: a module uses only the modules above it.
 
+use super::workspace::{packages, sources};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-const ROOTS: &[&str] = &[
-    "protocol/src/lib.rs",
-    "json/src/lib.rs",
-    "keyspace/src/lib.rs",
-    "persistence/src/lib.rs",
-    "cluster-bus/src/lib.rs",
-    "bench/src/lib.rs",
-    "search/src/lib.rs",
-    "tools/client/src/lib.rs",
-    "tools/survey/src/lib.rs",
-    "tools/cli/src/lib.rs",
-    "tools/admin/src/lib.rs",
-    "tools/backup/src/lib.rs",
-    "tools/local/src/lib.rs",
-    "tools/benchmark/src/lib.rs",
-    "tools/top/src/lib.rs",
-    "server/transport/src/lib.rs",
-    "server/lua/src/lib.rs",
-    "server/session/src/lib.rs",
-    "server/store/src/lib.rs",
-    "server/node/src/lib.rs",
-    "server/sentinel/src/lib.rs",
-    "server/commands/src/lib.rs",
-    "server/web/src/lib.rs",
-    "server/process/src/lib.rs",
-];
-
-/// All files below `folder`, at any depth.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
-}
+/// In these crates, types refer to each other across modules: a user and its roles, for example.
+const WITH_CIRCLES: &[&str] =
+    &["balas-acl", "balas-command-table", "balas-config", "balas-scripting", "balas-tests"];
 
 /// The modules that a file uses with a path that begins with `crate::`. Ignores comments and unit tests.
 fn used_modules(text: &str) -> BTreeSet<String> {
@@ -84,7 +56,13 @@ fn first_name(path: &str) -> String {
 fn a_module_uses_only_the_modules_above_it() {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut wrong = BTreeSet::new();
-    for root in ROOTS.iter().map(|root| top.join(root)) {
+    let layered = packages().into_iter().filter(|package| !WITH_CIRCLES.contains(&&*package.name));
+    for root in layered.flat_map(|package| package.roots).filter(|root| root.ends_with("lib.rs")) {
+        let files = sources(&root);
+        // A root with one other file has no layers.
+        if files.len() <= 2 {
+            continue;
+        }
         let text = fs::read_to_string(&root).expect("a root file");
         let lines = text.lines().map(|line| line.trim_start_matches("pub "));
         let order: Vec<&str> =
@@ -95,7 +73,7 @@ fn a_module_uses_only_the_modules_above_it() {
             order.iter().position(|module| *module == name)
         };
         let folder = root.parent().expect("a folder");
-        for path in files(folder).iter().filter(|path| path.extension().is_some_and(|end| end == "rs")) {
+        for path in &files {
             let inside = path.strip_prefix(folder).expect("it was found there").with_extension("");
             let Some(own) = inside.iter().next().and_then(|first| place(first.to_str()?)) else { continue };
             let file = path.strip_prefix(top).expect("it was found there").display().to_string();

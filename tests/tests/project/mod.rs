@@ -3,3 +3,4 @@
 mod build;
 mod docs;
 mod layers;
+mod workspace;

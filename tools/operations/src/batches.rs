@@ -47,7 +47,7 @@ impl Mover<'_> {
             cluster.members[target].set_slots(batch, &["IMPORTING", &source_id])?;
             cluster.members[source].set_slots(batch, &["MIGRATING", &target_id])?;
             let mut moved = vec![0; batch.len()];
-            let drained = key_mover.drain(cluster, batch, &mut moved, self);
+            let drained = key_mover.drain(cluster, batch, &mut moved, self.interrupt, self.observer);
             if !matches!(drained, Ok(()) | Err(Error::Conflict { .. })) {
                 return drained;
             }

@@ -23,6 +23,18 @@ pub struct Member {
 }
 
 impl Member {
+    /// Connects to a node that must run in cluster mode.
+    pub fn connect_checked(address: &Address, auth: &Auth) -> Result<Member, Error> {
+        let mut client = Client::open(address, auth)?;
+        if !client.info()?.is_in_cluster() {
+            return Err(Error::refused(
+                address,
+                "is no cluster node: its redis.conf lacks 'cluster-enabled yes'",
+            ));
+        }
+        Member::of(client)
+    }
+
     pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
         Member::of(Client::open(address, auth)?)
     }

@@ -7,22 +7,9 @@
 use crate::cluster::{Cluster, Member};
 use crate::membership;
 use crate::plan::Plan;
-use client::{Address, Auth, Client};
 use common::approval::Approval;
 use common::print_error;
 use survey::{Error, Interrupt};
-
-/// Connects to a node that must run in cluster mode.
-pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
-    let mut client = Client::open(address, auth)?;
-    if !client.info()?.is_in_cluster() {
-        return Err(Error::refused(
-            address,
-            "is no cluster node: its redis.conf lacks 'cluster-enabled yes'",
-        ));
-    }
-    Member::of(client)
-}
 
 pub fn require_empty(member: &mut Member) -> Result<(), Error> {
     membership::content(member)?.map_or(Ok(()), |what| Err(not_empty(member, what)))

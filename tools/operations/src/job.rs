@@ -5,7 +5,7 @@ use crate::event::Event;
 use crate::keys::{self, OnConflict};
 use crate::mover::{Move, Mover};
 use crate::plan::transfers::Transfer;
-use crate::{repairer, steady};
+use crate::{atomic, functions, repairer, restarted, room, steady};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 use survey::clock::pause;
@@ -134,7 +134,38 @@ fn advance(cluster: &mut Cluster, goals: &[Goal], mover: &mut Mover<'_>) -> Resu
         slots.sort_unstable();
         moves.push(Move { source, target, keys: keys::count(&mut cluster.members[source], &slots)?, slots });
     }
-    mover.move_all(cluster, moves)
+    move_all(mover, cluster, moves)
+}
+
+/// Moves slots atomically where both nodes can, and otherwise key by key.
+fn move_all(mover: &mut Mover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
+    for step in &moves {
+        restarted::require_complete_members(cluster, &[step.source, step.target])?;
+        if cluster.members[step.target].lacks_replicas() {
+            let reason = "cannot get slots, because it has fewer replicas than min-sync-replicas or min-replicas-to-write";
+            return Err(Error::not_ready(&cluster.node(step.target).address, reason));
+        }
+    }
+    let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
+    for step in moves {
+        functions::copy_missing(cluster, step.source, step.target, mover.observer)?;
+        if !mover.options.is_forced && atomic::is_available(cluster, &step, mover.observer)? {
+            at_once.push(step);
+        } else {
+            by_key.push(step);
+        }
+    }
+    let keys = |moves: &[Move]| moves.iter().map(Move::key_count).fold(0, u64::saturating_add);
+    if !at_once.is_empty() {
+        (mover.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
+        for round in room::in_rounds(cluster, &at_once, mover.interrupt)? {
+            by_key.extend(atomic::run(cluster, round, mover)?);
+        }
+    }
+    if !by_key.is_empty() {
+        (mover.observer)(Event::Begins { keys: keys(&by_key), later_keys: 0 });
+    }
+    by_key.iter().try_for_each(|step| mover.move_key_by_key(cluster, step.source, step.target, &step.slots))
 }
 
 fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {

@@ -5,11 +5,10 @@
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
-use crate::mover::Mover;
 use client::{Address, Auth, Info, Value};
 use std::time::Duration;
-use survey::Error;
 use survey::clock::Stopwatch;
+use survey::{Error, Interrupt};
 
 const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;
@@ -164,7 +163,8 @@ impl KeyMover {
         cluster: &mut Cluster,
         slots: &[u16],
         moved: &mut [u64],
-        Mover { interrupt, observer, .. }: &mut Mover<'_>,
+        interrupt: &Interrupt,
+        observer: Observer<'_>,
     ) -> Result<(), Error> {
         let [source, target] = cluster.pair(self.source, self.target);
         for db in databases(source)? {

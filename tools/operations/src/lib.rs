@@ -5,23 +5,23 @@
 #![forbid(unsafe_code)]
 
 pub mod plan;
-mod atomic;
-mod batches;
 pub mod cluster;
-pub mod creator;
 pub mod event;
 mod functions;
-pub mod handover;
-pub mod job;
 pub mod keys;
 pub mod load;
 pub mod losses;
-pub mod membership;
 pub mod mover;
-pub mod repairer;
 pub mod replicas;
 pub mod restarted;
+mod batches;
+pub mod repairer;
 pub mod room;
 pub mod steady;
+mod atomic;
+pub mod handover;
+pub mod job;
+pub mod membership;
+pub mod creator;
 pub mod takeover;
 pub mod manager;

@@ -1,10 +1,8 @@
-//! Moves slots between masters: [atomically](super::atomic) where both nodes can, and otherwise
-//! [key by key](super::batches).
+//! What both ways of moving slots share: [atomic migration](super::atomic), and moving [key by key](super::batches).
 
 use crate::cluster::Cluster;
-use crate::event::{Event, Observer};
+use crate::event::Observer;
 use crate::keys::KeyOptions;
-use crate::{atomic, functions, restarted, room};
 use common::approval::Approval;
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
@@ -35,38 +33,6 @@ pub struct Mover<'a> {
 }
 
 impl Mover<'_> {
-    pub fn move_all(&mut self, cluster: &mut Cluster, moves: Vec<Move>) -> Result<(), Error> {
-        for step in &moves {
-            restarted::require_complete_members(cluster, &[step.source, step.target])?;
-            if cluster.members[step.target].lacks_replicas() {
-                let reason = "cannot get slots, because it has fewer replicas than min-sync-replicas or min-replicas-to-write";
-                return Err(Error::not_ready(&cluster.node(step.target).address, reason));
-            }
-        }
-        let (mut at_once, mut by_key) = (Vec::new(), Vec::new());
-        for step in moves {
-            functions::copy_missing(cluster, step.source, step.target, self.observer)?;
-            if !self.options.is_forced && atomic::is_available(cluster, &step, self.observer)? {
-                at_once.push(step);
-            } else {
-                by_key.push(step);
-            }
-        }
-        let keys = |moves: &[Move]| moves.iter().map(Move::key_count).fold(0, u64::saturating_add);
-        if !at_once.is_empty() {
-            (self.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
-            for round in room::in_rounds(cluster, &at_once, self.interrupt)? {
-                by_key.extend(atomic::run(cluster, round, self)?);
-            }
-        }
-        if !by_key.is_empty() {
-            (self.observer)(Event::Begins { keys: keys(&by_key), later_keys: 0 });
-        }
-        by_key
-            .iter()
-            .try_for_each(|step| self.move_key_by_key(cluster, step.source, step.target, &step.slots))
-    }
-
     /// Waits until the nodes know each other as masters, and the target knows the config epoch of the source. Otherwise
     /// the target could claim the slots with too low an epoch, lose them again, and delete their keys.
     pub(super) fn wait_acquainted(

@@ -201,7 +201,8 @@ fn gather(
         cluster,
         slots,
         &mut vec![0; slots.len()],
-        mover,
+        mover.interrupt,
+        mover.observer,
     )?;
     cluster.members[node].set_slots(slots, &["STABLE"])
 }

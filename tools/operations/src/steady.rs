@@ -1,7 +1,7 @@
 //! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
 use crate::cluster::{Cluster, Member};
-use crate::{creator, losses, restarted};
+use crate::{losses, restarted};
 use client::topology::Node;
 use client::{Address, Auth};
 use survey::clock::wait_until_solved;
@@ -55,7 +55,7 @@ pub fn handshake_of(
     address: &Address,
     auth: &Auth,
 ) -> Result<impl FnMut(&mut Cluster) -> Option<String> + use<>, Error> {
-    let mut new = creator::connect(address, auth)?;
+    let mut new = Member::connect_checked(address, auth)?;
     Ok(move |cluster: &mut Cluster| {
         let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();

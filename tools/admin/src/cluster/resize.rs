@@ -33,14 +33,14 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     finish_meeting(changer, &args.node)?;
     if args.replica {
         changer.wait(steady::obstacle)?;
-        let id = creator::connect(&args.node, &changer.cluster.auth)?.node.id;
+        let id = Member::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
         // After the timeout, the missing node counts as lost.
         changer
             .wait_at_most(steady::PATIENCE_MS, |cluster| doubt_about_master(cluster, &id))
             .or_else(|_| interrupt.check())?;
     }
     changer.prepare()?;
-    let member = creator::connect(&args.node, &changer.cluster.auth)?;
+    let member = Member::connect_checked(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
     let known = changer.cluster.find(&member.node.id);
     let subject = match known {
@@ -94,7 +94,7 @@ fn facts_of(cluster: &mut Cluster) -> Facts {
 
 /// A node that crashes while it joins can forget the members, which still know it. It would ignore their pings for ever.
 fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Error> {
-    let new = creator::connect(address, &changer.cluster.auth)?;
+    let new = Member::connect_checked(address, &changer.cluster.auth)?;
     let cluster = &mut changer.cluster;
     match cluster.find(&new.node.id) {
         Some(member)
