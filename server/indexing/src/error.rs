@@ -1,6 +1,5 @@
 //! Why a search has no result.
 
-use cluster_bus::NodeId;
 use config::strerror;
 use protocol::ReplyError;
 use std::io;
@@ -37,10 +36,6 @@ pub enum SearchError {
     Refused { address: String, reply: String },
     #[error("ERR The shard at {address} refuses: it has no search of Balas")]
     NoSearch { address: String },
-    #[error(
-        "ERR The node {0} runs an earlier release, which cannot search with this definition. Upgrade it first"
-    )]
-    Outdated(NodeId),
     #[error("ERR Too few masters have confirmed the change. It may still take effect")]
     Unconfirmed,
     #[error(transparent)]

@@ -6,18 +6,17 @@
 //! FT._SHARD DIGEST sender END version             ─▶ 1, unless a later turn has begun
 //! ```
 //!
-//! Earlier releases send a digest in place of the checksum, so whole catalogs are exchanged with them. Release 0.1.0 answers BEGIN
-//! with its digest.
+//! Earlier releases send a digest in place of the checksum, so whole catalogs are exchanged with them.
 
 use crate::order::{Action, Turn, Vote, Voter};
 use crate::spread::TIMEOUT_MS;
-use crate::{Deadline, Result, SearchError, Searches, messages};
+use crate::{Deadline, Result, SearchError, Searches};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::clock;
 use parking_lot::Mutex;
 use persistence::aof::wrapped;
-use persistence::index_catalog::{Catalog, Edit, FIRST_CLUSTER_VERSION, Kind};
+use persistence::index_catalog::{Catalog, Edit, FIRST_CLUSTER_VERSION};
 use protocol::number::parse_u64;
 use protocol::{Args, Reply, ReplyError, Value};
 use stats::ThreadStats;
@@ -196,22 +195,18 @@ impl Attempt<'_> {
     fn ask(&self, id: NodeId) -> Result<Vote> {
         let (searches, version, own) = (self.searches, self.turn.version(), &self.before.catalog);
         let Some(node) = self.other(id) else {
-            return searches
-                .vote(id, version)
-                .map(|(last_version, catalog)| Vote::Cast { last_version, catalog });
+            return searches.vote(id, version);
         };
         let (version, checksum, deadline) =
             (version.to_string(), own.checksum().to_be_bytes(), Deadline::after(2 * TIMEOUT_MS));
         searches.ask_about_catalog(node, &[b"BEGIN", version.as_bytes(), &checksum], &deadline).reply(
             |value| {
-                let [last, catalog] = value.items() else {
-                    return value.bytes().map(|_| Vote::OfEarlierRelease);
-                };
+                let [last, catalog] = value.items() else { return None };
                 let catalog = match catalog.bytes()? {
                     b"" => own.clone(),
                     bytes => Catalog::decode(bytes)?,
                 };
-                Some(Vote::Cast { last_version: parse_u64(last.bytes()?)?, catalog })
+                Some((parse_u64(last.bytes()?)?, catalog))
             },
         )
     }
@@ -227,11 +222,6 @@ impl Attempt<'_> {
 
     fn store_here(&mut self, edits: Vec<Edit>) -> Result<Catalog> {
         self.records = Catalog::of_edits(edits, self.turn.version());
-        if let Some(&node) = self.turn.of_earlier_release().first()
-            && self.records.iter(Kind::Synonyms).next().is_some()
-        {
-            return Err(SearchError::Outdated(node));
-        }
         if !self.records.is_empty() {
             self.searches.write_here(|| Ok(self.records.clone()))?;
         }
@@ -239,22 +229,10 @@ impl Attempt<'_> {
     }
 
     fn store(&mut self, parts: &[(NodeId, Catalog)]) -> Action {
-        let (mut failures, mut after) = (self.send_records(parts), self.before.catalog.clone());
+        let (failures, mut after) = (self.send_records(parts), self.before.catalog.clone());
         after.merge(self.records.clone());
-        let (earlier, complete): (Vec<_>, Vec<_>) = parts
-            .iter()
-            .map(|(id, _)| *id)
-            .filter(|id| failures.iter().all(|(failed, _)| failed != id))
-            .partition(|id| self.turn.of_earlier_release().contains(id));
-        self.searches.sent.lock().extend(complete.into_iter().map(|id| (id, after.checksum())));
-        if let Some(outdated) = earlier.into_iter().find(|&id| self.cannot_search(id)) {
-            let undone =
-                self.before.catalog.with_version(&self.records, self.turn.version().saturating_add(1));
-            // If this node may not write any more, it gets the records from the others.
-            let _ = self.searches.write_here(|| Ok(undone.clone()));
-            self.send_records(&Vec::from_iter(parts.iter().map(|(id, _)| (*id, undone.clone()))));
-            failures.push((outdated, SearchError::Outdated(outdated)));
-        }
+        let complete = parts.iter().filter(|(id, _)| failures.iter().all(|(failed, _)| failed != id));
+        self.searches.sent.lock().extend(complete.map(|(id, _)| (*id, after.checksum())));
         self.turn.stored(failures)
     }
 
@@ -270,16 +248,6 @@ impl Attempt<'_> {
         };
         let calls: Vec<_> = parts.iter().filter_map(send).collect();
         calls.into_iter().filter_map(|(id, call)| Some((id, call.reply(|_| Some(())).err()?))).collect()
-    }
-
-    /// Only a node itself can tell whether its release has all options of a new definition.
-    fn cannot_search(&self, id: NodeId) -> bool {
-        let Some(node) = self.other(id) else { return false };
-        let (set, deadline) = (self.searches.data.indexes().current(), Deadline::after(PATIENCE_MS));
-        self.records.iter(Kind::Index).filter_map(|(name, _)| set.get(name)).any(|index| {
-            let call = self.searches.send(node, &messages::ask_info(index), &deadline);
-            matches!(call.reply(|_| Some(())), Err(SearchError::OtherIndex))
-        })
     }
 
     fn end(&mut self, nodes: &[NodeId]) -> Action {

@@ -28,7 +28,7 @@ use persistence::rdb::{Feature, UnfitKey};
 use protocol::{Argv, Module, Modules};
 use session::ReplicaHandshake;
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use threads::ExclusiveProof;
 
 /// The number of full syncs in vain after which a replica must pause.
@@ -73,8 +73,6 @@ fn describe(unfit: &UnfitKey) -> String {
 pub(crate) struct ReplicaDialects {
     /// A bit for each dialect that is present. It changes while `logs` is locked.
     present: AtomicU16,
-    /// A release of Balas that announces the dialect of Redis 7.4 has been a replica since the start.
-    had_older_balas: AtomicBool,
     logs: Mutex<[LogForDialect; Dialect::ALL.len()]>,
     /// By the addresses of replicas.
     attempts: Mutex<HashMap<String, Attempts>>,
@@ -123,13 +121,6 @@ impl ReplicaDialects {
             let mut logs = self.logs.lock();
             logs[dialect as usize].present_from = log_end;
             self.present.fetch_or(1 << dialect as u8, Ordering::Relaxed);
-        }
-    }
-
-    /// Records the release of a new replica, if it is Balas.
-    pub(crate) fn note_release(&self, said: &ReplicaHandshake) {
-        if said.is_balas && said.dialect == Some(Dialect::Redis74) {
-            self.had_older_balas.store(true, Ordering::Relaxed);
         }
     }
 
@@ -308,8 +299,7 @@ impl Replication {
 
     /// Whether the commands of a feature must be logged [in a script](persistence::aof::wrapped).
     pub fn wraps(&self, feature: &Feature) -> bool {
-        let of_balas = self.dialects.had_older_balas.load(Ordering::Relaxed).then_some(Dialect::Redis74);
-        self.dialects.all_present().chain(of_balas).any(|dialect| !feature.is_in(dialect)) && can_wrap()
+        self.dialects.all_present().any(|dialect| !feature.is_in(dialect)) && can_wrap()
     }
 
     /// Disconnects the replicas that cannot apply a command of this node's master. They would skip it, and still

@@ -101,7 +101,6 @@ impl Replication {
         replicas.insert(feed.client(), replica);
         self.change_feeds(&replicas, |feeds| feeds.push(feed.clone()));
         drop(replicas);
-        self.dialects.note_release(&handshake);
         self.dialects.note_replica(dialect, self.data.log().end());
         self.backlog_used_ms.store(clock::steady_ms(), Ordering::Relaxed);
         if handshake.snapshot_only {

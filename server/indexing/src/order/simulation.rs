@@ -4,7 +4,7 @@
 //! `BALAS_SEEDS=first..end` chooses other seeds.
 
 use super::voter::TURN_MS;
-use super::{Action, Turn, Vote, Voter};
+use super::{Action, Turn, Voter};
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use fastrand::Rng;
@@ -153,7 +153,7 @@ impl World {
             }
             Action::Begin(to) => {
                 let reply = self.call(id, to, Message::Begin(id, version));
-                job.turn.voted(reply.map(|(last_version, catalog)| Vote::Cast { last_version, catalog }))
+                job.turn.voted(reply)
             }
             Action::Learn(catalogs) => {
                 catalogs.into_iter().for_each(|catalog| drop(master.catalog.merge(catalog)));

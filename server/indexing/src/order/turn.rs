@@ -25,12 +25,8 @@ pub(crate) enum Action {
     Finish(Result<()>),
 }
 
-pub(crate) enum Vote {
-    /// The last version that the owner has known, and its catalog.
-    Cast { last_version: u64, catalog: Catalog },
-    /// Release 0.1.0 grants nothing, and only stores the change.
-    OfEarlierRelease,
-}
+/// The last version that an owner has known, and its catalog.
+pub(crate) type Vote = (u64, Catalog);
 
 /// ```text
 ///  Idle ─▶ Asking ─▶ Learning ─▶ Editing ─▶ Storing ─▶ Ending ─▶ Idle, with a result
@@ -67,9 +63,8 @@ pub(crate) struct Turn {
     last_version: u64,
     /// The number of owners that have search, or do not answer.
     voters: usize,
-    /// Those that have taken part in each step so far, with their catalogs.
+    /// The owners that have taken part in each step so far, with their catalogs.
     granting: BTreeMap<NodeId, Catalog>,
-    of_earlier_release: Vec<NodeId>,
 }
 
 impl Turn {
@@ -80,10 +75,6 @@ impl Turn {
 
     pub(crate) fn version(&self) -> u64 {
         self.version
-    }
-
-    pub(crate) fn of_earlier_release(&self) -> &[NodeId] {
-        &self.of_earlier_release
     }
 
     /// Begins an attempt. `reachable` are those of the `owners` that have not failed.
@@ -114,11 +105,10 @@ impl Turn {
         };
         let node = unanswered.pop().expect("it was asked");
         match vote {
-            Ok(Vote::Cast { last_version, .. }) if last_version >= self.version => {
+            Ok((last_version, _)) if last_version >= self.version => {
                 return self.yield_to(last_version);
             }
-            Ok(Vote::Cast { catalog, .. }) => _ = self.granting.insert(node, catalog),
-            Ok(Vote::OfEarlierRelease) => self.of_earlier_release.push(node),
+            Ok((_, catalog)) => _ = self.granting.insert(node, catalog),
             Err(SearchError::NoSearch { .. }) => self.voters -= 1,
             Err(error @ SearchError::Silent { .. }) => shortage = error,
             Err(error) => return self.end(Phase::Yielding(error)),
@@ -157,8 +147,7 @@ impl Turn {
             }
             (node, missing)
         });
-        let all = granting.chain(self.of_earlier_release.iter().map(|&node| (node, records.clone())));
-        Action::Store(all.filter(|(_, records)| !records.is_empty()).collect())
+        Action::Store(granting.filter(|(_, records)| !records.is_empty()).collect())
     }
 
     /// Takes the owners that may lack their records.
@@ -166,11 +155,10 @@ impl Turn {
         debug_assert!(matches!(self.phase, Phase::Storing));
         let mut result = Ok(());
         for (node, error) in failures {
-            if let SearchError::Refused { .. } | SearchError::Outdated(_) = error {
+            if let SearchError::Refused { .. } = error {
                 result = Err(error);
             } else {
                 self.granting.remove(&node);
-                self.of_earlier_release.retain(|&other| other != node);
             }
         }
         self.end(Phase::Ending(result))
@@ -188,7 +176,7 @@ impl Turn {
     }
 
     fn is_majority(&self, granting: usize) -> bool {
-        self.voters == 0 || 2 * (granting + self.of_earlier_release.len()) > self.voters
+        self.voters == 0 || 2 * granting > self.voters
     }
 
     fn yield_to(&mut self, later_version: u64) -> Action {
