@@ -1,5 +1,6 @@
 //! What keeps the build short. See `docs/internals/build.md`.
 
+use super::workspace::{Package, packages, sources};
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -33,4 +34,30 @@ fn dist_optimises_all_that_release_does_not() {
     let cold = at_level("release", 0);
     assert!(cold.contains("balas-admin"), "{cold:?}");
     assert_eq!(cold, at_level("dist", 3));
+}
+
+/// Whether a path in `code` begins with the crate of a dependency. `a-b` is the crate `a_b`, but `md-5` is `md5`.
+fn uses(code: &str, dependency: &str) -> bool {
+    let is_start = |(at, _): (usize, &str)| {
+        !code[..at].trim_end_matches(':').ends_with(|c: char| c.is_alphanumeric() || c == '_')
+    };
+    ["_", ""].iter().any(|dash| code.match_indices(&(dependency.replace('-', dash) + "::")).any(is_start))
+}
+
+#[test]
+fn each_dependency_is_used() {
+    /// These provide C sources, and a library that is loaded at run time.
+    const FOR_FILES: [&str; 2] = ["libmimalloc-sys", "balas-simulated-node"];
+    assert!(uses("use a_b::c;", "a-b") && !uses("use std::time::Instant; runtime::new()", "time"));
+    let mut unused = Vec::new();
+    for Package { name, roots, mut dependencies } in packages() {
+        // A package depends on itself to give its tests a feature.
+        dependencies.retain(|dependency| *dependency != name && !FOR_FILES.contains(&dependency.as_str()));
+        for file in roots.iter().flat_map(|root| sources(root)) {
+            let code = std::fs::read_to_string(file).expect("text");
+            dependencies.retain(|dependency| !uses(&code, dependency));
+        }
+        unused.extend(dependencies.iter().map(|dependency| format!("{name}: {dependency}")));
+    }
+    assert!(unused.is_empty(), "no code uses these dependencies: {unused:#?}");
 }
