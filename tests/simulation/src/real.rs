@@ -2,6 +2,8 @@
 #![allow(unsafe_code)]
 
 use libc::{c_char, c_int, c_long, c_void};
+use nix::sched::{CloneFlags, CpuSet, sched_setaffinity, unshare};
+use nix::unistd::Pid;
 use std::ffi::CString;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -104,9 +106,7 @@ impl Library {
 
 /// Gives the calling thread, and the threads that it starts, a working folder of their own.
 pub fn separate_folder() {
-    // SAFETY: no pointers are involved.
-    let result = unsafe { libc::unshare(libc::CLONE_FS) };
-    assert_eq!(result, 0, "unshare: {}", std::io::Error::last_os_error());
+    unshare(CloneFlags::CLONE_FS).expect("unshare");
 }
 
 /// Ends the process at once, without the handlers of `exit`.
@@ -128,11 +128,7 @@ pub fn fork() -> std::io::Result<Option<i32>> {
 
 /// Keeps this process on one processor. Its threads take turns, and this makes a turn begin sooner.
 pub fn stay_on_processor(number: usize) {
-    // SAFETY: zeros are a valid, empty set.
-    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-    // SAFETY: the set is valid, and the number is checked by the caller of `available_parallelism`.
-    unsafe {
-        libc::CPU_SET(number, &mut set);
-        libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set);
-    }
+    let mut set = CpuSet::new();
+    // A failure costs only speed.
+    let _ = set.set(number).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
 }
