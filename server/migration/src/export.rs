@@ -7,7 +7,7 @@
 //! ```
 
 use crate::Task;
-use crate::job::{Failure, State};
+use crate::job::{Failure, State, log_job};
 use crate::link::{BYTES, CATALOG, Link, Message, TICK_MS, VOLATILE_BYTES};
 use crate::readers::Backoff;
 use crate::room::Size;
@@ -52,7 +52,8 @@ struct Watch<'t> {
 impl Task<'_> {
     pub(crate) fn export(&self) {
         let _work = QUEUED.charge(WORK_BYTES);
-        log::notice(&format!("Connecting slot migration {}", self.job));
+        let job = self.job;
+        log_job!(job, Notice, "migration_started", "Connecting slot migration {job}");
         let held_since = match self.establish() {
             Ok(mut export) => {
                 match export.send_all() {

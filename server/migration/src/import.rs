@@ -2,7 +2,7 @@
 //! its AOF.
 
 use crate::Task;
-use crate::job::{Failure, State};
+use crate::job::{Failure, State, log_job};
 use crate::link::{Link, Message, TICK_MS, USAGE};
 use crate::readers::{Backoff, Pace};
 use cluster_bus::Stage;
@@ -122,7 +122,7 @@ impl Task<'_> {
     fn begin_import(&self) -> Result<(), Failure> {
         let (job, mut backoff) = (self.job, Backoff::default());
         self.begin(Stage::Importing)?;
-        log::notice(&format!("New slot import job created: {job}."));
+        log_job!(job, Notice, "migration_started", "New slot import job created: {job}.");
         while !self.cluster.is_settled() {
             backoff.sleep();
         }

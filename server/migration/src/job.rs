@@ -1,12 +1,20 @@
 //! A migration as operators see it. The names of states and the messages are those of Valkey.
 
 use cluster_bus::{MigrationId, NodeId, SlotSet, Stage, Transfer};
-use os::{clock, log};
+use os::clock;
 use parking_lot::Mutex;
 use session::reader;
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+
+/// Logs an [event](os::log::event) with the fields that identify a job.
+macro_rules! log_job {
+    ($job:expr, $($event:tt)*) => {
+        os::log::event!($($event)*, migration = %$job.name, source = %$job.source, target = %$job.target, slots = $job.ranges())
+    };
+}
+pub(crate) use log_job;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
@@ -221,9 +229,12 @@ impl Job {
         self.lag_bytes.store(0, Relaxed);
         let message =
             Some(self.status().message()).filter(|text| !text.is_empty()).unwrap_or("none".to_owned());
-        let level = if state == State::Failed { log::Level::Warning } else { log::Level::Notice };
-        let state = state.into_str();
-        log::line(level, &format!("Slot migration {self} finished. State: {state}, Message: {message}"));
+        let text = format!("Slot migration {self} finished. State: {}, Message: {message}", state.into_str());
+        match state {
+            State::Failed => log_job!(self, Warning, "migration_failed", "{text}", error = message),
+            State::Cancelled => log_job!(self, Notice, "migration_cancelled", "{text}"),
+            _ => log_job!(self, Notice, "migration_succeeded", "{text}", bytes = self.bytes()),
+        }
     }
 }
 

@@ -81,7 +81,7 @@ pub fn error_reply(of_redis: ReplyError) -> ReplyError {
 }
 
 /// Returns a message of the log in the words of the [own] identity.
-pub(crate) fn log_text(of_redis: &str) -> Cow<'_, str> {
+pub fn log_text(of_redis: &str) -> Cow<'_, str> {
     reworded(of_redis, texts::LOG)
 }
 

@@ -11,15 +11,17 @@
 
 mod format;
 
+pub use crate::log_event as event;
 pub use format::iso_timestamp;
+#[doc(hidden)]
+pub use {crate::identity::log_text, tracing};
 
+use crate::clock;
 use crate::text::one_line;
-use crate::{clock, identity};
 use config::{LogFormat, LogTimestamps, Settings};
-use format::Line;
+use format::{Fields, Line};
 use parking_lot::RwLock;
 use std::ffi::CString;
-use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -27,7 +29,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Once, OnceLock};
 use syslog_tracing::{Facility, Options, Syslog};
-use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
@@ -143,22 +144,35 @@ pub fn debug(message: &str) {
 }
 
 pub fn verbose(message: &str) {
-    line(Level::Verbose, &identity::log_text(message));
+    line(Level::Verbose, &log_text(message));
 }
 
 pub fn notice(message: &str) {
-    line(Level::Notice, &identity::log_text(message));
+    line(Level::Notice, &log_text(message));
 }
 
 pub fn warning(message: &str) {
-    line(Level::Warning, &identity::log_text(message));
+    line(Level::Warning, &log_text(message));
 }
 
-/// Logs a message.
-pub fn line(level: Level, message: &str) {
-    if (level as u8) < LEVEL.load(Ordering::Relaxed) {
-        return;
-    }
+/// Logs a line that programs can find by its `event`: `event!(Notice, "name", "a format string", fields of tracing…)`.
+///
+/// Only JSON lines show the name and the fields. `docs/monitoring.md` lists them.
+#[macro_export]
+macro_rules! log_event {
+    (Notice, $($rest:tt)*) => { $crate::log_event!(Notice as INFO, $($rest)*) };
+    (Warning, $($rest:tt)*) => { $crate::log_event!(Warning as WARN, $($rest)*) };
+    ($level:ident as $of_tracing:ident, $name:literal, $text:literal $($fields:tt)*) => {{
+        use $crate::log::{Level, TARGET, is_enabled, log_text, tracing};
+        if is_enabled(Level::$level) {
+            let message = log_text(&std::fmt::format(format_args!($text))).into_owned();
+            tracing::event!(target: TARGET, tracing::Level::$of_tracing, { message = message, event = $name $($fields)* });
+        }
+    }};
+}
+
+/// Whether lines of this level are logged. The first call installs the formatter.
+pub fn is_enabled(level: Level) -> bool {
     static START: Once = Once::new();
     START.call_once(|| {
         let is_json = std::env::var_os("BALAS_LOG_FORMAT").is_some_and(|format| format == "json");
@@ -166,7 +180,13 @@ pub fn line(level: Level, message: &str) {
         // Fails if the program that this library is part of has its own.
         let _ = tracing::subscriber::set_global_default(subscriber);
     });
+    level as u8 >= LEVEL.load(Ordering::Relaxed)
+}
+
+/// Logs a message.
+pub fn line(level: Level, message: &str) {
     match level {
+        _ if !is_enabled(level) => {}
         Level::Debug => tracing::trace!(target: TARGET, "{message}"),
         Level::Verbose => tracing::debug!(target: TARGET, "{message}"),
         Level::Notice => tracing::info!(target: TARGET, "{message}"),
@@ -175,7 +195,7 @@ pub fn line(level: Level, message: &str) {
 }
 
 /// Messages of other crates are not logged.
-const TARGET: &str = "balas";
+pub const TARGET: &str = "balas";
 
 struct Formatter {
     is_json: bool,
@@ -186,8 +206,9 @@ impl<S: Subscriber> Layer<S> for Formatter {
         if event.metadata().target() != TARGET {
             return;
         }
-        let mut message = String::new();
-        event.record(&mut |_: &Field, text: &dyn fmt::Debug| message = format!("{text:?}"));
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let Fields { message, others } = fields;
         let level = match *event.metadata().level() {
             tracing::Level::TRACE => Level::Debug,
             tracing::Level::DEBUG => Level::Verbose,
@@ -195,7 +216,8 @@ impl<S: Subscriber> Layer<S> for Formatter {
             tracing::Level::WARN | tracing::Level::ERROR => Level::Warning,
         };
         let (now_ms, role) = (clock::now_ms(), ROLE.load(Ordering::Relaxed) as char);
-        let (line, (format, timestamps)) = (Line { now_ms, role, level, message: &message }, *STYLE.read());
+        let (line, (format, timestamps)) =
+            (Line { now_ms, role, level, message: &message, fields: &others }, *STYLE.read());
         raw(&match format {
             LogFormat::Legacy if self.is_json => line.json_with_time_ms(),
             _ => line.text(format, timestamps),

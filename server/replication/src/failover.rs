@@ -94,7 +94,8 @@ impl Replication {
     /// Starts a failover and pauses writes.
     pub fn begin_failover(&self, plan: FailoverPlan) {
         assert!(!self.is_replica(), "only a master hands its role over");
-        log::notice(&format!("FAILOVER requested to {}.", plan.target_name()));
+        let replica = plan.target_name();
+        log::event!(Notice, "failover_requested", "FAILOVER requested to {replica}.", replica);
         *self.failover.state.lock() = State { phase: Phase::WaitsForSync, plan };
         self.data.holds().set_writes_held(HoldOwner::Failover, true);
         self.failover.bell.ring();
@@ -114,7 +115,8 @@ impl Replication {
         if phase == Phase::None {
             return false;
         }
-        log::notice(&format!("FAILOVER to {} aborted: {why}", plan.target_name()));
+        let replica = plan.target_name();
+        log::event!(Notice, "failover_aborted", "FAILOVER to {replica} aborted: {why}", replica, error = why);
         if phase == Phase::AsksTarget {
             self.promote(proof);
         }

@@ -272,7 +272,7 @@ impl Replication {
             if kind.diskless { self.send_diskless(kind, group) } else { self.send_from_file(kind, group) };
         let running = self.full_syncs.running.lock().take();
         if let Err(error) = result {
-            log::warning(&format!("SYNC failed: {error}"));
+            log::event!(Warning, "snapshot_not_sent", "SYNC failed: {error}", %error);
             // Closes the connections of all replicas. They connect again, and request another full sync.
             running.into_iter().flat_map(|running| running.clients).for_each(|client| self.kill(client));
         }
@@ -485,7 +485,8 @@ impl Fanout<'_> {
                  streaming",
                 replica.label
             ));
-            log::notice(&format!("Synchronization with replica {} succeeded", replica.label));
+            let replica = &replica.label;
+            log::event!(Notice, "snapshot_sent", "Synchronization with replica {replica} succeeded", replica);
         }
         // Makes the IO threads send the writes since the snapshot. After an EOF mark, replicas may have acknowledged already.
         self.replication.mailboxes.post_all(|| Mail::LogMoved);

@@ -258,7 +258,8 @@ impl Replication {
     fn replica_gone(&self, client: u64) {
         let mut replicas = self.replicas.lock();
         if let Some(replica) = replicas.remove(&client) {
-            log::notice(&format!("Connection with replica {} lost.", replica.address()));
+            let address = replica.address();
+            log::event!(Notice, "replica_lost", "Connection with replica {address} lost.", replica = address);
             self.dialects.note_gone(replica.dialect, self.data.log().end());
         }
         self.change_feeds(&replicas, |feeds| feeds.retain(|feed| feed.client() != client));

@@ -126,7 +126,11 @@ impl LinkAttempt<'_> {
             io::ErrorKind::Other if error.get_ref().is_some() => error.to_string(),
             _ => format!("Error condition on socket for SYNC: {}", strerror(error)),
         };
-        if self.replication.master_lost_data() { log::verbose(&text) } else { log::warning(&text) }
+        if self.replication.master_lost_data() {
+            log::verbose(&text)
+        } else {
+            log::event!(Warning, "sync_failed", "{text}", master = self.master.name())
+        }
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -149,7 +153,15 @@ impl LinkAttempt<'_> {
                 return self.hand_over(wire, Vec::new());
             }
             Psync::Full { replid, offset } => {
-                log::notice(&format!("Full resync from master: {replid}:{offset}"));
+                let master = self.master.name();
+                log::event!(
+                    Notice,
+                    "full_sync_started",
+                    "Full resync from master: {replid}:{offset}",
+                    master,
+                    replid,
+                    offset
+                );
                 Some((replid, offset))
             }
             Psync::Unsupported => {
@@ -272,7 +284,13 @@ impl LinkAttempt<'_> {
     /// Handles a partial resync. If the master has a new replication ID, the replicas of this node are disconnected,
     /// so that they learn it before they receive new data.
     fn continue_history(&self, replid: Option<String>, verdict: &Verdict) -> io::Result<()> {
-        log::notice("Successful partial resynchronization with master.");
+        let master = self.master.name();
+        log::event!(
+            Notice,
+            "partial_sync_succeeded",
+            "Successful partial resynchronization with master.",
+            master
+        );
         supervised::notify(
             "STATUS=MASTER <-> REPLICA sync: Partial Resynchronization accepted. Ready to accept connections in \
              read-write mode.\n",

@@ -257,9 +257,13 @@ impl Replication {
         target.was_master |= is_successor && !self.is_replica();
         target.linked_ms = self.last_linked_ms().or(target.linked_ms);
         if !self.is_replica() && self.data.log().end() > 0 {
-            log::notice(
+            log::event!(
+                Notice,
+                "demoted",
                 "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
                  to synchronize with the new master with just a partial transfer.",
+                master = master.name(),
+                offset = self.data.log().end()
             );
         }
         if self.is_link_up() {
@@ -327,6 +331,7 @@ impl Replication {
             return;
         }
         self.count_failover();
+        let old_master = target.master.as_ref().map(Master::name);
         target.replace(None);
         // If the old master is re-elected before this node serves, this node must still be able to replace it later.
         (target.linked_ms, target.promoted_at) = (self.last_linked_ms(), self.data.log().end());
@@ -342,7 +347,8 @@ impl Replication {
         if !self.is_link(0) {
             log::notice("Connection with master lost.");
         }
-        log::notice("Discarding previously cached master state.");
+        let offset = target.promoted_at;
+        log::event!(Notice, "promoted", "Discarding previously cached master state.", old_master, offset);
         self.role_changed();
         if !settings.cluster_enabled {
             self.config.note_master(proof, None);
@@ -397,7 +403,8 @@ impl Replication {
         self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
         self.link_state.store(LinkState::Down);
         self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
-        log::notice("Connection with master lost.");
+        let master = target.master.as_ref().map(Master::name);
+        log::event!(Notice, "master_lost", "Connection with master lost.", master);
         log::notice("Caching the disconnected master state.");
         self.target_changed.notify_all();
     }

@@ -369,7 +369,14 @@ impl LinkAttempt<'_> {
         }
         // The replicas of this node have the old history.
         replication.close_feeds(exclusive.proof());
-        log::notice("MASTER <-> REPLICA sync: Finished with success");
+        let master = self.master.name();
+        log::event!(
+            Notice,
+            "full_sync_succeeded",
+            "MASTER <-> REPLICA sync: Finished with success",
+            master,
+            offset
+        );
         supervised::notify(
             "STATUS=MASTER <-> REPLICA sync: Finished with success. Ready to accept connections in read-write mode.\n",
         );

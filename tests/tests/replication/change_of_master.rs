@@ -170,3 +170,27 @@ fn tracking_clients_are_notified_of_keys_that_expire_on_a_writable_replica() {
     client.call(&["GET", "own"]);
     assert_eq!(client.receive().to_string(), "invalidate\nown");
 }
+
+#[test]
+fn only_the_json_logs_have_the_fields_of_events() {
+    let master = Server::start_for_replication(Kind::Balas, &[NO_PINGS]);
+    let by_directive = Server::start(Kind::Balas, &["log-format json"]);
+    let by_variable = Server::start_after("export BALAS_LOG_FORMAT=json", Kind::Balas, &[]);
+    for replica in [by_directive, by_variable] {
+        replica.replicate(master.port);
+        replica.wait_until_linked();
+        master.ok(&["SET", "key", "value"]);
+        replica.wait_until_in_sync(&master);
+        replica.ok(&["REPLICAOF", "NO", "ONE"]);
+        replica.ok(&["SAVE"]);
+        let log = replica.log();
+        let lines: Vec<serde_json::Value> = log.lines().flat_map(serde_json::from_str).collect();
+        let event = |name: &str| lines.iter().find(|line| line["event"] == name).expect(&log);
+        assert_eq!(event("full_sync_succeeded")["master"], master.address());
+        assert_eq!(event("promoted")["old_master"], master.address());
+        assert_eq!(event("promoted")["offset"], replica.info_number("master_repl_offset"));
+        assert_eq!(event("save_succeeded")["message"], "DB saved on disk");
+        let line = format!(" * Synchronization with replica {} succeeded\n", replica.address());
+        wait_until("the master logs the plain text", SOON, || master.log().contains(&line));
+    }
+}

@@ -65,7 +65,8 @@ impl Aof {
         if !self.rewrite.begin(number) {
             return;
         }
-        log::notice(&format!("Background append only file rewriting started by pid {}", std::process::id()));
+        let pid = std::process::id();
+        log::event!(Notice, "rewrite_started", "Background append only file rewriting started by pid {pid}");
         let result = self.rewrite(number);
         let is_wanted = self.rewrite.is_wanted(number);
         if result.is_ok() || is_wanted {
@@ -75,12 +76,17 @@ impl Aof {
         match result {
             Ok(()) => {
                 self.rewrites.fetch_add(1, Ordering::Relaxed);
-                log::notice("Background AOF rewrite finished successfully");
+                log::event!(Notice, "rewrite_succeeded", "Background AOF rewrite finished successfully");
             }
-            Err(_) if !is_wanted => log::notice("Background AOF rewrite was ended: nobody needs it any more"),
+            Err(_) if !is_wanted => log::event!(
+                Notice,
+                "rewrite_cancelled",
+                "Background AOF rewrite was ended: nobody needs it any more"
+            ),
             Err(error) => {
                 self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
-                log::warning(&format!("Background AOF rewrite terminated with error: {}", strerror(&error)));
+                let error = strerror(&error);
+                log::event!(Warning, "rewrite_failed", "Background AOF rewrite terminated with error: {error}", %error);
             }
         }
         self.rewrite.end(number);

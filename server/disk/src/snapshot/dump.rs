@@ -73,7 +73,7 @@ impl Snapshots {
         );
         match &result {
             Ok(()) => self.note_saved(changes),
-            Err(error) => log::warning(&format!("Error saving DB on disk: {}", strerror(error))),
+            Err(error) => log_failure(error),
         }
         result
     }
@@ -105,7 +105,8 @@ impl Snapshots {
 
     /// Performs a BGSAVE. Runs on the `snapshot` thread. `is_prepared`: [`Snapshots::prepare_save`] was called already.
     fn background_save(&self, is_prepared: bool) {
-        log::notice(&format!("Background saving started by pid {}", std::process::id()));
+        let pid = std::process::id();
+        log::event!(Notice, "save_started", "Background saving started by pid {pid}");
         let settings = self.config.settings_shared();
         let mut changes = 0;
         if !is_prepared {
@@ -135,8 +136,10 @@ impl Snapshots {
             self.note_background_save(&result, changes);
         }
         match &result {
-            Err(_) if is_withdrawn() => log::notice("Background saving cancelled"),
-            Err(_) if is_cancelled => log::notice("Background saving was ended: it has been overtaken"),
+            Err(_) if is_withdrawn() => log::event!(Notice, "save_cancelled", "Background saving cancelled"),
+            Err(_) if is_cancelled => {
+                log::event!(Notice, "save_cancelled", "Background saving was ended: it has been overtaken")
+            }
             Ok(()) => log::notice("Background saving terminated with success"),
             Err(_) => log::warning("Background saving error"),
         }
@@ -153,7 +156,7 @@ impl Snapshots {
                 let is_given_up = error.kind() == io::ErrorKind::OutOfMemory;
                 self.saves.has_dump_failed.fetch_or(!is_given_up, Ordering::Relaxed);
                 self.saves.last_bgsave_ok.store(false, Ordering::Relaxed);
-                log::warning(&format!("Error saving DB on disk: {}", strerror(error)));
+                log_failure(error);
             }
         }
     }
@@ -167,8 +170,13 @@ impl Snapshots {
         saves.changes_at_save.store(changes, Ordering::Relaxed);
         saves.last_save_ms.store(clock::now_ms(), Ordering::Relaxed);
         saves.note_own_dump(&self.config.settings_shared(), self.data.history());
-        log::notice("DB saved on disk");
+        log::event!(Notice, "save_succeeded", "DB saved on disk");
     }
+}
+
+fn log_failure(error: &io::Error) {
+    let error = strerror(error);
+    log::event!(Warning, "save_failed", "Error saving DB on disk: {error}", %error);
 }
 
 /// Writes the RDB file under a temporary name, and makes it the file `dbfilename`. Calls `claim` before the file is

@@ -3,7 +3,38 @@
 use super::Level;
 use crate::text::one_line;
 use config::{LogFormat, LogTimestamps};
+use serde_json::Value;
+use std::fmt;
 use time::OffsetDateTime;
+use tracing::field::{Field, Visit};
+
+/// The fields of an event. Integers stay numbers, and all else becomes text.
+#[derive(Default)]
+pub(super) struct Fields {
+    pub message: String,
+    pub others: Vec<(&'static str, Value)>,
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "message" => self.message = value.to_owned(),
+            name => self.others.push((name, value.into())),
+        }
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.others.push((field.name(), value.into()));
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.others.push((field.name(), value.into()));
+    }
+}
 
 /// A message, and what the log says about it.
 pub(super) struct Line<'a> {
@@ -12,6 +43,7 @@ pub(super) struct Line<'a> {
     pub role: char,
     pub level: Level,
     pub message: &'a str,
+    pub fields: &'a [(&'static str, Value)],
 }
 
 impl Line<'_> {
@@ -36,9 +68,11 @@ impl Line<'_> {
                 )
             }
             LogFormat::Json => {
-                let message = serde_json::Value::from(self.message);
+                let message = Value::from(self.message);
+                let fields =
+                    String::from_iter(self.fields.iter().map(|(name, value)| format!(",\"{name}\":{value}")));
                 format!(
-                    r#"{{"pid":{pid},"role":"{role}","timestamp":"{time}","level":"{level}","message":{message}}}"#
+                    r#"{{"pid":{pid},"role":"{role}","timestamp":"{time}","level":"{level}","message":{message}{fields}}}"#
                 ) + "\n"
             }
         }
@@ -46,13 +80,14 @@ impl Line<'_> {
 
     /// Returns the form of `BALAS_LOG_FORMAT=json`.
     pub(crate) fn json_with_time_ms(&self) -> String {
-        let line = serde_json::json!({
+        let mut line = serde_json::json!({
             "time_ms": self.now_ms,
             "pid": std::process::id(),
             "role": self.role.to_string(),
             "level": self.level.to_string(),
             "message": self.message,
         });
+        self.fields.iter().for_each(|(name, value)| line[*name] = value.clone());
         format!("{line}\n")
     }
 
@@ -91,7 +126,7 @@ mod tests {
     use super::*;
 
     const LINE: Line<'_> =
-        Line { now_ms: 5, role: 'M', level: Level::Notice, message: "a \"quote\"\nand a line" };
+        Line { now_ms: 5, role: 'M', level: Level::Notice, message: "a \"quote\"\nand a line", fields: &[] };
 
     #[test]
     fn the_formats_of_valkey_keep_a_message_on_one_line() {
