@@ -20,7 +20,7 @@ use config::Config;
 use dialect::FolderDialect;
 use error::EntryError;
 use scripting::Scripts;
-use session::Shared;
+use session::{Shared, reader};
 use std::sync::Arc;
 use store::Dataset;
 
@@ -28,13 +28,18 @@ use store::Dataset;
 pub struct Disk {
     data: Arc<Dataset>,
     config: Arc<Config>,
-    pub scripts: Arc<Scripts>,
-    pub aof: aof::Aof,
-    pub snapshots: Arc<snapshot::Snapshots>,
-    pub saves: Arc<saves::Saves>,
+    scripts: Arc<Scripts>,
+    aof: aof::Aof,
+    snapshots: Arc<snapshot::Snapshots>,
+    saves: Arc<saves::Saves>,
 }
 
 impl Disk {
+    reader!(scripts: &Arc<Scripts>);
+    reader!(aof: &Aof);
+    reader!(snapshots: &Arc<snapshot::Snapshots>);
+    reader!(saves: &saves::Saves);
+
     pub fn new(shared: &Shared, data: Arc<Dataset>, scripts: Arc<Scripts>, now_ms: i64) -> Disk {
         let saves = Arc::new(saves::Saves::new(now_ms));
         let snapshots =

@@ -7,31 +7,32 @@ use parking_lot::Mutex;
 use persistence::rdb::{Event, ReadOptions, Reader};
 use protocol::ReplyError;
 use protocol::lineage::Term;
+use session::reader;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use store::History;
 
 #[derive(Default)]
 pub struct Saves {
-    pub last_save_ms: AtomicI64,
-    pub last_bgsave_ok: AtomicBool,
+    pub(crate) last_save_ms: AtomicI64,
+    pub(crate) last_bgsave_ok: AtomicBool,
     /// The disk has failed a BGSAVE since the last successful save. One that was given up says nothing about the disk.
     pub(crate) has_dump_failed: AtomicBool,
-    pub aof_write_ok: AtomicBool,
+    pub(crate) aof_write_ok: AtomicBool,
     /// The system error of the last failed AOF write.
     aof_errno: AtomicI32,
     /// The value of [`Dataset::changes`](store::Dataset::changes) at the last save.
-    pub changes_at_save: AtomicU64,
-    pub saving: AtomicBool,
+    pub(crate) changes_at_save: AtomicU64,
+    pub(crate) saving: AtomicBool,
     /// BGSAVE SCHEDULE waits for an AOF rewrite.
-    pub save_scheduled: AtomicBool,
+    pub(crate) save_scheduled: AtomicBool,
     /// The number of keys in the last RDB file that was loaded.
-    pub loaded_keys: AtomicU64,
+    pub(crate) loaded_keys: AtomicU64,
     /// The number of expired keys in that file.
-    pub loaded_expired: AtomicU64,
-    pub saves: AtomicU64,
-    pub loading: LoadProgress,
-    pub dialect: FolderDialect,
+    pub(crate) loaded_expired: AtomicU64,
+    pub(crate) saves: AtomicU64,
+    pub(crate) loading: LoadProgress,
+    pub(crate) dialect: FolderDialect,
     last_try_ms: AtomicI64,
     /// The point of the RDB file that this process has started with, or has written last.
     dump_point: Mutex<Option<Term>>,
@@ -40,15 +41,20 @@ pub struct Saves {
 /// The progress of loading a dataset.
 #[derive(Default)]
 pub struct LoadProgress {
-    pub began_ms: AtomicI64,
+    pub(crate) began_ms: AtomicI64,
     /// 0 if the size is unknown.
-    pub total_bytes: AtomicU64,
-    pub loaded_bytes: AtomicU64,
+    pub(crate) total_bytes: AtomicU64,
+    pub(crate) loaded_bytes: AtomicU64,
     /// The memory of the server that has written the file; 0 if it is unknown.
-    pub used_memory_bytes: AtomicU64,
+    pub(crate) used_memory_bytes: AtomicU64,
 }
 
 impl LoadProgress {
+    reader!(atomic began_ms: i64);
+    reader!(atomic total_bytes: u64);
+    reader!(atomic loaded_bytes: u64);
+    reader!(atomic used_memory_bytes: u64);
+
     pub fn begin(&self, now_ms: i64, total_bytes: u64) {
         self.began_ms.store(now_ms, Ordering::Relaxed);
         self.total_bytes.store(total_bytes, Ordering::Relaxed);
@@ -58,13 +64,38 @@ impl LoadProgress {
 }
 
 impl Saves {
-    pub fn new(now_ms: i64) -> Saves {
+    reader!(atomic last_save_ms: i64);
+    reader!(atomic last_bgsave_ok: bool);
+    reader!(atomic aof_write_ok: bool);
+    reader!(atomic changes_at_save: u64);
+    reader!(atomic loaded_keys: u64);
+    reader!(atomic loaded_expired: u64);
+    reader!(atomic saves: u64);
+    reader!(loading: &LoadProgress);
+    reader!(dialect: &FolderDialect);
+
+    pub(crate) fn new(now_ms: i64) -> Saves {
         Saves {
             last_save_ms: AtomicI64::new(now_ms),
             last_bgsave_ok: AtomicBool::new(true),
             aof_write_ok: AtomicBool::new(true),
             ..Saves::default()
         }
+    }
+
+    /// Whether a BGSAVE is running. If not, the other figures include the last one.
+    pub fn is_saving(&self) -> bool {
+        self.saving.load(Ordering::Acquire)
+    }
+
+    /// Asks for a BGSAVE, which [`Disk::start_scheduled_save`] starts.
+    pub fn schedule(&self) {
+        self.save_scheduled.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a BGSAVE was scheduled.
+    pub fn unschedule(&self) -> bool {
+        self.save_scheduled.swap(false, Ordering::Relaxed)
     }
 
     /// Notes the point of the RDB file, which this process has just written.
@@ -130,6 +161,13 @@ fn point_in(path: &str) -> Option<Term> {
 }
 
 impl Disk {
+    /// CONFIG RESETSTAT.
+    pub fn reset_stats(&self) {
+        for counter in [&self.saves.saves, &self.aof.rewrites, &self.aof.delayed_syncs] {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+
     /// Starts a scheduled BGSAVE when no AOF rewrite is running.
     pub fn start_scheduled_save(&self) {
         let scheduled = &self.saves.save_scheduled;

@@ -37,7 +37,7 @@ impl Question for Aggregation {
         scope: Option<&Scope<'_>>,
         access: Access,
     ) -> Result<Rows> {
-        let (live, written, lacks_keys) = (&query.index, query.index.journal.follow(), Cell::new(false));
+        let (live, written, lacks_keys) = (&query.index, query.index.journal().follow(), Cell::new(false));
         let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
             if searches
                 .read_key(query, key, access, |source| read(source, written.may_contain(key)))?

@@ -67,7 +67,7 @@ impl Searches {
     ) -> Result<Hits> {
         let mut repetitions = 0..REPETITIONS;
         loop {
-            let written = query.request.wants_content().then(|| query.index.journal.follow());
+            let written = query.request.wants_content().then(|| query.index.journal().follow());
             let (mut hits, matches) =
                 self.read_index(query, scope, access, |index, is_visible, is_late| {
                     let mut hits = index.search(

@@ -196,7 +196,7 @@ impl Export<'_> {
     fn send_snapshot(&mut self) -> Result<(), Failure> {
         let Task { job, data, disk, .. } = self.task;
         job.keys_total.store(job.slots.iter().map(|slot| data.keys_in_slot(slot) as u64).sum(), Relaxed);
-        let mut snapshots = disk.snapshots.of_slots();
+        let mut snapshots = disk.snapshots().of_slots();
         for slot in job.slots.iter() {
             self.send_slot(&mut snapshots, slot)?;
             job.keys.store(snapshots.progress().keys_processed.load(Relaxed), Relaxed);
@@ -240,7 +240,7 @@ impl Export<'_> {
     }
 
     fn send_functions(&mut self) {
-        let libraries = self.task.disk.scripts.libraries.current();
+        let libraries = self.task.disk.scripts().libraries.current();
         libraries.iter().for_each(|library| commands::function(&mut self.out.buffer, &library.body));
     }
 

@@ -7,7 +7,6 @@ use disk::Disk;
 use os::clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use store::Dataset;
 
 /// The slots of this time share one save.
@@ -43,7 +42,7 @@ impl Gains {
         self.save_at_ms.take_if(|at_ms| {
             *at_ms <= now_ms
                 && !data.is_incomplete()
-                && (data.changes() <= disk.saves.changes_at_save.load(Relaxed) || disk.snapshots.start_save())
+                && (data.changes() <= disk.saves().changes_at_save() || disk.snapshots().start_save())
         });
     }
 }

@@ -14,7 +14,7 @@ use scripting::LibrarySet;
 use session::ExclusiveAccess;
 use std::cmp::Reverse;
 use std::sync::Weak;
-use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use store::{Fate, LiveIndex, Reprieve};
 
 /// How often the keys that have arrived are counted.
@@ -132,7 +132,7 @@ impl Task<'_> {
 
     /// Adds a function library, unless this node has one of that name.
     fn add_library(&self, argv: Argv<'_>) {
-        let (scripts, code) = (&self.disk.scripts, argv.get(2));
+        let (scripts, code) = (self.disk.scripts(), argv.get(2));
         if scripts.libraries.current().iter().any(|library| *library.body == *code) {
             return;
         }
@@ -237,7 +237,7 @@ impl Import<'_> {
         }
         let wants_usage = self.task.settings().maxmemory_policy.goes_by_access();
         self.link.introduce(wants_usage.then_some(USAGE).as_slice())?;
-        let refuses_writes = self.task.disk.saves.refuses_writes(&self.task.settings());
+        let refuses_writes = self.task.disk.saves().refuses_writes(&self.task.settings());
         if refuses_writes && self.link.peer.size.bytes > 0 {
             return Err(unsaved());
         }
@@ -315,7 +315,7 @@ impl Import<'_> {
     /// Whether the files of this node still lack the keys, which the source deletes from its own. Starts a save if necessary.
     fn awaits_save(&mut self) -> Result<bool, Failure> {
         let (Task { data, disk, .. }, settings) = (self.task, self.task.settings());
-        let (saves, aof) = (&disk.saves, &disk.aof);
+        let (saves, aof) = (disk.saves(), disk.aof());
         if self.has_keys && settings.appendonly && aof.durable_offset().is_none() {
             let is_stuck = aof.last_rewrite_failed.load(Relaxed) && !aof.is_rewriting();
             return if is_stuck { Err(unsaved()) } else { Ok(true) };
@@ -323,12 +323,12 @@ impl Import<'_> {
         if !self.has_keys || settings.appendonly || settings.save.is_empty() {
             return Ok(false);
         }
-        match (saves.saving.load(Acquire), saves.changes_at_save.load(Relaxed) >= self.changes_to_save) {
+        match (saves.is_saving(), saves.changes_at_save() >= self.changes_to_save) {
             (_, true) => return Ok(false),
             (true, false) => {}
             (false, false) if self.is_saving && !settings.stop_writes_on_bgsave_error => return Ok(false),
             (false, false) if self.is_saving || data.is_incomplete() => return Err(unsaved()),
-            (false, false) => self.is_saving = disk.snapshots.start_save(),
+            (false, false) => self.is_saving = disk.snapshots().start_save(),
         }
         Ok(true)
     }
@@ -376,7 +376,7 @@ impl Import<'_> {
 
     /// Writes the log to the AOF, if there is one.
     fn sync_aof(&self, must_sync: bool) -> Result<(), Failure> {
-        let written = self.task.disk.aof.catch_up(must_sync);
+        let written = self.task.disk.aof().catch_up(must_sync);
         written
             .map_err(|error| Failure::Other(format!("Unable to write the imported keys to the AOF: {error}")))
     }

@@ -74,7 +74,7 @@ impl Task<'_> {
         replication.request_commit();
         drop(step);
         if settings.appendonly {
-            self.disk.aof.write_batch(&settings, &self.stats);
+            self.disk.aof().write_batch(&settings, &self.stats);
         }
         replication.feed(self.data.log(), &settings, clock::now_ms(), &self.stats);
     }

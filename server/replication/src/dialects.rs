@@ -203,7 +203,7 @@ impl Replication {
     pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), Unreadable> {
         let Some(dialect) = dialect else { return Ok(()) };
         // Redis 8 does not tell its version, and deletes its keys before it refuses a newer snapshot.
-        let own = self.disk.saves.dialect.get(&self.settings());
+        let own = self.disk.saves().dialect().get(&self.settings());
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect
             .first_unfit_key(self.data.keyspace())

@@ -198,14 +198,14 @@ impl Replication {
         };
         if is_due && !self.full_syncs.submitted.swap(true, Ordering::AcqRel) {
             let replication = self.clone();
-            self.disk.snapshots.submit(move |_| replication.run_full_sync());
+            self.disk.snapshots().submit(move |_| replication.run_full_sync());
         }
     }
 
     /// Whether the running snapshot is still needed: it was not cancelled or given up, and one of its replicas is connected, or
     /// its file will be the RDB file of this node.
     fn is_full_sync_wanted(&self) -> bool {
-        let is_given_up = self.disk.snapshots.is_given_up();
+        let is_given_up = self.disk.snapshots().is_given_up();
         let running = self.full_syncs.running.lock();
         let Some(running) = running.as_ref().filter(|_| !is_given_up) else { return false };
         let is_kept = !running.kind.diskless && self.keeps_file();
@@ -242,7 +242,7 @@ impl Replication {
 
     /// Returns the encoding in which a replica would get the present dataset.
     fn encoding_for(&self, kind: Kind) -> Encoding {
-        self.disk.snapshots.encoding_for(&snapshot_format(kind))
+        self.disk.snapshots().encoding_for(&snapshot_format(kind))
     }
 
     /// Fails if a snapshot in `encoding` that begins at `offset` would be of no use to a replica.
@@ -361,7 +361,7 @@ impl Replication {
         let begin = |exclusive: &mut Exclusive<'_>| {
             self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::Snapshot)
         };
-        let taken = self.disk.snapshots.take(&snapshot_format(kind), is_wanted, send_header, begin);
+        let taken = self.disk.snapshots().take(&snapshot_format(kind), is_wanted, send_header, begin);
         let sent = taken.and_then(|mut out| {
             out.write_all(eof_mark.as_bytes())?;
             Ok(out.into_inner()?)
@@ -398,23 +398,23 @@ impl Replication {
         // `take` calls `begin` first, and then `create` with the offset.
         let create = |offset| {
             self.announce(&mut group.borrow_mut(), offset);
-            let claim = self.disk.snapshots.claim_files();
+            let claim = self.disk.snapshots().claim_files();
             let created = claim.and_then(|_claim| TemporaryFile::create(os::temporary_full_sync()))?;
             Ok(io::BufWriter::with_capacity(256 * 1024, created))
         };
         let begin = |exclusive: &mut Exclusive<'_>| {
             changes = self.data.changes();
-            let (encoding, own) = (self.encoding_for(kind), self.disk.saves.dialect.get(&settings));
+            let (encoding, own) = (self.encoding_for(kind), self.disk.saves().dialect().get(&settings));
             suits_folder = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
             self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::WaitsForFile)
         };
-        let written = self.disk.snapshots.take(&snapshot_format(kind), is_wanted, create, begin)?;
+        let written = self.disk.snapshots().take(&snapshot_format(kind), is_wanted, create, begin)?;
         let written = written.into_inner().map_err(io::IntoInnerError::into_error)?;
         let file = File::open(written.path())?;
         if self.keeps_file() && !kind.functions_only && suits_folder {
             let kept =
-                written.replace_if(Path::new(&settings.dbfilename), || self.disk.snapshots.claim_files());
-            self.disk.snapshots.note_background_save(&kept, changes);
+                written.replace_if(Path::new(&settings.dbfilename), || self.disk.snapshots().claim_files());
+            self.disk.snapshots().note_background_save(&kept, changes);
         } else {
             // This removes the file. It can still be read, because it is open.
             drop(written);

@@ -224,7 +224,7 @@ impl Replication {
 
     /// Returns how much of the log this replica may confirm to a synchronous master.
     fn safe_offset(&self, end: u64) -> u64 {
-        let (aof, settings) = (&self.disk.aof, self.config.settings());
+        let (aof, settings) = (self.disk.aof(), self.config.settings());
         match () {
             () if self.record_promises_too_much() => 0,
             () if settings.syncs_each_write() && !aof.avoids_syncs(&settings) => {
@@ -238,7 +238,7 @@ impl Replication {
     pub(crate) fn acknowledgement(&self) -> Vec<u8> {
         let end = self.data.log().end();
         let on_disk =
-            self.config.settings().appendonly.then(|| self.disk.aof.durable_offset().unwrap_or(0).min(end));
+            self.config.settings().appendonly.then(|| self.disk.aof().durable_offset().unwrap_or(0).min(end));
         let safe = Some(self.safe_offset(end))
             .filter(|safe| *safe < end && self.in_sync.tells_safe_offset.load(Relaxed));
         let mut words = vec!["REPLCONF".to_owned()];

@@ -395,8 +395,8 @@ impl Replication {
 
     /// Returns how many nodes have the log up to `offset` in their AOF: this node (0 or 1), and replicas.
     pub fn on_disks(&self, offset: u64) -> (usize, usize) {
-        let own = self.disk.aof.durable_offset().is_some_and(|durable| durable >= offset)
-            && !self.disk.aof.lacks_writes();
+        let own = self.disk.aof().durable_offset().is_some_and(|durable| durable >= offset)
+            && !self.disk.aof().lacks_writes();
         (usize::from(own), self.count_online(|replica| replica.on_disk_offset >= Some(offset)))
     }
 

@@ -29,7 +29,7 @@ impl LinkAttempt<'_> {
         replication.recorder.forget_files();
         // The replicas of this node have the removed part, too.
         replication.close_feeds(exclusive.proof());
-        replication.disk.aof.go_back_to(exclusive.proof(), offset)?;
+        replication.disk.aof().go_back_to(exclusive.proof(), offset)?;
         crate::transfer::forget_offsets(&mut exclusive, offset);
         Ok(())
     }

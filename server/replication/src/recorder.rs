@@ -183,7 +183,7 @@ impl Replication {
         let may_lack_data = restart.is_provisional && !restart.is_complete;
         self.data.begin_lineage(proof, restart.lineage, restart.is_provisional);
         if let Files::Dump { .. } = files {
-            self.disk.saves.set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
+            self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
         let mut target = self.target.lock();
         if !self.is_replica() {
@@ -250,7 +250,7 @@ impl Replication {
     fn has_data(&self) -> bool {
         !self.data.keyspace().is_empty()
             || self.data.indexes().is_any()
-            || self.disk.scripts.libraries.current().function_count() > 0
+            || self.disk.scripts().libraries.current().function_count() > 0
     }
 
     /// Whether clients have written since the start.
@@ -328,14 +328,14 @@ impl Replication {
         let settings = self.settings();
         let may_save = !settings.save.is_empty() || self.data.history().is_restored();
         if may_save && !settings.appendonly && self.keeps_record() {
-            self.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
+            self.disk.saves().schedule();
         }
     }
 
     /// Saves the dataset if there is an RDB file, which a full sync leaves also without save points.
     pub fn replace_dump_soon(&self) {
         if Path::new(&self.settings().dbfilename).exists() {
-            self.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
+            self.disk.saves().schedule();
         }
     }
 
@@ -368,7 +368,7 @@ impl Replication {
         });
         drop(no_exclusive);
         if let Some(file) = &mut *self.recorder.file.lock() {
-            let (settings, mark) = (self.settings(), &self.disk.aof.mark);
+            let (settings, mark) = (self.settings(), &self.disk.aof().mark);
             if let Some(record) = record.as_mut().filter(|record| record.is_intact) {
                 record.is_intact = mark.keep(&settings).is_ok();
             }
@@ -437,8 +437,8 @@ impl Replication {
                 || self.is_replica() && was_master && !self.recorder.is_complete(),
             is_intact: self.in_sync.is_intact.load(Ordering::Relaxed)
                 && self.syncs_without_exception()
-                && self.disk.aof.durable_offset().is_some(),
-            files_at: self.disk.saves.dump_point().filter(|_| !self.settings().appendonly),
+                && self.disk.aof().durable_offset().is_some(),
+            files_at: self.disk.saves().dump_point().filter(|_| !self.settings().appendonly),
             end: End::Open,
             rules: self.restart_rules(),
             empty_at,
@@ -447,7 +447,7 @@ impl Replication {
             is_cache: !has_persistent_replica && !self.settings().persists(),
             sync_file,
             is_unchanged: !self.settings().persists()
-                && self.data.changes() == self.disk.saves.changes_at_save.load(Ordering::Relaxed),
+                && self.data.changes() == self.disk.saves().changes_at_save(),
             masters,
             replicas,
             shares_password: self.shares_password.load(Ordering::Relaxed),

@@ -37,7 +37,7 @@ const SMALL_DATASET_BYTES: u64 = 32 << 20;
 impl Replication {
     /// Creates the file for the master's snapshot.
     fn create_received_file(&self) -> io::Result<TemporaryFile> {
-        let _claim = self.disk.snapshots.claim_files()?;
+        let _claim = self.disk.snapshots().claim_files()?;
         Ok(TemporaryFile::create(os::temporary_received()).map_err(FileFault::Open)?)
     }
 
@@ -48,7 +48,7 @@ impl Replication {
     fn keep_received_file(&self, file: TemporaryFile) -> io::Result<Option<File>> {
         let settings = self.settings();
         let replaced = File::open(&settings.dbfilename).ok();
-        let _claim = self.disk.snapshots.claim_files()?;
+        let _claim = self.disk.snapshots().claim_files()?;
         file.rename(Path::new(&settings.dbfilename))?;
         if settings.rdb_del_sync_files && !settings.persists() {
             log::notice(
@@ -56,7 +56,7 @@ impl Replication {
             );
             std::fs::remove_file(&settings.dbfilename)?;
         }
-        self.disk.saves.note_own_dump(&self.settings(), self.data.history());
+        self.disk.saves().note_own_dump(&self.settings(), self.data.history());
         self.recorder.note_sync_file(&settings);
         Ok(replaced)
     }
@@ -220,7 +220,7 @@ impl LinkAttempt<'_> {
         replication.data.loading().end_alone(exclusive.proof(), sole);
         // After a failure, the AOF keeps the old dataset.
         if !replication.data.is_incomplete() {
-            replication.disk.aof.resume(exclusive.proof());
+            replication.disk.aof().resume(exclusive.proof());
         }
         drop(exclusive);
         if let Some(Err(error)) = kept.map(|kept| kept.and_then(|_replaced| sync_folder(Path::new(".")))) {
@@ -235,8 +235,8 @@ impl LinkAttempt<'_> {
 
     /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, does not have the dialect of the folder.
     fn keep_dialect(&self, loaded: &Loaded) {
-        let (saves, settings) = (&self.replication.disk.saves, self.replication.settings());
-        let own = saves.dialect.get(&settings);
+        let (saves, settings) = (self.replication.disk.saves(), self.replication.settings());
+        let own = saves.dialect().get(&settings);
         // If this node has started without a file, it has taken the dialect of its master.
         let is_foreign = loaded.producer != own
             || !own.reads(loaded.written_in) && !persistence::Dialect::Redis72.reads(own);
@@ -245,7 +245,7 @@ impl LinkAttempt<'_> {
                 "MASTER <-> REPLICA sync: The RDB file will be saved again, for {}",
                 own.server()
             ));
-            saves.save_scheduled.store(true, Ordering::Relaxed);
+            saves.schedule();
         }
     }
 
@@ -255,8 +255,8 @@ impl LinkAttempt<'_> {
         let (replication, data) = (self.replication, &self.replication.data);
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
         let sole = data.loading().begin_alone(exclusive.proof());
-        replication.disk.aof.switch_off(exclusive.proof());
-        replication.disk.snapshots.cancel_save();
+        replication.disk.aof().switch_off(exclusive.proof());
+        replication.disk.snapshots().cancel_save();
         replication.close_feeds(exclusive.proof());
         data.forget_history(exclusive.proof());
         forget_offsets(exclusive, 0);
@@ -270,7 +270,7 @@ impl LinkAttempt<'_> {
     fn free_dataset(&self, sole: &SoleAccess<'_>, waits: bool) {
         let data = &self.replication.data;
         data.empty(sole);
-        self.replication.disk.scripts.libraries.replace(sole, LibrarySet::default());
+        self.replication.disk.scripts().libraries.replace(sole, LibrarySet::default());
         if waits {
             lazyfree::finish_and_purge(&self.replication.mailboxes);
         }
@@ -306,19 +306,19 @@ impl LinkAttempt<'_> {
         let read = if is_flushed { read } else { self.still_follows().and(read) };
         let result = match read {
             Ok((staged, mut loaded, leftover)) => {
-                replication.disk.aof.switch_off(exclusive.proof());
-                replication.disk.snapshots.cancel_save();
+                replication.disk.aof().switch_off(exclusive.proof());
+                replication.disk.snapshots().cancel_save();
                 log::notice("MASTER <-> REPLICA sync: Swapping active DB with loaded DB");
                 replication.data.swap_keys(exclusive.proof(), &staged.keyspace);
                 replication.data.restore().replace(loaded.restore_note.take());
                 replication.data.indexes().replace(loaded.indexes.clone());
                 replication.data.indexes().set_loaded_graphs(std::mem::take(&mut loaded.graphs));
                 self.keep_own_indexes(sync);
-                replication.disk.scripts.libraries.replace(&exclusive.proof().into(), staged.libraries);
+                replication.disk.scripts().libraries.replace(&exclusive.proof().into(), staged.libraries);
                 self.take_over_history(&mut exclusive, sync, &loaded);
                 log::notice("MASTER <-> REPLICA sync: Discarding old DB in background");
                 lazyfree::drop_keyspace(staged.keyspace);
-                replication.disk.aof.resume(exclusive.proof());
+                replication.disk.aof().resume(exclusive.proof());
                 Ok(leftover)
             }
             Err(error) => {

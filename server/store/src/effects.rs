@@ -41,6 +41,8 @@ pub struct Publication {
 }
 
 /// The effects of one command or transaction. Each thread reuses one value for all its commands.
+///
+/// The public fields are notes between the executor and a command. The commands for the log change only through methods.
 #[derive(Default)]
 pub struct Effects {
     /// The number of changes. Save points count them, and a command without changes is not logged.

@@ -2,14 +2,13 @@
 
 use crate::message::{Request, Response, text};
 use cluster::Cluster;
-use commands::exec::writes::{self, Refusal};
+use commands::{Refusal, check_writes};
 use config::Settings;
 use hyper::StatusCode;
 use node::{Cause, Server, Service, Stall, Stalls};
 use os::clock;
 use replication::{LinkState, Replication};
 use session::HoldOwner;
-use std::sync::atomic::Ordering::Relaxed;
 use store::Dataset;
 use threads::Loading;
 
@@ -76,7 +75,7 @@ pub fn healthz(server: &Server) -> Response {
     // SCRIPT KILL can end a slow script, and a restart would lose what is being saved.
     let is_excused = server.data.busy().is_any()
         || server.data.loading().get() != Loading::No
-        || server.disk.snapshots.is_writing_alone()
+        || server.disk.snapshots().is_writing_alone()
         || server.shutdown.is_asked();
     verdict(if is_excused { Ok(()) } else { check_stall(&server.stalls) })
 }
@@ -120,7 +119,7 @@ fn check_primary(server: &Server) -> Result<(), Obstacle> {
     {
         return Err(Obstacle::NoSlots);
     }
-    Ok(writes::check_now(server)?)
+    Ok(check_writes(server)?)
 }
 
 /// Fails if writes wait because this master is losing its role, or may have lost it.

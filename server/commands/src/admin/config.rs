@@ -162,10 +162,7 @@ fn config_resetstat(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.data.defrag().reset();
     cx.server.client_memory.reset_stats();
     cx.server.scripts.cache.evicted.store(0, Ordering::Relaxed);
-    let disk = &cx.server.disk;
-    for counter in [&disk.saves.saves, &disk.aof.rewrites, &disk.aof.delayed_syncs] {
-        counter.store(0, Ordering::Relaxed);
-    }
+    cx.server.disk.reset_stats();
     store::lazyfree::reset();
     cx.server.stats.peak_memory_bytes.store(os::memory::used_bytes(), Ordering::Relaxed);
     cx.reply.ok();

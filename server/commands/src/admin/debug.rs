@@ -420,7 +420,7 @@ fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if save {
         // In a transaction, the slots of earlier commands are still locked.
         cx.keys.unlock();
-        server.disk.snapshots.save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
+        server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
     }
     if flush {
         empty(cx);

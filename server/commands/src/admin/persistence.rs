@@ -2,14 +2,13 @@
 
 use crate::common::prelude::*;
 use session::Wait;
-use std::sync::atomic::Ordering;
 
 fn save(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    if cx.server.disk.saves.saving.load(Ordering::Acquire) {
+    if cx.server.disk.saves().is_saving() {
         return Err(ReplyError::fixed("ERR Background save already in progress"));
     }
     // `save` has logged the reason.
-    cx.server.disk.snapshots.save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
+    cx.server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
     cx.reply.ok();
     Ok(())
 }
@@ -22,8 +21,8 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let may_be_later = args.flag("SCHEDULE") || cx.in_transaction;
     args.finish()?;
-    let (server, is_rewriting) = (cx.server, cx.server.disk.aof.is_rewriting());
-    if server.disk.saves.saving.load(Ordering::Acquire) {
+    let (server, is_rewriting) = (cx.server, cx.server.disk.aof().is_rewriting());
+    if server.disk.saves().is_saving() {
         return Err(UNDER_WAY);
     }
     if is_rewriting && !may_be_later {
@@ -33,13 +32,13 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         ));
     }
     if is_rewriting || cx.in_transaction {
-        server.disk.saves.save_scheduled.store(true, Ordering::Relaxed);
+        server.disk.saves().schedule();
         cx.reply.simple("Background saving scheduled");
         return Ok(());
     }
-    let snapshots = &server.disk.snapshots;
+    let snapshots = server.disk.snapshots();
     let (taken, begins_later) = (snapshots.taken(), snapshots.is_busy());
-    if !server.disk.snapshots.start_save() {
+    if !server.disk.snapshots().start_save() {
         return Err(UNDER_WAY);
     }
     if begins_later {
@@ -52,9 +51,9 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn cancel_bgsave(cx: &mut Cx<'_>) -> HandlerResult {
     let disk = &cx.server.disk;
-    if disk.snapshots.withdraw_save() {
+    if disk.snapshots().withdraw_save() {
         cx.reply.simple("Background saving cancelled");
-    } else if disk.saves.save_scheduled.swap(false, Ordering::Relaxed) {
+    } else if disk.saves().unschedule() {
         cx.reply.simple("Scheduled background saving cancelled");
     } else {
         return Err(ReplyError::fixed("ERR Background saving is currently not in progress or scheduled"));
@@ -63,7 +62,7 @@ fn cancel_bgsave(cx: &mut Cx<'_>) -> HandlerResult {
 }
 
 fn bgrewriteaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    match cx.server.disk.aof.ask_for_rewrite(cx.in_transaction) {
+    match cx.server.disk.aof().ask_for_rewrite(cx.in_transaction) {
         disk::Rewrite::Started => cx.reply.simple("Background append only file rewriting started"),
         disk::Rewrite::Scheduled => cx.reply.simple("Background append only file rewriting scheduled"),
         disk::Rewrite::UnderWay => {

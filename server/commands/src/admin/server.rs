@@ -5,7 +5,6 @@ use crate::common::prelude::*;
 use config::{Access, bytes_of};
 use os::{SaveMode, ShutdownOptions, clock, identity};
 use session::Wait;
-use std::sync::atomic::Ordering;
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = crate::admin::info::info(cx, args.argv().tail(1).iter())?;
@@ -26,7 +25,7 @@ fn time(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn lastsave(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.reply.integer(cx.server.disk.saves.last_save_ms.load(Ordering::Relaxed) / 1000);
+    cx.reply.integer(cx.server.disk.saves().last_save_ms() / 1000);
     Ok(())
 }
 

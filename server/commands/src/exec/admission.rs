@@ -74,7 +74,7 @@ pub(super) fn admit(
             return Break(Outcome::Stalled);
         }
         session.close_after_reply();
-        let error = server.disk.saves.write_refusal(&batch.settings);
+        let error = server.disk.saves().write_refusal(&batch.settings);
         return Break(executor.refuse(session, Some(command), &error, out));
     }
     if checks::can_fail(batch, session, command) {

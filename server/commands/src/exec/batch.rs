@@ -126,7 +126,7 @@ impl Batch {
     fn update_conditions(&mut self, server: &Server) {
         let is_stale = !self.settings.replica_serve_stale_data && server.replication.is_link_down();
         self.conditions.set(Conditions::STALE, is_stale);
-        self.conditions.set(Conditions::DISK_FAILED, server.disk.saves.refuses_writes(&self.settings));
+        self.conditions.set(Conditions::DISK_FAILED, server.disk.saves().refuses_writes(&self.settings));
         self.update_pauses(server);
     }
 

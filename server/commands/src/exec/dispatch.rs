@@ -401,7 +401,7 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     if effects.dirty > 0 {
         // On a read-only replica, only PFCOUNT changes something: its cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
-            server.disk.aof.note_unlogged_write();
+            server.disk.aof().note_unlogged_write();
         }
         if server.data.indexes().is_any() {
             await_indexes(cx);

@@ -97,7 +97,7 @@ impl<'a> Loader<'a> {
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
         let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
         let write_base =
-            |file: &mut <Disk as Storage>::File| self.server.disk.snapshots.write_aof_base(self.sole, file);
+            |file: &mut <Disk as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
         let writer = AofWriter::open(Disk::new("."), self.names.clone(), found.manifest, None, write_base)?;
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
@@ -117,9 +117,9 @@ impl<'a> Loader<'a> {
             let doing = if had_increment { "Opening" } else { "Creating" };
             log::notice(&format!("{doing} AOF incr file {} on server start", increment.name));
         }
-        self.server.disk.aof.base_bytes.store(size, Ordering::Relaxed);
-        self.server.disk.aof.current_bytes.store(size, Ordering::Relaxed);
-        self.server.disk.aof.start(exclusive.proof(), writer).map(|()| (end, is_cut))
+        self.server.disk.aof().base_bytes.store(size, Ordering::Relaxed);
+        self.server.disk.aof().current_bytes.store(size, Ordering::Relaxed);
+        self.server.disk.aof().start(exclusive.proof(), writer).map(|()| (end, is_cut))
     }
 
     /// Loads one file. Returns its last seal.
@@ -326,7 +326,7 @@ fn check_failure(
 /// Loads the current AOF into the dataset, for DEBUG LOADAOF.
 pub fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> Result<(), LoadError> {
     let proof = ExclusiveProof::of(&exclusive);
-    server.disk.aof.finish(proof)?;
+    server.disk.aof().finish(proof)?;
     let sole = proof.into();
     let loader = Loader::new(server, &sole);
     let found = plan(&loader.storage, &loader.names)?;

@@ -28,7 +28,7 @@ impl Refusal {
     #[cold]
     pub fn error(self, server: &Server, batch: &Batch) -> ReplyError {
         match self {
-            Refusal::DiskFailed => server.disk.saves.write_refusal(&batch.settings),
+            Refusal::DiskFailed => server.disk.saves().write_refusal(&batch.settings),
             Refusal::TooFewReplicas => ReplyError::NO_REPLICAS,
             Refusal::ReadOnly => ReplyError::READ_ONLY,
         }

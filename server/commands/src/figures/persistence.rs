@@ -9,7 +9,7 @@ use threads::Loading;
 figures! {
     pub struct Persistence(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
-        let (saves, aof, progress) = (&server.disk.saves, &server.disk.aof, &server.disk.snapshots.progress);
+        let (saves, aof, progress) = (server.disk.saves(), server.disk.aof(), &server.disk.snapshots().progress);
         let (snapshot, restore) = (progress.now(), server.data.restore().state());
         let ((rdb_seconds, rdb_copied_bytes), (aof_seconds, aof_copied_bytes)) = (progress.last(false), progress.last(true));
     } {
@@ -29,16 +29,16 @@ figures! {
         /// Keys that the running snapshot has to write; 0 if there is none.
         current_save_keys_total: u64 = snapshot.keys_total => gauge("balas_snapshot_keys");
         /// Changes that are not in the RDB file.
-        rdb_changes_since_last_save: u64 = server.data.changes().saturating_sub(saves.changes_at_save.load(Relaxed))
+        rdb_changes_since_last_save: u64 = server.data.changes().saturating_sub(saves.changes_at_save())
             => gauge("redis_rdb_changes_since_last_save");
         /// Whether an RDB file or a full sync is being written.
-        rdb_bgsave_in_progress: bool = saves.saving.load(Relaxed) || server.replication.full_syncs().is_running()
+        rdb_bgsave_in_progress: bool = saves.is_saving() || server.replication.full_syncs().is_running()
             => gauge("redis_rdb_bgsave_in_progress");
         /// The Unix time of the last save.
-        rdb_last_save_time: i64 = saves.last_save_ms.load(Relaxed) / 1000
+        rdb_last_save_time: i64 = saves.last_save_ms() / 1000
             => gauge("redis_rdb_last_save_timestamp_seconds");
         /// 0 if the last save has failed.
-        rdb_last_bgsave_status: Status = Status::ok_or_err(saves.last_bgsave_ok.load(Relaxed))
+        rdb_last_bgsave_status: Status = Status::ok_or_err(saves.last_bgsave_ok())
             => gauge("redis_rdb_last_bgsave_status");
         /// The duration of the last save in the background, or -1.
         rdb_last_bgsave_time_sec: i64 = rdb_seconds => gauge("redis_rdb_last_bgsave_duration_sec");
@@ -46,13 +46,13 @@ figures! {
         rdb_current_bgsave_time_sec: i64 = if rdb_bgsave_in_progress { snapshot.seconds } else { -1 }
             => gauge("redis_rdb_current_bgsave_duration_sec");
         /// Saves since the start.
-        rdb_saves: u64 = saves.saves.load(Relaxed) => gauge("redis_rdb_saves_total");
+        rdb_saves: u64 = saves.saves() => gauge("redis_rdb_saves_total");
         /// The data that writers had to save for the last RDB file before they changed it.
         rdb_last_cow_size: u64 = rdb_copied_bytes => gauge("redis_rdb_last_cow_size_bytes");
         /// Keys of the last loaded file that had expired.
-        rdb_last_load_keys_expired: u64 = saves.loaded_expired.load(Relaxed) => gauge("redis_rdb_last_load_expired_keys");
+        rdb_last_load_keys_expired: u64 = saves.loaded_expired() => gauge("redis_rdb_last_load_expired_keys");
         /// Keys that were loaded from the last file.
-        rdb_last_load_keys_loaded: u64 = saves.loaded_keys.load(Relaxed) => gauge("redis_rdb_last_load_loaded_keys");
+        rdb_last_load_keys_loaded: u64 = saves.loaded_keys() => gauge("redis_rdb_last_load_loaded_keys");
         /// Whether the AOF is on.
         aof_enabled: bool = settings.appendonly => gauge("redis_aof_enabled");
         /// Whether the AOF is being rewritten.
@@ -71,7 +71,7 @@ figures! {
         aof_rewrites: u64 = aof.rewrites.load(Relaxed) => counter("balas_aof_rewrites_total");
         aof_rewrites_consecutive_failures: u64 = server.stats.failed_rewrites.load(Relaxed);
         /// 0 if the last write to the AOF has failed.
-        aof_last_write_status: Status = Status::ok_or_err(saves.aof_write_ok.load(Relaxed))
+        aof_last_write_status: Status = Status::ok_or_err(saves.aof_write_ok())
             => gauge("redis_aof_last_write_status");
         /// The data that writers had to save for the last rewrite before they changed it.
         aof_last_cow_size: u64 = aof_copied_bytes => gauge("redis_aof_last_cow_size_bytes");
@@ -92,7 +92,7 @@ figures! {
     }
 
     pub struct Aof(source: &Source<'_>) with {
-        let aof = &source.server.disk.aof;
+        let aof = source.server.disk.aof();
     } {
         /// The size of all files of the AOF.
         aof_current_size: u64 = aof.current_bytes.load(Relaxed) => gauge("redis_aof_current_size_bytes");
@@ -110,17 +110,17 @@ figures! {
 
     /// How much of the dataset has been loaded.
     pub struct Load(source: &Source<'_>) with {
-        let progress = &source.server.disk.saves.loading;
-        let (began_ms, loaded) = (progress.began_ms.load(Relaxed), progress.loaded_bytes.load(Relaxed));
+        let progress = source.server.disk.saves().loading();
+        let (began_ms, loaded) = (progress.began_ms(), progress.loaded_bytes());
         let elapsed_s = (source.now_ms - began_ms).max(0) as u64 / 1000;
     } {
         loading_start_time: i64 = began_ms / 1000;
         /// The size of the dataset that is being loaded. If it is unknown, this is one more than what has been loaded.
-        loading_total_bytes: u64 = match progress.total_bytes.load(Relaxed) {
+        loading_total_bytes: u64 = match progress.total_bytes() {
             0 => loaded + 1,
             total => total,
         } => gauge("balas_loading_size_bytes");
-        loading_rdb_used_mem: u64 = progress.used_memory_bytes.load(Relaxed);
+        loading_rdb_used_mem: u64 = progress.used_memory_bytes();
         /// The part of the dataset that has been loaded.
         loading_loaded_bytes: u64 = loaded => gauge("balas_loading_loaded_bytes");
         loading_loaded_perc: Decimal<2> = Decimal(loaded as f64 * 100.0 / loading_total_bytes as f64);

@@ -41,12 +41,12 @@ fn flushdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     flush(cx, args, 0..cx.settings.databases)?;
-    cx.server.disk.snapshots.cancel_save();
+    cx.server.disk.snapshots().cancel_save();
     cx.server.replication.all_flushed();
     let has_saved = !cx.settings.save.is_empty() && !cx.session.must_obey() && {
         // Without this, a restart would load the old data again.
         cx.keys.unlock();
-        cx.server.disk.snapshots.save(cx.proof()).is_ok()
+        cx.server.disk.snapshots().save(cx.proof()).is_ok()
     };
     cx.keys.effects.dirty = if has_saved { 0 } else { cx.keys.effects.dirty + 1 };
     Ok(())

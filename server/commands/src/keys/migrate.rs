@@ -29,7 +29,7 @@ const GUESSES: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valk
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let compress = cx.settings.rdb_compression;
-    let folder = &cx.server.disk.saves.dialect;
+    let folder = cx.server.disk.saves().dialect();
     let (own, fork) = (folder.get(cx.settings), folder.fork(cx.settings));
     let payload = cx.keys.get(args.key()?).map(|entry| {
         let value = entry.value();
@@ -240,7 +240,7 @@ impl<'a> Migration<'a> {
             Some(at_ms) => (at_ms.saturating_sub(cx.now_ms).max(1), false),
         };
         let feature = Feature::of(&entry.value());
-        let reader = target.reported.unwrap_or_else(|| cx.server.disk.saves.dialect.get(cx.settings));
+        let reader = target.reported.unwrap_or_else(|| cx.server.disk.saves().dialect().get(cx.settings));
         let dialect =
             form_for(target.dialect, feature.into_iter().collect()).safe_for(reader, &entry.value());
         if target.reported.is_none() {

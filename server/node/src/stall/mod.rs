@@ -159,7 +159,7 @@ impl Stalls {
 
     fn longest(&self) -> Option<Stall> {
         let of = |cause, since_ms: Option<i64>| since_ms.map(|since_ms| Stall { cause, since_ms });
-        let aof = &self.disk.aof;
+        let aof = self.disk.aof();
         let cause = if aof.cannot_acknowledge() { Cause::DiskFailed } else { Cause::Disk };
         let disk = of(cause, aof.stalled_since_ms());
         // Redis answers the bus while it loads.
@@ -175,11 +175,11 @@ impl Stalls {
 
     /// Returns a number that changes while work advances that blocks commands, but would not block Redis for as long.
     fn progress(&self) -> u64 {
-        let loaded_bytes = self.disk.saves.loading.loaded_bytes.load(Relaxed);
+        let loaded_bytes = self.disk.saves().loading().loaded_bytes();
         self.script_rounds
             .load(Relaxed)
             .wrapping_add(loaded_bytes)
-            .wrapping_add(self.disk.aof.switch_progress())
+            .wrapping_add(self.disk.aof().switch_progress())
     }
 
     /// Returns how long clients are served during a stall. `None` if silence would not help anybody.

@@ -97,7 +97,7 @@ impl IoThread {
         if let Some(offset) = self.worker.outbox.first_of_several_held()
             && timeout != Some(Duration::ZERO)
         {
-            self.worker.executor.server.disk.aof.pause_for_sync(offset);
+            self.worker.executor.server.disk.aof().pause_for_sync(offset);
         }
         self.mailbox.wait(|may_sleep| {
             self.poll.poll(events, if may_sleep { timeout } else { Some(Duration::ZERO) })?;
@@ -225,7 +225,8 @@ impl IoThread {
             for token in self.worker.outbox.take_held() {
                 self.flush(turn, token);
             }
-            if self.worker.outbox.has_held() && self.worker.outbox.await_disk(turn.server.disk.aof.replies())
+            if self.worker.outbox.has_held()
+                && self.worker.outbox.await_disk(turn.server.disk.aof().replies())
             {
                 return;
             }

@@ -29,7 +29,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use store::Commits;
 use write_log::ReplyGate;
 
@@ -194,7 +193,7 @@ impl Outbox {
                 shown_offset = shown_offset.max(conn.held_until());
             }
         }
-        if turn.server.disk.aof.replies().holds(shown_offset, clock::steady_ms) {
+        if turn.server.disk.aof().replies().holds(shown_offset, clock::steady_ms) {
             conn.hold_for_disk(shown_offset);
             self.awaits_log |= shown_offset > conn.session().last_write_offset();
         }
@@ -295,7 +294,9 @@ impl Outbox {
         conn.output_mut().append(&mut self.replies.bytes);
         match until {
             Until::EndOfBatch => self.deferred.push(conn.token()),
-            Until::OnDisk if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {
+            Until::OnDisk
+                if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) =>
+            {
                 self.held.push(conn.token());
                 self.held_from = self.held_from.min(conn.held_until());
                 self.held_until = self.held_until.max(conn.held_until());
@@ -368,7 +369,7 @@ impl Outbox {
         }
         let disk = &turn.server.disk;
         if conn.held_until() > 0 && awaits_disk(turn, conn) {
-            disk.aof.write_batch(&turn.batch.settings, &self.stats);
+            disk.aof().write_batch(&turn.batch.settings, &self.stats);
         }
         let phase = mem::replace(&mut self.phase, Phase::Closing);
         let allowance = self.allowance(turn, meter, conn);
@@ -384,7 +385,7 @@ impl Outbox {
         let has_log_grown =
             self.commits.take_needs_acks() && turn.server.replication.request_commit() || has_log_grown;
         if (mem::take(&mut self.awaits_log) || has_log_grown) && settings.appendonly {
-            disk.aof.write_batch(settings, &self.stats);
+            disk.aof().write_batch(settings, &self.stats);
         }
         if has_log_grown || !self.deferred.is_empty() {
             turn.feed_replicas(&self.stats);
@@ -446,11 +447,11 @@ impl Outbox {
 /// Whether a connection's output shows writes that are not in the AOF yet. If not, the output is released.
 fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
     let disk = &turn.server.disk;
-    if !disk.saves.aof_write_ok.load(Relaxed) {
+    if !disk.saves().aof_write_ok() {
         // Reads go on while the disk fails. Only replies to writes wait for it.
         conn.release_beyond(conn.session().last_write_offset());
     }
-    if !disk.aof.replies().is_shut(conn.held_until()) {
+    if !disk.aof().replies().is_shut(conn.held_until()) {
         conn.release_beyond(0);
     }
     conn.held_until() > 0

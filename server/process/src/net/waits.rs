@@ -207,7 +207,7 @@ impl<'s> WaitCheck<'s> {
             }
             Wait::Snapshot { taken } => {
                 // A save that has failed does not begin.
-                server.disk.snapshots.taken() > *taken || !server.disk.saves.saving.load(Relaxed)
+                server.disk.snapshots().taken() > *taken || !server.disk.saves().is_saving()
             }
             Wait::Unpaused => !server.data.are_writes_paused(),
             Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,

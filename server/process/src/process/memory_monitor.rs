@@ -10,8 +10,8 @@ use os::{log, memory};
 use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
 use store::Invalidations;
+use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Policy, Sample};
 use store::{Throttle, lazyfree};
 use threads::Loading;
 
@@ -122,9 +122,9 @@ impl MemoryMonitor<'_> {
                 + offered_bytes,
             bus_bytes: BUS.bytes(),
             lag_bytes,
-            snapshot_bytes: disk.snapshots.is_running().then(|| SNAPSHOT.bytes()),
+            snapshot_bytes: disk.snapshots().is_running().then(|| SNAPSHOT.bytes()),
             measured_bytes: None,
-            is_snapshot_given_up: disk.snapshots.is_given_up(),
+            is_snapshot_given_up: disk.snapshots().is_given_up(),
             is_snapshot_for_tools: self.server.replication.full_syncs().is_streaming_to_tools(),
             pass: self.pass,
             is_written: self.is_written,
@@ -153,7 +153,7 @@ impl MemoryMonitor<'_> {
             ));
         }
         if let Some(limit_bytes) = plan.snapshot_limit_bytes.filter(|_| plan.gives_up_snapshot) {
-            server.disk.snapshots.give_up(limit_bytes);
+            server.disk.snapshots().give_up(limit_bytes);
         }
         if let Some(limit_bytes) = plan.lag_limit_bytes {
             let mut stricter = settings.clone();
@@ -229,7 +229,7 @@ impl MemoryMonitor<'_> {
     /// Returns [`Sample::measured_bytes`].
     fn measure_snapshot_if_due(&mut self) -> Option<u64> {
         let began = Some(clock::monotonic()).filter(|&now| now >= self.measure_at)?;
-        let measured_bytes = self.server.disk.snapshots.measure();
+        let measured_bytes = self.server.disk.snapshots().measure();
         self.measure_at = began + (began.elapsed() * MEASURING_REST_FACTOR).min(IDLE_READING_INTERVAL);
         Some(measured_bytes)
     }

@@ -100,7 +100,7 @@ impl Attempt<'_> {
 
     /// Rewrites an AOF that lacks the writes of a replica's own clients, for at most `shutdown-timeout`.
     fn store_unlogged_writes(&self) {
-        let (server, aof) = (self.server, &self.server.disk.aof);
+        let (server, aof) = (self.server, self.server.disk.aof());
         if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy().is_any() {
             return;
         }
@@ -117,7 +117,7 @@ impl Attempt<'_> {
 
     /// Gives the first rewrite of the AOF a moment to end, because it prevents the shutdown. Each full sync starts one.
     fn wait_for_first_aof_base(&self) {
-        wait_while(clock::steady_ms() + FIRST_AOF_BASE_MS, || self.server.disk.aof.writes_first_base());
+        wait_while(clock::steady_ms() + FIRST_AOF_BASE_MS, || self.server.disk.aof().writes_first_base());
     }
 
     /// Redis checks for signals periodically, which DEBUG PAUSE-CRON prevents. Waits until it is over. Returns
@@ -269,27 +269,27 @@ impl Attempt<'_> {
     fn write_to_disk(&self, proof: ExclusiveProof<'_>) -> Result<bool, String> {
         let has_aof = self.server.settings().appendonly;
         let mut is_saved =
-            if has_aof { self.server.disk.aof.durable_offset().is_some() } else { self.saves_snapshot() };
-        if has_aof && self.server.disk.aof.writes_first_base() {
+            if has_aof { self.server.disk.aof().durable_offset().is_some() } else { self.saves_snapshot() };
+        if has_aof && self.server.disk.aof().writes_first_base() {
             if !self.how.force {
                 supervised::notify("STATUS=Writing initial AOF, can't exit.\n");
                 return Err("Writing initial AOF, can't exit.".into());
             }
             log::warning("Writing initial AOF. Exit anyway.");
         }
-        if self.server.disk.aof.is_open() {
+        if self.server.disk.aof().is_open() {
             log::notice("Calling fsync() on the AOF file.");
         }
         // An error does not prevent the shutdown: another attempt would fail, too, and the disk may be the reason for
         // the shutdown.
-        if let Err(error) = self.server.disk.aof.finish_for_good(proof) {
+        if let Err(error) = self.server.disk.aof().finish_for_good(proof) {
             log::warning(&format!("Error writing the append only file at exit: {error}."));
             is_saved = false;
         }
         if self.saves_snapshot() {
             log::notice("Saving the final RDB snapshot before exiting.");
             supervised::notify("STATUS=Saving the final RDB snapshot\n");
-            if self.server.disk.snapshots.save(proof).is_err() {
+            if self.server.disk.snapshots().save(proof).is_err() {
                 if !self.how.force {
                     supervised::notify("STATUS=Error trying to save the DB, can't exit.\n");
                     return Err("Error trying to save the DB, can't exit.".into());
@@ -307,8 +307,8 @@ impl Attempt<'_> {
     }
 
     fn finish(&self) {
-        self.server.disk.snapshots.end();
-        self.server.disk.aof.end();
+        self.server.disk.snapshots().end();
+        self.server.disk.aof().end();
         let settings = self.server.settings();
         if let Some(path) = super::pidfile::path(&settings) {
             log::notice("Removing the pid file.");

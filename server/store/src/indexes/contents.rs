@@ -41,7 +41,7 @@ pub struct Contents {
     merge_shares: Shares,
     graph_shares: Shares,
     pub(crate) queue: Mutex<Queue>,
-    pub journal: Journal,
+    pub(crate) journal: Journal,
     readers: Mutex<Readers>,
     /// The figures of `index`, for threads that must not wait for its lock.
     documents: AtomicUsize,
@@ -69,6 +69,8 @@ impl Readers {
 }
 
 impl Contents {
+    session::reader!(journal: &Journal);
+
     pub(super) fn new(definition: Arc<Definition>) -> Contents {
         Contents {
             index: Mutex::new(Arc::new(Index::new(definition.clone(), os::random::seed()))),

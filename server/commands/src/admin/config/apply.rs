@@ -105,7 +105,7 @@ fn perform(
         }
         Reaction::ChangeDirectory if !moves => {}
         Reaction::ChangeDirectory => {
-            change_directory(proof, &server.disk.aof, server.cluster.as_deref(), old, new)
+            change_directory(proof, server.disk.aof(), server.cluster.as_deref(), old, new)
                 .map_err(|error| failure("dir", strerror(&error)))?
         }
         Reaction::RaiseOpenFiles => raise_open_files(old, new)?,
@@ -122,8 +122,8 @@ fn perform(
         })?,
         Reaction::TrackLatency => server.stats.track_times(new.latency_tracking),
         Reaction::CountGoodReplicas => server.replication.count_good(),
-        Reaction::SwitchAof => switch_aof(proof, &server.disk.aof, old.appendonly && !moves, new)?,
-        Reaction::ChangeFsync => server.disk.aof.fsync_changed(proof, old.appendfsync),
+        Reaction::SwitchAof => switch_aof(proof, server.disk.aof(), old.appendonly && !moves, new)?,
+        Reaction::ChangeFsync => server.disk.aof().fsync_changed(proof, old.appendfsync),
         Reaction::ReviewCommits => server.replication.reconfigure_commits(proof),
         Reaction::ResizeBacklog => server.data.log().set_backlog_bytes(new.repl_backlog_bytes),
         Reaction::SetDefaultPassword => {
