@@ -139,10 +139,8 @@ impl Searches {
         if !self.has_other_masters() {
             self.purge_here(index, why)?;
             return self.write_for(index, || {
-                Ok(Catalog::of_edits(
-                    self.data.indexes().current().catalog.dropping(name),
-                    self.next_version(),
-                ))
+                let edits = self.data.indexes().current().catalog.dropping(name);
+                Ok(Catalog::of_edits(edits, self.next_version()))
             });
         }
         // Each node deletes by its own definition, and any of them may have missed a change.

@@ -312,12 +312,9 @@ impl Session {
         self.resp = resp;
     }
 
-    pub fn set_lib_name(&mut self, name: String) {
-        self.lib_name = name;
-    }
-
-    pub fn set_lib_version(&mut self, version: String) {
-        self.lib_version = version;
+    /// CLIENT SETINFO, with `lib-name` or `lib-ver`.
+    pub fn set_info(&mut self, attribute: &str, value: String) {
+        *(if attribute == "lib-name" { &mut self.lib_name } else { &mut self.lib_version }) = value;
     }
 
     /// Begins or continues the handshake of a replica.

@@ -49,8 +49,8 @@ pub struct Effects {
     pub dirty: u64,
     /// The changes of the running command that have not been recorded yet.
     pub(crate) writes: Vec<WriteAccess>,
-    pub hits: u64,
-    pub misses: u64,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
     pub expired: u64,
     /// The size of the commands that were appended to the log.
     pub appended_bytes: usize,
@@ -102,6 +102,23 @@ impl Effects {
         (self.dirty, self.hits, self.misses, self.expired, self.appended_bytes) = (0, 0, 0, 0, 0);
         self.logged = logged;
         self.rewritten = false;
+    }
+
+    #[inline]
+    pub fn add_to_stats(&self, stats: &stats::ThreadStats) {
+        let &Effects { dirty, hits, misses, expired, .. } = self;
+        if dirty > 0 {
+            stats.changes.add(dirty);
+        }
+        if hits + misses > 0 {
+            stats.hits.add(hits);
+            stats.misses.add(misses);
+        }
+        if expired > 0 {
+            stats.expired.add(expired);
+            // Freeing a large value takes long, even in a command that is timed together with others.
+            os::clock::note_wait();
+        }
     }
 
     /// Frees the room that large commands have needed.

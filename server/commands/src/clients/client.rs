@@ -58,12 +58,7 @@ fn client_setinfo(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let text = format!("ERR {field} cannot contain spaces, newlines or special characters.");
         return Err(ReplyError::new(text));
     }
-    let value = String::from_utf8_lossy(value).into_owned();
-    if field == "lib-name" {
-        cx.session.set_lib_name(value)
-    } else {
-        cx.session.set_lib_version(value)
-    }
+    cx.session.set_info(field, String::from_utf8_lossy(value).into_owned());
     cx.reply.ok();
     Ok(())
 }

@@ -139,11 +139,8 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
         Some(cluster) => cluster.with(|machine, bus| machine.publish(bus, channel, message, is_shard)),
         None if goes_to_replicas(cx) => {
             let name: &[u8] = if is_shard { b"SPUBLISH" } else { b"PUBLISH" };
-            cx.keys.effects.also_for_replicas(
-                cx.server.data.log(),
-                cx.session.db(),
-                &[name, channel, message],
-            );
+            let log = cx.server.data.log();
+            cx.keys.effects.also_for_replicas(log, cx.session.db(), &[name, channel, message]);
         }
         None => {}
     }

@@ -318,7 +318,7 @@ impl Executor {
             }
             outcome
         };
-        add_to_stats(&self.stats, &self.effects);
+        self.effects.add_to_stats(&self.stats);
         outcome
     }
 
@@ -347,7 +347,7 @@ impl Executor {
         keys.effects.ready.push_back((db, key));
         let (server, stats, timer) = (&self.server, &self.stats, &mut self.timer);
         serve(ServeContext { server, batch, stats, timer }, keys);
-        add_to_stats(&self.stats, &self.effects);
+        self.effects.add_to_stats(&self.stats);
     }
 }
 
@@ -406,23 +406,6 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         if server.data.indexes().is_any() {
             await_indexes(cx);
         }
-    }
-}
-
-#[inline]
-fn add_to_stats(stats: &ThreadStats, effects: &Effects) {
-    let &Effects { dirty, hits, misses, expired, .. } = effects;
-    if dirty > 0 {
-        stats.changes.add(dirty);
-    }
-    if hits + misses > 0 {
-        stats.hits.add(hits);
-        stats.misses.add(misses);
-    }
-    if expired > 0 {
-        stats.expired.add(expired);
-        // Freeing a large value takes long, even in a command that is timed together with others.
-        clock::note_wait();
     }
 }
 

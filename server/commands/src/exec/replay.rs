@@ -252,10 +252,8 @@ impl<'a> Loader<'a> {
                 let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
-            session
-                .take_failures(0)
-                .iter()
-                .try_for_each(|failure| check_failure(failure, argv, file, start))?;
+            let failures = session.take_failures(0);
+            failures.iter().try_for_each(|failure| check_failure(failure, argv, file, start))?;
         }
     }
 

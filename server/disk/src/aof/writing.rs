@@ -154,9 +154,7 @@ impl Aof {
                 Step::More => {}
                 Step::Busy => std::thread::sleep(PACE),
                 Step::Failed => std::thread::sleep(RETRY),
-                Step::Nothing if !self.config.settings().appendonly => {
-                    self.write_bell.wait(Duration::MAX)
-                }
+                Step::Nothing if !self.config.settings().appendonly => self.write_bell.wait(Duration::MAX),
                 Step::Done | Step::Nothing => self.write_bell.wait(IDLE),
             }
         }
@@ -211,12 +209,8 @@ impl Aof {
     /// Waits until the file has the log up to its present end, and optionally syncs it. Does nothing without an AOF.
     pub fn catch_up(&self, must_sync: bool) -> io::Result<()> {
         let end = self.data.log().end();
-        while self
-            .core
-            .lock()
-            .as_ref()
-            .is_some_and(|core| core.written_offset < end.min(self.data.log().end()))
-        {
+        let is_behind = |core: &Core| core.written_offset < end.min(self.data.log().end());
+        while self.core.lock().as_ref().is_some_and(is_behind) {
             if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
                 return Err(io::Error::other(WRITE_FAILED));
             }

@@ -306,10 +306,8 @@ impl Disk {
 
     /// Loads an RDB file into a new dataset. Also returns the bytes that were read after its end.
     pub fn load_staged(&self, source: impl Read) -> Result<(Staged, Loaded, Vec<u8>), LoadError> {
-        let keyspace = Keyspace::with_partitions(
-            self.config.settings_shared().databases,
-            self.data.keyspace().partitions(),
-        );
+        let databases = self.config.settings().databases;
+        let keyspace = Keyspace::with_partitions(databases, self.data.keyspace().partitions());
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =

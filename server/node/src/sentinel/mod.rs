@@ -102,17 +102,8 @@ impl Sentinel {
         };
         let thread_end = Mutex::new(Some(thread_end));
         let (core, inbox) = (Mutex::new(core), Inbox { inputs, waker: Default::default() });
-        Ok(Sentinel {
-            data,
-            config: shared.config.clone(),
-            acl,
-            tls,
-            file,
-            core,
-            lookup_ended: Condvar::new(),
-            inbox,
-            thread_end,
-        })
+        let config = shared.config.clone();
+        Ok(Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
     }
 
     /// Carries out the first actions, and returns those that concern sockets.

@@ -73,12 +73,8 @@ impl IoThread {
                 let server = turn.server;
                 let ticket = server.data.commits().ticket_for_all(server.data.log());
                 self.push_to_output(turn, client, ticket, |session, output| {
-                    store::give_invalidation(
-                        &server.mailboxes,
-                        session,
-                        &invalidation,
-                        output.for_appending(),
-                    )
+                    let out = output.for_appending();
+                    store::give_invalidation(&server.mailboxes, session, &invalidation, out)
                 });
                 self.keep_receipts(ticket, invalidation.receipts, receipts);
             }
