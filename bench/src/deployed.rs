@@ -28,7 +28,7 @@ pub(crate) struct Case {
 
 impl Case {
     /// Returns the last arguments of redis-benchmark.
-    pub fn arguments(&self, pipeline: u32, requests: u64) -> Vec<String> {
+    pub(crate) fn arguments(&self, pipeline: u32, requests: u64) -> Vec<String> {
         let options = format!("-a {PASSWORD} -P {pipeline} -n {requests} -r {}", self.keys);
         let words = options.split(' ').chain(self.command.iter().copied());
         words.map(|word| word.replace(VALUE, &"x".repeat(VALUE_BYTES))).collect()
@@ -90,7 +90,7 @@ impl Shard {
     }
 
     /// Starts a shard that may use all cores. Its replica has one IO thread.
-    pub fn with_io_threads(program: &Path, threads: &str) -> Result<Shard, BenchError> {
+    pub(crate) fn with_io_threads(program: &Path, threads: &str) -> Result<Shard, BenchError> {
         let setup = Setup { is_pinned: false, ..Setup::with(SETTINGS) };
         Shard::start_with(program, setup, &format!("--io-threads {threads}"))
     }
@@ -105,7 +105,7 @@ impl Shard {
         Ok(Shard { master, replica })
     }
 
-    pub fn wait_for_replica(&self) -> Result<(), BenchError> {
+    pub(crate) fn wait_for_replica(&self) -> Result<(), BenchError> {
         let written = offset(&self.master)?;
         wait("the replica to have all writes", || offset(&self.replica).is_ok_and(|read| read >= written))
     }

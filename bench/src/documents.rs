@@ -19,12 +19,12 @@ fn order(number: u64, items: u64) -> String {
 }
 
 /// Stores a document of about `kilobytes` at the key `<kilobytes>kb:<number>`.
-pub fn store(s: &mut Script<'_>, kilobytes: u64, number: u64) -> Result<(), BenchError> {
+pub(crate) fn store(s: &mut Script<'_>, kilobytes: u64, number: u64) -> Result<(), BenchError> {
     s.send(&["JSON.SET", &format!("{kilobytes}kb:{number}"), "$", &order(number, kilobytes * 11)])
 }
 
 /// Stores a document with a vector of 768 floats.
-pub fn store_embedding(s: &mut Script<'_>, number: u64) -> Result<(), BenchError> {
+pub(crate) fn store_embedding(s: &mut Script<'_>, number: u64) -> Result<(), BenchError> {
     let floats: Vec<_> = (0..768).map(|_| f64::from(s.rng.f32()).to_string()).collect();
     let document = format!(r#"{{"id":{number},"vector":[{}]}}"#, floats.join(","));
     s.send(&["JSON.SET", &format!("embedding:{number}"), "$", &document])

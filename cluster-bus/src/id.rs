@@ -85,7 +85,7 @@ impl fmt::Debug for Epoch {
 }
 
 /// The length of the IP field in messages, including the NUL at the end.
-pub const IP_FIELD_LEN: usize = 46;
+pub(crate) const IP_FIELD_LEN: usize = 46;
 
 /// The IP address that a node announces, or a host name, as text of at most 45 bytes. It is `Copy`, because each
 /// heartbeat contains several.

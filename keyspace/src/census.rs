@@ -109,7 +109,7 @@ impl Default for Hidden {
 }
 
 impl Hidden {
-    pub fn set(&self, slots: impl Iterator<Item = Slot>) {
+    pub(crate) fn set(&self, slots: impl Iterator<Item = Slot>) {
         let mut words = [0_u64; SLOT_COUNT / 64];
         slots.for_each(|slot| words[slot.index() / 64] |= 1 << (slot.index() % 64));
         self.words.iter().zip(words).for_each(|(known, word)| known.store(word, Relaxed));
@@ -117,12 +117,12 @@ impl Hidden {
     }
 
     #[inline]
-    pub fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         self.is_any.load(Relaxed)
     }
 
     #[inline]
-    pub fn contains(&self, slot: Slot) -> bool {
+    pub(crate) fn contains(&self, slot: Slot) -> bool {
         self.is_any() && self.words[slot.index() / 64].load(Relaxed) & 1 << (slot.index() % 64) != 0
     }
 
@@ -214,12 +214,12 @@ pub(crate) struct FirstExpiries {
 }
 
 impl FirstExpiries {
-    pub fn new(partitions: Partitions) -> FirstExpiries {
+    pub(crate) fn new(partitions: Partitions) -> FirstExpiries {
         FirstExpiries { partitions, times_ms: OnceLock::new() }
     }
 
     /// Requires: the slot is locked.
-    pub fn set(&self, slot: Slot, first_ms: Option<i64>) {
+    pub(crate) fn set(&self, slot: Slot, first_ms: Option<i64>) {
         let allocate = || (0..self.partitions.count()).map(|_| AtomicI64::new(i64::MAX)).collect();
         let known = &self.times_ms.get_or_init(allocate)[self.partitions.index(slot)];
         let first_ms = first_ms.unwrap_or(i64::MAX);
@@ -230,7 +230,7 @@ impl FirstExpiries {
     }
 
     /// Returns the slots whose time is before `now_ms`, with this time.
-    pub fn before(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
+    pub(crate) fn before(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
         let times = self.times_ms.get().into_iter().flatten().map(|first_ms| first_ms.load(Relaxed)).zip(0..);
         times
             .filter(move |&(ms, _)| ms < now_ms)

@@ -8,43 +8,51 @@ use std::ops::RangeInclusive;
 pub type Args<'a> = &'a [&'a [u8]];
 
 /// The arguments that have not been read. `option` names the place in an error.
-pub struct Cursor<'a>(pub Args<'a>);
+pub(crate) struct Cursor<'a>(pub Args<'a>);
 
 impl<'a> Cursor<'a> {
-    pub fn next(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn next(&mut self) -> Option<&'a [u8]> {
         self.0.split_off_first().copied()
     }
 
     /// Reads the next argument if it is `word`, in any case.
-    pub fn flag(&mut self, word: &str) -> bool {
+    pub(crate) fn flag(&mut self, word: &str) -> bool {
         self.0.first().is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes())) && self.next().is_some()
     }
 
-    pub fn value(&mut self, option: &'static str) -> Result<&'a [u8], Error> {
+    pub(crate) fn value(&mut self, option: &'static str) -> Result<&'a [u8], Error> {
         self.next().ok_or(Error::MissingArgument(option))
     }
 
-    pub fn count(&mut self, option: &'static str) -> Result<usize, Error> {
+    pub(crate) fn count(&mut self, option: &'static str) -> Result<usize, Error> {
         self.count_in(option, 0..=usize::MAX)
     }
 
-    pub fn count_in(&mut self, option: &'static str, range: RangeInclusive<usize>) -> Result<usize, Error> {
+    pub(crate) fn count_in(
+        &mut self,
+        option: &'static str,
+        range: RangeInclusive<usize>,
+    ) -> Result<usize, Error> {
         let number = parse_i64(self.value(option)?).ok_or(Error::WrongArgument(option))?;
         usize::try_from(number).ok().filter(|count| range.contains(count)).ok_or(Error::OutOfBounds(option))
     }
 
-    pub fn number_in(&mut self, option: &'static str, range: RangeInclusive<f64>) -> Result<f64, Error> {
+    pub(crate) fn number_in(
+        &mut self,
+        option: &'static str,
+        range: RangeInclusive<f64>,
+    ) -> Result<f64, Error> {
         let number = parse_double(self.value(option)?).ok_or(Error::WrongArgument(option))?;
         if range.contains(&number) { Ok(number) } else { Err(Error::OutOfBounds(option)) }
     }
 
     /// Reads a count and as many arguments.
-    pub fn list(&mut self, option: &'static str) -> Result<Args<'a>, Error> {
+    pub(crate) fn list(&mut self, option: &'static str) -> Result<Args<'a>, Error> {
         let count = self.count(option)?;
         self.0.split_off(..count).ok_or(Error::MissingArgument(option))
     }
 
-    pub fn one_of<T: Copy>(
+    pub(crate) fn one_of<T: Copy>(
         &mut self,
         option: &'static str,
         choices: &[T],
@@ -56,17 +64,17 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the value of an option of which only one value is implemented.
-    pub fn only(&mut self, option: &'static str, supported: &str) -> Result<(), Error> {
+    pub(crate) fn only(&mut self, option: &'static str, supported: &str) -> Result<(), Error> {
         if self.flag(supported) { Ok(()) } else { Err(unsupported(option, self.value(option)?)) }
     }
 }
 
 /// Returns an argument in upper case, or nothing if it is too long to be a keyword.
-pub fn keyword(argument: &[u8]) -> String {
+pub(crate) fn keyword(argument: &[u8]) -> String {
     if argument.len() > 32 { String::new() } else { String::from_utf8_lossy(argument).to_ascii_uppercase() }
 }
 
 /// Returns the error for a value of an option that is not implemented.
-pub fn unsupported(option: &str, value: &[u8]) -> Error {
+pub(crate) fn unsupported(option: &str, value: &[u8]) -> Error {
     Error::Unsupported((&[option.as_bytes(), b" ", &value[..value.len().min(64)]].concat()).into())
 }

@@ -7,7 +7,7 @@ use crate::slab::ones;
 const SPARSENESS: usize = 512;
 
 #[derive(Clone)]
-pub enum DocSet {
+pub(crate) enum DocSet {
     /// Sorted and distinct.
     List(Vec<DocId>),
     Bitmap(Vec<u64>),
@@ -29,7 +29,7 @@ impl FromIterator<DocId> for DocSet {
 }
 
 #[inline]
-pub fn set_bit(words: &mut [u64], doc: DocId) {
+pub(crate) fn set_bit(words: &mut [u64], doc: DocId) {
     words[doc as usize / 64] |= 1 << (doc % 64);
 }
 
@@ -39,7 +39,7 @@ fn count_ones(words: &[u64]) -> usize {
 }
 
 impl DocSet {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             DocSet::List(docs) => docs.len(),
             DocSet::Bitmap(words) => count_ones(words),
@@ -47,14 +47,14 @@ impl DocSet {
     }
 
     /// Returns the number of steps that an operation on the whole set takes.
-    pub fn work(&self) -> usize {
+    pub(crate) fn work(&self) -> usize {
         match self {
             DocSet::List(docs) => docs.len(),
             DocSet::Bitmap(words) => words.len(),
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             DocSet::List(docs) => docs.capacity() * size_of::<DocId>(),
             DocSet::Bitmap(words) => words.capacity() * size_of::<u64>(),
@@ -62,7 +62,7 @@ impl DocSet {
     }
 
     #[inline]
-    pub fn contains(&self, doc: DocId) -> bool {
+    pub(crate) fn contains(&self, doc: DocId) -> bool {
         match self {
             DocSet::List(docs) => docs.binary_search(&doc).is_ok(),
             DocSet::Bitmap(words) => {
@@ -71,7 +71,7 @@ impl DocSet {
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = DocId> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = DocId> {
         let (docs, words): (&[DocId], &[u64]) = match self {
             DocSet::List(docs) => (docs, &[]),
             DocSet::Bitmap(words) => (&[], words),
@@ -82,7 +82,7 @@ impl DocSet {
     }
 
     /// Visits the documents in order, about `len` at a time.
-    pub fn try_chunks<E>(
+    pub(crate) fn try_chunks<E>(
         &self,
         len: usize,
         mut visit: impl FnMut(&[DocId]) -> Result<(), E>,
@@ -103,7 +103,7 @@ impl DocSet {
     }
 
     /// Adds or removes a document.
-    pub fn set(&mut self, doc: DocId, is_member: bool) {
+    pub(crate) fn set(&mut self, doc: DocId, is_member: bool) {
         if self.contains(doc) == is_member {
             return;
         }
@@ -119,7 +119,7 @@ impl DocSet {
         }
     }
 
-    pub fn intersection(self, other: &DocSet) -> DocSet {
+    pub(crate) fn intersection(self, other: &DocSet) -> DocSet {
         match (self, other) {
             (DocSet::List(mut docs), _) => {
                 docs.retain(|&doc| other.contains(doc));
@@ -134,7 +134,7 @@ impl DocSet {
         }
     }
 
-    pub fn difference(mut self, other: &DocSet) -> DocSet {
+    pub(crate) fn difference(mut self, other: &DocSet) -> DocSet {
         match (&mut self, other) {
             (DocSet::List(docs), _) => docs.retain(|&doc| !other.contains(doc)),
             (DocSet::Bitmap(words), DocSet::Bitmap(others)) => {
@@ -146,7 +146,7 @@ impl DocSet {
     }
 
     /// Turns a bitmap with few documents into a list.
-    pub fn compact(self) -> DocSet {
+    pub(crate) fn compact(self) -> DocSet {
         match &self {
             DocSet::Bitmap(words) if self.len() * SPARSENESS < words.len() * 64 => {
                 DocSet::List(self.iter().collect())
@@ -157,7 +157,7 @@ impl DocSet {
 }
 
 /// Collects documents in any order.
-pub struct Union {
+pub(crate) struct Union {
     /// All documents are below this number.
     end: usize,
     list: Vec<DocId>,
@@ -166,18 +166,18 @@ pub struct Union {
 }
 
 impl Union {
-    pub fn new(end: usize) -> Union {
+    pub(crate) fn new(end: usize) -> Union {
         Union { end, list: Vec::new(), words: Vec::new() }
     }
 
     /// Prepares for so many further documents.
-    pub fn reserve(&mut self, count: usize) {
+    pub(crate) fn reserve(&mut self, count: usize) {
         if (self.list.len() + count).saturating_sub(16) * SPARSENESS > self.end {
             self.bitmap();
         }
     }
 
-    pub fn bitmap(&mut self) -> &mut [u64] {
+    pub(crate) fn bitmap(&mut self) -> &mut [u64] {
         if self.words.is_empty() {
             self.words = vec![0; self.end.div_ceil(64)];
             self.list.drain(..).for_each(|doc| set_bit(&mut self.words, doc));
@@ -186,26 +186,26 @@ impl Union {
     }
 
     #[inline]
-    pub fn add(&mut self, doc: DocId) {
+    pub(crate) fn add(&mut self, doc: DocId) {
         match self.words.get_mut(doc as usize / 64) {
             Some(word) => *word |= 1 << (doc % 64),
             None => self.list.push(doc),
         }
     }
 
-    pub fn add_set(&mut self, set: &DocSet) {
+    pub(crate) fn add_set(&mut self, set: &DocSet) {
         match set {
             DocSet::List(docs) => self.extend(docs.iter().copied()),
             DocSet::Bitmap(words) => self.bitmap().iter_mut().zip(words).for_each(|(own, word)| *own |= word),
         }
     }
 
-    pub fn extend(&mut self, docs: impl Iterator<Item = DocId>) {
+    pub(crate) fn extend(&mut self, docs: impl Iterator<Item = DocId>) {
         docs.for_each(|doc| self.add(doc));
         self.reserve(0);
     }
 
-    pub fn finish(self) -> DocSet {
+    pub(crate) fn finish(self) -> DocSet {
         debug_assert!(self.words.is_empty() || self.list.is_empty(), "a document is beyond the end");
         if self.words.is_empty() { DocSet::from_iter(self.list) } else { DocSet::Bitmap(self.words) }
     }

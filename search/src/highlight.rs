@@ -16,7 +16,7 @@ const WORD_BYTES: usize = 6;
 const FRAGMENT_GAP: usize = 8;
 
 #[derive(Clone, Debug)]
-pub struct Markup {
+pub(crate) struct Markup {
     highlighted: TextFields,
     tags: [Vec<u8>; 2],
     summarized: TextFields,
@@ -29,7 +29,7 @@ pub struct Markup {
 
 /// The words of a query that are not negated, each with the number of its clause.
 #[derive(Default)]
-pub struct Sought<'a> {
+pub(crate) struct Sought<'a> {
     language: Language,
     words: BTreeMap<&'a [u8], usize>,
     stems: BTreeMap<&'a [u8], usize>,
@@ -47,7 +47,7 @@ struct Mark {
 }
 
 impl<'a> Sought<'a> {
-    pub fn new(root: &'a Node, language: Language) -> Sought<'a> {
+    pub(crate) fn new(root: &'a Node, language: Language) -> Sought<'a> {
         let mut sought = Sought { language, ..Sought::default() };
         sought.add(root);
         sought
@@ -76,7 +76,7 @@ impl<'a> Sought<'a> {
         }
     }
 
-    pub fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
+    pub(crate) fn clause_of(&self, word: &[u8], is_stemmed: bool, is_phonetic: bool) -> Option<usize> {
         let is_stemmed = is_stemmed && !self.stems.is_empty() && word.len() >= MIN_STEMMED_BYTES;
         if let Some(&clause) = self.words.get(word) {
             return Some(clause);
@@ -104,7 +104,7 @@ fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Text
 }
 
 impl Markup {
-    pub fn new(definition: &Definition) -> Markup {
+    pub(crate) fn new(definition: &Definition) -> Markup {
         Markup {
             highlighted: 0,
             tags: [b"<b>".to_vec(), b"</b>".to_vec()],
@@ -117,7 +117,11 @@ impl Markup {
         }
     }
 
-    pub fn parse_highlight(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    pub(crate) fn parse_highlight(
+        &mut self,
+        definition: &Definition,
+        cursor: &mut Cursor<'_>,
+    ) -> Result<(), Error> {
         self.highlighted |= parse_fields(definition, cursor)?;
         if cursor.flag("TAGS") {
             self.tags = [cursor.value("TAGS")?.to_vec(), cursor.value("TAGS")?.to_vec()];
@@ -125,7 +129,11 @@ impl Markup {
         Ok(())
     }
 
-    pub fn parse_summarize(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    pub(crate) fn parse_summarize(
+        &mut self,
+        definition: &Definition,
+        cursor: &mut Cursor<'_>,
+    ) -> Result<(), Error> {
         self.summarized |= parse_fields(definition, cursor)?;
         loop {
             if cursor.flag("FRAGS") {
@@ -141,7 +149,7 @@ impl Markup {
     }
 
     /// Changes the text of a field.
-    pub fn apply(
+    pub(crate) fn apply(
         &self,
         field: TextFields,
         text: &mut Vec<u8>,

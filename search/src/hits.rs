@@ -17,7 +17,7 @@ pub(crate) enum SortValue<T> {
 }
 
 impl<T> SortValue<T> {
-    pub fn map<'a, U>(&'a self, convert: impl FnOnce(&'a T) -> U) -> SortValue<U> {
+    pub(crate) fn map<'a, U>(&'a self, convert: impl FnOnce(&'a T) -> U) -> SortValue<U> {
         match self {
             SortValue::Number(number) => SortValue::Number(*number),
             SortValue::Text(text) => SortValue::Text(convert(text)),
@@ -89,7 +89,7 @@ pub(crate) enum Order {
 
 impl Order {
     /// A total order. Among equals the older document comes first, or last if the order is descending.
-    pub fn compare(self, a: &Rank<'_>, b: &Rank<'_>) -> Ordering {
+    pub(crate) fn compare(self, a: &Rank<'_>, b: &Rank<'_>) -> Ordering {
         let distance = |rank: &Rank<'_>| rank.distance.unwrap_or(f64::INFINITY);
         let by_age = || (a.sequence, a.key).cmp(&(b.sequence, b.key));
         let by_distance = || distance(a).total_cmp(&distance(b)).then_with(by_age);

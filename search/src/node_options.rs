@@ -66,7 +66,7 @@ impl NodeOptions {
 }
 
 /// Checks the two numbers of LIMIT.
-pub fn check_limit((offset, count): (usize, usize), max: usize) -> Result<(), Error> {
+pub(crate) fn check_limit((offset, count): (usize, usize), max: usize) -> Result<(), Error> {
     if count > max {
         return Err(Error::Results("LIMIT", max));
     }

@@ -14,11 +14,11 @@ use keyspace::types::number::parse_double;
 use std::collections::BTreeSet;
 
 /// An identifier in RETURN, and its name in the reply.
-pub type Returned<'a> = (&'a [u8], &'a [u8]);
+pub(crate) type Returned<'a> = (&'a [u8], &'a [u8]);
 
 /// The options as they are written.
 #[derive(Default)]
-pub struct Options<'a> {
+pub(crate) struct Options<'a> {
     pub context: Context<'a>,
     pub dialect: Option<usize>,
     pub sort_by: Option<(&'a [u8], Order)>,
@@ -42,7 +42,7 @@ pub struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Parses the arguments after the query.
-    pub fn parse(definition: &Definition, args: Args<'a>) -> Result<Options<'a>, Error> {
+    pub(crate) fn parse(definition: &Definition, args: Args<'a>) -> Result<Options<'a>, Error> {
         let (mut cursor, mut options) = (Cursor(args), Options::default());
         while let Some(option) = cursor.next() {
             let position = args.len() - cursor.0.len();
@@ -59,7 +59,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    pub fn scorer(&self) -> Result<Scorer, Error> {
+    pub(crate) fn scorer(&self) -> Result<Scorer, Error> {
         let factor = self.tanh_factor.unwrap_or(4) as f64;
         self.scorer.map_or(Ok(Scorer::Bm25Std), |name| Scorer::named(name, factor, self.payload))
     }

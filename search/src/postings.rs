@@ -3,11 +3,11 @@
 use roaring::RoaringBitmap;
 
 /// The number of a document in its index.
-pub type DocId = u32;
+pub(crate) type DocId = u32;
 
 /// Most vectors are in one document, which needs no allocation.
 #[derive(Clone, Default)]
-pub enum Postings {
+pub(crate) enum Postings {
     #[default]
     Empty,
     One(DocId),
@@ -15,12 +15,12 @@ pub enum Postings {
 }
 
 impl Postings {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Postings::Empty)
     }
 
     /// Returns the estimated growth in bytes. Requires: `doc` is absent.
-    pub fn insert(&mut self, doc: DocId) -> usize {
+    pub(crate) fn insert(&mut self, doc: DocId) -> usize {
         match self {
             Postings::Empty => {
                 *self = Postings::One(doc);
@@ -38,7 +38,7 @@ impl Postings {
     }
 
     /// Returns the estimated bytes that are freed. Requires: `doc` is present.
-    pub fn remove(&mut self, doc: DocId) -> usize {
+    pub(crate) fn remove(&mut self, doc: DocId) -> usize {
         let Postings::Many(docs) = self else {
             *self = Postings::Empty;
             return 0;
@@ -54,7 +54,7 @@ impl Postings {
     }
 
     #[inline]
-    pub fn any(&self, mut test: impl FnMut(DocId) -> bool) -> bool {
+    pub(crate) fn any(&self, mut test: impl FnMut(DocId) -> bool) -> bool {
         match self {
             Postings::Empty => false,
             Postings::One(doc) => test(*doc),
@@ -63,7 +63,7 @@ impl Postings {
     }
 
     #[inline]
-    pub fn for_each(&self, mut visit: impl FnMut(DocId)) {
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(DocId)) {
         self.any(|doc| {
             visit(doc);
             false

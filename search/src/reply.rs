@@ -73,7 +73,7 @@ impl Request {
     }
 }
 
-pub fn reply_to(out: &mut Vec<u8>, resp3: bool) -> Reply<'_> {
+pub(crate) fn reply_to(out: &mut Vec<u8>, resp3: bool) -> Reply<'_> {
     Reply::new(out, if resp3 { Resp::V3 } else { Resp::V2 })
 }
 

@@ -6,7 +6,7 @@ const K1: f64 = 1.2;
 const B: f64 = 0.75;
 
 #[derive(Clone, PartialEq, Debug)]
-pub enum Scorer {
+pub(crate) enum Scorer {
     Bm25Std,
     /// The merge of the shards divides by the greatest score.
     Bm25Norm,
@@ -25,7 +25,7 @@ pub enum Scorer {
 }
 
 /// What scorers need of a document. Each word counts with the weight of its field.
-pub struct Figures<'a> {
+pub(crate) struct Figures<'a> {
     /// The value of SCORE_FIELD, or SCORE.
     pub score: f64,
     pub length: f64,
@@ -37,7 +37,7 @@ pub struct Figures<'a> {
 }
 
 impl Scorer {
-    pub fn named(name: &[u8], tanh_factor: f64, payload: &[u8]) -> Result<Scorer, Error> {
+    pub(crate) fn named(name: &[u8], tanh_factor: f64, payload: &[u8]) -> Result<Scorer, Error> {
         let (tanh, hamming) =
             (Scorer::Bm25Tanh { factor: tanh_factor }, Scorer::Hamming { payload: payload.to_vec() });
         use Scorer::*;
@@ -47,7 +47,7 @@ impl Scorer {
             .ok_or_else(|| Error::Scorer(name.into()))
     }
 
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Scorer::Bm25Std => "BM25STD",
             Scorer::Bm25Norm => "BM25STD.NORM",
@@ -63,15 +63,15 @@ impl Scorer {
 
     /// Whether the scores of words are those of BM25STD.
     #[inline]
-    pub fn is_bm25std(&self) -> bool {
+    pub(crate) fn is_bm25std(&self) -> bool {
         matches!(self, Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. })
     }
 
-    pub fn needs_spread(&self) -> bool {
+    pub(crate) fn needs_spread(&self) -> bool {
         matches!(self, Scorer::Bm25 | Scorer::TfIdf | Scorer::TfIdfDocNorm)
     }
 
-    pub fn idf(&self, documents: usize, with_term: usize) -> f64 {
+    pub(crate) fn idf(&self, documents: usize, with_term: usize) -> f64 {
         if self.is_bm25std() {
             (1.0 + (documents.saturating_sub(with_term) as f64 + 0.5) / (with_term as f64 + 0.5)).ln()
         } else {
@@ -81,7 +81,7 @@ impl Scorer {
 
     /// Returns the score of a word or tag. Without text in the index, that of BM25STD is 0.
     #[inline]
-    pub fn term(&self, idf: f64, frequency: f64, length: f64, mean_length: f64) -> f64 {
+    pub(crate) fn term(&self, idf: f64, frequency: f64, length: f64, mean_length: f64) -> f64 {
         match self {
             Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. } if mean_length > 0.0 => {
                 idf * frequency * (K1 + 1.0) / (frequency + K1 * (1.0 - B + B * length / mean_length))
@@ -96,13 +96,13 @@ impl Scorer {
 
     /// Combines the scores of two parts of an OR.
     #[inline]
-    pub fn either(&self, a: f64, b: f64) -> f64 {
+    pub(crate) fn either(&self, a: f64, b: f64) -> f64 {
         if matches!(self, Scorer::DisMax) { a.max(b) } else { a + b }
     }
 
     /// Returns the score of a document from that of the query's root. It is never NaN.
     #[inline]
-    pub fn total(&self, sum: f64, document: &Figures<'_>) -> f64 {
+    pub(crate) fn total(&self, sum: f64, document: &Figures<'_>) -> f64 {
         let weighted = sum * document.score;
         let per = |norm: f64| if norm > 0.0 { weighted / norm / document.spread } else { 0.0 };
         let total = match self {
@@ -127,7 +127,7 @@ fn hamming(a: &[u8], b: &[u8]) -> f64 {
 }
 
 /// Returns the divisor for words that are far from each other. `parts` are the sorted positions of each part of the query.
-pub fn spread(parts: &[impl AsRef<[u32]>]) -> f64 {
+pub(crate) fn spread(parts: &[impl AsRef<[u32]>]) -> f64 {
     let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
     let squares = parts.windows(2).map(|pair| f64::from(least_distance(pair[0], pair[1])).powi(2));
     squares.sum::<f64>().sqrt().floor().max(1.0)

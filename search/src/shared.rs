@@ -14,16 +14,16 @@ pub fn transient_bytes() -> usize {
 
 /// Bytes that count as transient until this is dropped.
 #[derive(Default)]
-pub struct Transient(AtomicUsize);
+pub(crate) struct Transient(AtomicUsize);
 
 impl Transient {
-    pub fn new(bytes: usize) -> Transient {
+    pub(crate) fn new(bytes: usize) -> Transient {
         let transient = Transient::default();
         transient.set(bytes);
         transient
     }
 
-    pub fn set(&self, bytes: usize) {
+    pub(crate) fn set(&self, bytes: usize) {
         TRANSIENT_BYTES.fetch_add(bytes, Relaxed);
         TRANSIENT_BYTES.fetch_sub(self.0.swap(bytes, Relaxed), Relaxed);
     }
@@ -39,19 +39,19 @@ impl Drop for Transient {
 
 /// A value that is copied before a change if it has other owners.
 #[derive(Default)]
-pub struct Shared<T>(Arc<(T, Transient)>);
+pub(crate) struct Shared<T>(Arc<(T, Transient)>);
 
 impl<T> Shared<T> {
-    pub fn new(value: T) -> Shared<T> {
+    pub(crate) fn new(value: T) -> Shared<T> {
         Shared(Arc::new((value, Transient::default())))
     }
 
-    pub fn is(&self, other: &Shared<T>) -> bool {
+    pub(crate) fn is(&self, other: &Shared<T>) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// Counts the value as transient until its last owner drops it.
-    pub fn retire(&self, bytes: usize) {
+    pub(crate) fn retire(&self, bytes: usize) {
         self.0.1.set(bytes);
     }
 }
@@ -59,7 +59,7 @@ impl<T> Shared<T> {
 impl<T: Clone> Shared<T> {
     /// `bytes` returns the memory that a copy takes.
     #[inline]
-    pub fn edit(&mut self, bytes: impl FnOnce(&T) -> usize) -> &mut T {
+    pub(crate) fn edit(&mut self, bytes: impl FnOnce(&T) -> usize) -> &mut T {
         if !self.0.is_unique() {
             self.retire(bytes(self));
             *self = Shared::new(T::clone(self));
@@ -69,7 +69,7 @@ impl<T: Clone> Shared<T> {
 }
 
 impl<T: Clone> Shared<Vec<T>> {
-    pub fn edit_list(&mut self) -> &mut Vec<T> {
+    pub(crate) fn edit_list(&mut self) -> &mut Vec<T> {
         self.edit(|list| size_of_val(&list[..]))
     }
 }
@@ -93,13 +93,13 @@ const INLINE_BYTES: usize = 14;
 
 /// A string that takes 16 bytes, and a shared block if it does not fit into them.
 #[derive(Clone)]
-pub enum SmallBytes {
+pub(crate) enum SmallBytes {
     Inline(u8, [u8; INLINE_BYTES]),
     Block(ThinArc<(), u8>),
 }
 
 impl SmallBytes {
-    pub fn new(text: &[u8]) -> SmallBytes {
+    pub(crate) fn new(text: &[u8]) -> SmallBytes {
         let mut bytes = [0; INLINE_BYTES];
         let Some(start) = bytes.get_mut(..text.len()) else {
             return SmallBytes::Block(ThinArc::from_header_and_slice((), text));
@@ -108,7 +108,7 @@ impl SmallBytes {
         SmallBytes::Inline(text.len() as u8, bytes)
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             SmallBytes::Inline(..) => 0,
             SmallBytes::Block(_) => keyspace::types::allocated(2 * size_of::<usize>() + self.len()),

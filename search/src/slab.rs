@@ -61,7 +61,7 @@ struct Branch<T> {
 }
 
 #[derive(Clone)]
-pub struct Slab<T> {
+pub(crate) struct Slab<T> {
     branches: Vec<Branch<T>>,
     len: usize,
     pages: usize,
@@ -77,7 +77,7 @@ impl<T> Default for Slab<T> {
 
 /// Returns the places of the set bits in order.
 #[inline]
-pub fn ones(mut bits: u64) -> impl Iterator<Item = u32> {
+pub(crate) fn ones(mut bits: u64) -> impl Iterator<Item = u32> {
     std::iter::from_fn(move || {
         let place = (bits != 0).then(|| bits.trailing_zeros())?;
         bits &= bits - 1;
@@ -93,35 +93,35 @@ fn path(id: u32) -> (usize, usize) {
 
 impl<T> Slab<T> {
     /// Creates a slab whose items each own about so much further memory.
-    pub fn with_heap_bytes(bytes: usize) -> Slab<T> {
+    pub(crate) fn with_heap_bytes(bytes: usize) -> Slab<T> {
         Slab { branches: Vec::new(), len: 0, pages: 0, item_bytes: size_of::<T>() + bytes }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns a number above those of all items.
-    pub fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.branches.len() * FAN * FAN
     }
 
-    pub fn item_bytes(&self) -> usize {
+    pub(crate) fn item_bytes(&self) -> usize {
         self.item_bytes
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.len * self.item_bytes + self.pages * PAGE_BYTES
     }
 
     #[inline]
-    pub fn get(&self, id: u32) -> Option<&T> {
+    pub(crate) fn get(&self, id: u32) -> Option<&T> {
         let (branch, page) = path(id);
         let page = self.branches.get(branch)?.pages.get(page)?.as_ref()?;
         page.items.slice.get(page.place(id).ok()?)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         let pages = self
             .branches
             .iter()
@@ -132,7 +132,7 @@ impl<T> Slab<T> {
         )
     }
 
-    pub fn first_unused(&self) -> u32 {
+    pub(crate) fn first_unused(&self) -> u32 {
         let Some(at) = self.branches.iter().position(|branch| branch.full != u64::MAX) else {
             return u32::try_from(self.end()).expect("memory ends before 2^32 items");
         };
@@ -164,14 +164,14 @@ impl<T: Clone + Default> Slab<T> {
     }
 
     /// Gives an item the lowest unused number.
-    pub fn insert(&mut self, item: T) -> u32 {
+    pub(crate) fn insert(&mut self, item: T) -> u32 {
         let id = self.first_unused();
         self.put(id, item);
         id
     }
 
     /// Adds or replaces an item.
-    pub fn put(&mut self, id: u32, item: T) {
+    pub(crate) fn put(&mut self, id: u32, item: T) {
         let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
         match page.place(id) {
             Ok(place) => page.edit(item_bytes)[place] = item,
@@ -191,14 +191,14 @@ impl<T: Clone + Default> Slab<T> {
         }
     }
 
-    pub fn set(&mut self, id: u32, item: Option<T>) {
+    pub(crate) fn set(&mut self, id: u32, item: Option<T>) {
         match item {
             Some(item) => self.put(id, item),
             None => _ = self.remove(id),
         }
     }
 
-    pub fn remove(&mut self, id: u32) -> Option<T> {
+    pub(crate) fn remove(&mut self, id: u32) -> Option<T> {
         self.get(id)?;
         let (item_bytes, page) = (self.item_bytes, self.page_mut(id));
         let (place, len) = (page.place(id).ok()?, page.len() - 1);

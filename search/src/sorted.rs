@@ -14,14 +14,14 @@ const LEAF_BYTES: usize = 48;
 /// A number with the key by which it is sorted, in 12 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
-pub struct Keyed {
+pub(crate) struct Keyed {
     pub key: u64,
     pub id: u32,
 }
 
 /// Moves the items to a block of their size if there is room for more than `spare` others. With `shrink_to_fit`, the
 /// allocator would keep a block that is half full.
-pub fn trim<T>(items: &mut Vec<T>, spare: usize) {
+pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
     if items.capacity() - items.len() > spare {
         let mut exact = Vec::with_capacity(items.len());
         exact.append(items);
@@ -31,7 +31,7 @@ pub fn trim<T>(items: &mut Vec<T>, spare: usize) {
 
 /// **Invariant:** no leaf is empty.
 #[derive(Clone)]
-pub struct Sorted<T> {
+pub(crate) struct Sorted<T> {
     leaves: Shared<Vec<Shared<Vec<T>>>>,
     len: usize,
 }
@@ -43,11 +43,11 @@ impl<T> Default for Sorted<T> {
 }
 
 impl<T: Copy> Sorted<T> {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         (self.len + self.leaves.len() * SPARE / 2) * size_of::<T>() + self.leaves.len() * LEAF_BYTES
     }
 
@@ -59,17 +59,17 @@ impl<T: Copy> Sorted<T> {
     }
 
     /// Returns the item at a place.
-    pub fn at(&self, is_before: impl Fn(T) -> bool) -> Option<T> {
+    pub(crate) fn at(&self, is_before: impl Fn(T) -> bool) -> Option<T> {
         let (leaf, at) = self.find(is_before);
         self.leaves.get(leaf)?.get(at).copied()
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = T> {
         self.leaves.iter().flat_map(|leaf| leaf.iter().copied())
     }
 
     /// Returns the items between two places, in pieces.
-    pub fn between(
+    pub(crate) fn between(
         &self,
         is_before_start: impl Fn(T) -> bool,
         is_before_end: impl Fn(T) -> bool,
@@ -81,7 +81,7 @@ impl<T: Copy> Sorted<T> {
         })
     }
 
-    pub fn insert(&mut self, item: T, is_before: impl Fn(T) -> bool) {
+    pub(crate) fn insert(&mut self, item: T, is_before: impl Fn(T) -> bool) {
         let (leaf, at) = self.find(is_before);
         let leaves = self.leaves.edit_list();
         if leaves.is_empty() {
@@ -101,7 +101,7 @@ impl<T: Copy> Sorted<T> {
     }
 
     /// Requires: there is an item at the place.
-    pub fn remove(&mut self, is_before: impl Fn(T) -> bool) {
+    pub(crate) fn remove(&mut self, is_before: impl Fn(T) -> bool) {
         let (leaf, at) = self.find(is_before);
         let leaves = self.leaves.edit_list();
         let items = leaves[leaf].edit_list();

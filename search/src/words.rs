@@ -15,21 +15,21 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
 ];
 
 /// A shorter word of a document is only found as it is written.
-pub const MIN_STEMMED_BYTES: usize = 4;
+pub(crate) const MIN_STEMMED_BYTES: usize = 4;
 /// So is a longer word.
 const MAX_ANALYZED_BYTES: usize = 256;
 const MIN_PHONETIC_BYTES: usize = 3;
 
 /// The words that are neither indexed nor searched for.
 #[derive(Clone, Debug, Default)]
-pub enum StopWords {
+pub(crate) enum StopWords {
     #[default]
     English,
     Custom(BTreeSet<Vec<u8>>),
 }
 
 impl StopWords {
-    pub fn contains(&self, word: &[u8]) -> bool {
+    pub(crate) fn contains(&self, word: &[u8]) -> bool {
         match self {
             StopWords::English => {
                 DEFAULT_STOP_WORDS.binary_search_by(|stop| stop.as_bytes().cmp(word)).is_ok()
@@ -39,12 +39,12 @@ impl StopWords {
     }
 }
 
-pub fn is_word_byte(byte: u8) -> bool {
+pub(crate) fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
 /// Returns where the words of a text are. A backslash makes the next byte a part of the word.
-pub fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         let mut start = at;
@@ -60,7 +60,7 @@ pub fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
 }
 
 /// Returns one of the [`spans`] in lower case, and without its escapes.
-pub fn normalized(span: &[u8]) -> Vec<u8> {
+pub(crate) fn normalized(span: &[u8]) -> Vec<u8> {
     let (mut word, mut is_escape) = (span.to_vec(), false);
     word.retain(|&byte| {
         is_escape = !is_escape && byte == b'\\';
@@ -70,7 +70,7 @@ pub fn normalized(span: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the words of a text in lower case.
-pub fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     spans(text).map(|span| normalized(&text[span]))
 }
 
@@ -108,20 +108,20 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
 
 /// A place in [`LANGUAGES`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Language(pub u8);
+pub(crate) struct Language(pub u8);
 
 impl Language {
-    pub fn named(name: &[u8]) -> Result<Language, Error> {
+    pub(crate) fn named(name: &[u8]) -> Result<Language, Error> {
         let place = LANGUAGES.iter().position(|(own, _)| name.eq_ignore_ascii_case(own.as_bytes()));
         place.map(|place| Language(place as u8)).ok_or_else(|| unsupported("LANGUAGE", name))
     }
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         LANGUAGES[usize::from(self.0)].0
     }
 
     /// Returns the stem of a word in lower case.
-    pub fn stem(self, word: &[u8]) -> Vec<u8> {
+    pub(crate) fn stem(self, word: &[u8]) -> Vec<u8> {
         match str::from_utf8(word) {
             Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
                 let algorithm = LANGUAGES[usize::from(self.0)].1;
@@ -135,7 +135,7 @@ impl Language {
 }
 
 /// Returns the Double Metaphone code of a word, if it has one.
-pub fn sound(word: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn sound(word: &[u8]) -> Option<Vec<u8>> {
     if !(MIN_PHONETIC_BYTES..=MAX_ANALYZED_BYTES).contains(&word.len()) {
         return None;
     }
@@ -147,7 +147,7 @@ pub fn sound(word: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Whether at most `edits` insertions, deletions and replacements turn `word` into `other`.
-pub fn is_within_edits(word: &[char], other: &[u8], edits: usize) -> bool {
+pub(crate) fn is_within_edits(word: &[char], other: &[u8], edits: usize) -> bool {
     let other = String::from_utf8_lossy(other);
     if other.chars().count().abs_diff(word.len()) > edits {
         return false;

@@ -132,12 +132,12 @@ pub fn same_contents(stock: &Value, balas: &Value) -> bool {
 
 /// RDB types, the first byte of a reply of DUMP.
 mod rdb {
-    pub const SET: u8 = 2;
-    pub const HASH: u8 = 4;
-    pub const ZSET_LISTPACK: u8 = 17;
-    pub const STREAM_2: u8 = 19;
-    pub const SET_LISTPACK: u8 = 20;
-    pub const STREAM_3: u8 = 21;
+    pub(super) const SET: u8 = 2;
+    pub(super) const HASH: u8 = 4;
+    pub(super) const ZSET_LISTPACK: u8 = 17;
+    pub(super) const STREAM_2: u8 = 19;
+    pub(super) const SET_LISTPACK: u8 = 20;
+    pub(super) const STREAM_3: u8 = 21;
 }
 
 fn both_begin(stock: &Value, balas: &Value, start: &[u8]) -> bool {

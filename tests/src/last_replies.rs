@@ -16,15 +16,15 @@ thread_local! {
 
 /// The beginning of a reply, as the server has sent it.
 #[derive(Default)]
-pub struct Excerpt(Vec<u8>);
+pub(crate) struct Excerpt(Vec<u8>);
 
 impl Excerpt {
-    pub fn add(&mut self, bytes: &[u8]) {
+    pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(&bytes[..bytes.len().min(BYTES_SHOWN - self.0.len())]);
     }
 
     /// Makes this the last reply of the thread.
-    pub fn remember(self, port: u16) {
+    pub(crate) fn remember(self, port: u16) {
         static HOOK: Once = Once::new();
         // A thread that panics cannot change the hook.
         if !std::thread::panicking() {

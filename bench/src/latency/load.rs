@@ -11,13 +11,13 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-pub const KEYS: u64 = 1_000_000;
+pub(super) const KEYS: u64 = 1_000_000;
 /// The sizes are spread evenly up to this one.
-pub const VALUE_BYTES_MAX: usize = 800;
+pub(super) const VALUE_BYTES_MAX: usize = 800;
 /// How long the last replies may take.
 const PATIENCE_US: u64 = 60_000_000;
 
-pub struct Clients {
+pub(super) struct Clients {
     connections: Vec<Connection>,
     poll: Poll,
     events: Events,
@@ -37,7 +37,7 @@ struct Connection {
 }
 
 impl Clients {
-    pub fn connect(port: u16, count: u32, seed: u64) -> io::Result<Clients> {
+    pub(super) fn connect(port: u16, count: u32, seed: u64) -> io::Result<Clients> {
         let poll = Poll::new()?;
         let connect = |index| {
             let socket = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
@@ -60,7 +60,7 @@ impl Clients {
     }
 
     /// Returns the requests per second if each client sends the next one when it has its reply.
-    pub fn greatest_rate(mut self, duration_ms: u64) -> io::Result<u64> {
+    pub(super) fn greatest_rate(mut self, duration_ms: u64) -> io::Result<u64> {
         while self.watch.elapsed_ms() < duration_ms {
             for index in 0..self.connections.len() {
                 if self.connections[index].due_us.is_empty() {
@@ -74,7 +74,7 @@ impl Clients {
 
     /// Sends `rate` requests per second, whether replies arrive or not. Returns the microseconds from the time when each one
     /// was due to its reply, so a pause counts for all requests that it delays.
-    pub fn follow_schedule(mut self, rate: u64, duration_ms: u64) -> io::Result<Histogram<u64>> {
+    pub(super) fn follow_schedule(mut self, rate: u64, duration_ms: u64) -> io::Result<Histogram<u64>> {
         let (total, mut sent) = (rate * duration_ms / 1000, 0);
         while self.waits_us.len() < total {
             let now_us = self.watch.elapsed_us();

@@ -10,7 +10,7 @@ use client::{Client, Info};
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-pub const MOVING_SLOTS: RangeInclusive<u16> = 0..=4095;
+pub(super) const MOVING_SLOTS: RangeInclusive<u16> = 0..=4095;
 /// The slots that each node keeps.
 const OWN_SLOTS: [RangeInclusive<u16>; 2] = [4096..=8191, 8192..=16383];
 /// Without a limit for buffers, and without a timeout that a large key could exceed.
@@ -21,7 +21,7 @@ const TIMEOUT_MS: u64 = 60_000;
 const IDLE_MS: u64 = 100;
 
 /// Returns the keys of [`memory::key`] that lie in these slots.
-pub fn keys_in(slots: RangeInclusive<u16>) -> impl Iterator<Item = [u8; KEY_BYTES]> {
+pub(super) fn keys_in(slots: RangeInclusive<u16>) -> impl Iterator<Item = [u8; KEY_BYTES]> {
     (0..).map(memory::key).filter(move |key| slots.contains(&protocol::slot_of(key).get()))
 }
 
@@ -34,7 +34,7 @@ enum Interface {
     Import,
 }
 
-pub struct Pair {
+pub(super) struct Pair {
     nodes: [Server; 2],
     /// The index of the node that has the moving slots.
     source: usize,
@@ -42,7 +42,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub fn start(program: &Path) -> Result<Pair, BenchError> {
+    pub(super) fn start(program: &Path) -> Result<Pair, BenchError> {
         let first = cluster::start_node(program, Setup::with(ARGUMENTS), &[])?;
         let second = cluster::start_node(program, Setup::with(ARGUMENTS), &[&first])?;
         let interface = if first.run(&["CLUSTER", "GETSLOTMIGRATIONS"]).is_ok() {
@@ -62,27 +62,27 @@ impl Pair {
         Ok(Pair { nodes, source: 0, interface })
     }
 
-    pub fn source(&self) -> &Server {
+    pub(super) fn source(&self) -> &Server {
         &self.nodes[self.source]
     }
 
-    pub fn target(&self) -> &Server {
+    pub(super) fn target(&self) -> &Server {
         &self.nodes[1 - self.source]
     }
 
     /// Returns the slots that the source keeps, and those that the target has already.
-    pub fn own_slots(&self) -> [RangeInclusive<u16>; 2] {
+    pub(super) fn own_slots(&self) -> [RangeInclusive<u16>; 2] {
         [OWN_SLOTS[self.source].clone(), OWN_SLOTS[1 - self.source].clone()]
     }
 
     /// Requires: the slots have just moved.
-    pub fn swap_roles(&mut self) {
+    pub(super) fn swap_roles(&mut self) {
         self.source = 1 - self.source;
     }
 
     /// Moves the slots, and returns the microseconds until both nodes are done and the source has deleted its keys.
     /// Calls `sample` repeatedly meanwhile.
-    pub fn migrate(&self, mut sample: impl FnMut()) -> Result<u64, BenchError> {
+    pub(super) fn migrate(&self, mut sample: impl FnMut()) -> Result<u64, BenchError> {
         let keys_of = |node: &Server| node.info("keyspace").map(|info| info.keys());
         let keys = keys_of(self.source())? + keys_of(self.target())?;
         let (first, last) = (MOVING_SLOTS.start().to_string(), MOVING_SLOTS.end().to_string());
@@ -152,7 +152,7 @@ impl Pair {
     }
 
     /// Waits until both nodes are idle, and returns their CPU time so far, with that of their child processes.
-    pub fn cpu_when_idle_ns(&self) -> Result<u64, BenchError> {
+    pub(super) fn cpu_when_idle_ns(&self) -> Result<u64, BenchError> {
         let sum =
             |of: fn(u32) -> Option<u64>| self.nodes.iter().map(|node| of(node.pid())).sum::<Option<u64>>();
         wait("the nodes to be idle", || {

@@ -12,23 +12,23 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const WRITE_EVERY_US: u64 = 500;
 
-pub struct Probe<'a> {
+pub(super) struct Probe<'a> {
     /// The owner of the key, and the node to which MOVED leads.
     nodes: [&'a Server; 2],
     key: [u8; KEY_BYTES],
 }
 
 impl<'a> Probe<'a> {
-    pub fn of_moving_slot(pair: &'a Pair) -> Probe<'a> {
+    pub(super) fn of_moving_slot(pair: &'a Pair) -> Probe<'a> {
         Probe::new([pair.source(), pair.target()], MOVING_SLOTS)
     }
 
-    pub fn of_source(pair: &'a Pair) -> Probe<'a> {
+    pub(super) fn of_source(pair: &'a Pair) -> Probe<'a> {
         let [slots, _] = pair.own_slots();
         Probe::new([pair.source(), pair.target()], slots)
     }
 
-    pub fn of_target(pair: &'a Pair) -> Probe<'a> {
+    pub(super) fn of_target(pair: &'a Pair) -> Probe<'a> {
         let [_, slots] = pair.own_slots();
         Probe::new([pair.target(), pair.source()], slots)
     }
@@ -64,7 +64,7 @@ impl<'a> Probe<'a> {
 }
 
 /// Runs an action while the probes write, each in a thread of its own.
-pub fn during<const N: usize>(
+pub(super) fn during<const N: usize>(
     probes: [Probe<'_>; N],
     action: impl FnOnce() -> Result<(), BenchError>,
 ) -> Result<[Waits; N], BenchError> {
@@ -83,7 +83,7 @@ pub fn during<const N: usize>(
 
 /// The waits of a probe in microseconds.
 #[derive(Default)]
-pub struct Waits(Vec<u64>);
+pub(super) struct Waits(Vec<u64>);
 
 impl Waits {
     /// Also adds the waits of the writes that were due meanwhile. Otherwise, a long pause would count only once.
@@ -91,12 +91,12 @@ impl Waits {
         self.0.extend((0..=wait_us).rev().step_by(WRITE_EVERY_US as usize));
     }
 
-    pub fn longest_ms(&self) -> f64 {
+    pub(super) fn longest_ms(&self) -> f64 {
         self.0.iter().max().map_or(0.0, |&us| us as f64 / 1000.0)
     }
 
     /// Returns the 99.9th percentile.
-    pub fn tail_ms(&self) -> f64 {
+    pub(super) fn tail_ms(&self) -> f64 {
         let mut descending = self.0.clone();
         descending.sort_unstable_by(|a, b| b.cmp(a));
         descending.get(descending.len() / 1000).map_or(0.0, |&us| us as f64 / 1000.0)

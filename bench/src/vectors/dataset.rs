@@ -4,22 +4,22 @@ use crate::error::BenchError;
 use std::path::Path;
 
 /// So many vectors at the end of the file are the queries.
-pub const QUERIES: usize = 500;
-pub const NEIGHBORS: usize = 10;
+pub(super) const QUERIES: usize = 500;
+pub(super) const NEIGHBORS: usize = 10;
 /// The filter matches the vectors whose number is a multiple of this.
-pub const GROUPS: usize = 100;
+pub(super) const GROUPS: usize = 100;
 
 /// For each query, the numbers of its neighbors.
-pub type Answers = Vec<Vec<usize>>;
+pub(super) type Answers = Vec<Vec<usize>>;
 
-pub struct Dataset {
+pub(super) struct Dataset {
     pub dimensions: usize,
     all: Vec<Vec<u8>>,
 }
 
 impl Dataset {
     /// In the file, each vector is its number of components and the components, all with 32 bits and little-endian.
-    pub fn read(path: &Path) -> Result<Dataset, BenchError> {
+    pub(super) fn read(path: &Path) -> Result<Dataset, BenchError> {
         let file = std::fs::read(path).map_err(BenchError::io(format!("reading {}", path.display())))?;
         let head = file.first_chunk().copied().unwrap_or_default();
         let dimensions = u32::from_le_bytes(head) as usize;
@@ -37,16 +37,16 @@ impl Dataset {
         Ok(Dataset { dimensions, all: records.map(|record| record[4..].to_vec()).collect() })
     }
 
-    pub fn vectors(&self) -> &[Vec<u8>] {
+    pub(super) fn vectors(&self) -> &[Vec<u8>] {
         &self.all[..self.all.len() - QUERIES]
     }
 
-    pub fn queries(&self) -> &[Vec<u8>] {
+    pub(super) fn queries(&self) -> &[Vec<u8>] {
         &self.all[self.all.len() - QUERIES..]
     }
 
     /// Finds the neighbors among the vectors whose number is a multiple of `step`.
-    pub fn exact(&self, step: usize) -> Answers {
+    pub(super) fn exact(&self, step: usize) -> Answers {
         let vectors: Vec<_> = self.vectors().iter().step_by(step).map(|bytes| normalized(bytes)).collect();
         let neighbors = |query: &Vec<u8>| {
             let query = normalized(query);
@@ -58,7 +58,7 @@ impl Dataset {
     }
 }
 
-pub fn recall(found: &Answers, exact: &Answers) -> f64 {
+pub(super) fn recall(found: &Answers, exact: &Answers) -> f64 {
     let pairs = found.iter().zip(exact);
     let right: usize = pairs.map(|(found, exact)| exact.iter().filter(|it| found.contains(it)).count()).sum();
     right as f64 / (NEIGHBORS * exact.len()) as f64

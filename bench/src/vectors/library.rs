@@ -6,7 +6,7 @@ use crate::error::BenchError;
 use crate::server::{SERVER_CORE, pinned};
 use std::path::Path;
 
-pub fn measure(python: &Path, file: &Path, rounds: u32) -> Result<Engine, BenchError> {
+pub(super) fn measure(python: &Path, file: &Path, rounds: u32) -> Result<Engine, BenchError> {
     let numbers = [QUERIES, NEIGHBORS, rounds as usize].into_iter().chain(WIDTHS);
     let output = pinned(python, SERVER_CORE)
         .args(["-c", include_str!("library.py")])

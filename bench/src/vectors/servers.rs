@@ -22,7 +22,7 @@ struct Subject {
     has_search: bool,
 }
 
-pub fn measure(programs: &[&Path], dataset: &Dataset, rounds: u32) -> Result<Vec<Engine>, BenchError> {
+pub(super) fn measure(programs: &[&Path], dataset: &Dataset, rounds: u32) -> Result<Vec<Engine>, BenchError> {
     let mut subjects = Vec::new();
     for program in programs {
         let server = Server::start(program)?;

@@ -97,7 +97,7 @@ struct Attempt {
 
 impl Election {
     /// Removes the votes and the start time, so that the next failure starts a new election.
-    pub fn forget(&mut self) {
+    pub(super) fn forget(&mut self) {
         *self = Election::default();
     }
 
@@ -139,19 +139,19 @@ impl Election {
         (self.phase, self.starts_ms) = (Phase::Scheduled, self.starts_ms.max(until_ms));
     }
 
-    pub fn forget_node(&mut self, idx: NodeIdx) {
+    pub(super) fn forget_node(&mut self, idx: NodeIdx) {
         self.attempts_mut().iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
     }
 
     /// Lets a member ask again at this time. Voters that know no sets vote only when its master has the FAIL flag.
-    pub fn repeat_at(&mut self, at_ms: i64) {
+    pub(super) fn repeat_at(&mut self, at_ms: i64) {
         if let Phase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
             *repeat_ms = at_ms;
         }
     }
 
     /// Whether this replica has requested votes, and can still win with them.
-    pub fn is_candidate(&self) -> bool {
+    pub(super) fn is_candidate(&self) -> bool {
         matches!(self.phase, Phase::Asking { .. })
     }
 }

@@ -60,16 +60,16 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    pub fn is_leaving(&self) -> bool {
+    pub(super) fn is_leaving(&self) -> bool {
         self.departure != Departure::No
     }
 
-    pub fn is_requested(&self) -> bool {
+    pub(super) fn is_requested(&self) -> bool {
         self.request.is_some()
     }
 
     /// Whether this master accepts an MFSTART. While it shuts down, it accepts only the first one.
-    pub fn accept_replica(&mut self) -> bool {
+    pub(super) fn accept_replica(&mut self) -> bool {
         let before = self.departure;
         if before == Departure::Asked {
             self.departure = Departure::Accepted;
@@ -78,7 +78,7 @@ impl Handover {
     }
 
     /// Forgets what concerned the former master of this node.
-    pub fn forget_master(&mut self) {
+    pub(super) fn forget_master(&mut self) {
         (self.request, self.loss_noticed_ms) = (None, None);
     }
 }

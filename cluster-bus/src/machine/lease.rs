@@ -59,7 +59,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    pub fn supports_at(&self, steady_ms: i64) -> bool {
+    pub(super) fn supports_at(&self, steady_ms: i64) -> bool {
         self.supported_until_ms > Some(steady_ms)
     }
 }

@@ -46,11 +46,11 @@ pub(crate) struct Link {
 
 impl Link {
     /// Whether both sides see the same addresses, so that an orderly close is evidence.
-    pub fn is_direct(&self) -> bool {
+    pub(super) fn is_direct(&self) -> bool {
         self.endpoints.is_some_and(|own| is_evidence(LinkEnd::Closed, own, self.peer_endpoints))
     }
 
-    pub fn note_sent(&mut self, message_type: MessageType) {
+    pub(super) fn note_sent(&mut self, message_type: MessageType) {
         match message_type {
             MessageType::Ping | MessageType::Meet => {
                 self.pings_pending = self.pings_pending.saturating_add(1)
@@ -62,13 +62,13 @@ impl Link {
         }
     }
 
-    pub fn note_pong(&mut self) {
+    pub(super) fn note_pong(&mut self) {
         self.pings_pending = self.pings_pending.saturating_sub(1);
         self.pongs_until_drained = self.pongs_until_drained.saturating_sub(1);
     }
 
     /// Whether a ping may be waiting behind published messages.
-    pub fn may_have_backlog(&self) -> bool {
+    pub(super) fn may_have_backlog(&self) -> bool {
         self.pongs_until_drained > 0
     }
 }
@@ -83,24 +83,24 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    pub fn get(&self, link: LinkId) -> Option<&Link> {
+    pub(super) fn get(&self, link: LinkId) -> Option<&Link> {
         self.by_id.get(&link)
     }
 
-    pub fn get_mut(&mut self, link: LinkId) -> Option<&mut Link> {
+    pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Link> {
         self.by_id.get_mut(&link)
     }
 
-    pub fn is_up(&self, link: LinkId) -> bool {
+    pub(super) fn is_up(&self, link: LinkId) -> bool {
         self.get(link).is_some_and(|link| link.up)
     }
 
     /// Whether this is a [probe](super::discovery): an outgoing link that belongs to no node.
-    pub fn is_probe(&self, link: LinkId) -> bool {
+    pub(super) fn is_probe(&self, link: LinkId) -> bool {
         !link.is_incoming() && self.get(link).is_some_and(|link| link.node.is_none())
     }
 
-    pub fn retired_of(&self, idx: NodeIdx) -> Vec<LinkId> {
+    pub(super) fn retired_of(&self, idx: NodeIdx) -> Vec<LinkId> {
         let belongs = |link: &LinkId| self.get(*link).is_some_and(|link| link.node == Some(idx));
         self.retired.iter().map(|(link, _)| *link).filter(belongs).collect()
     }
@@ -110,7 +110,7 @@ impl Links {
         link.filter(|link| self.get(*link).is_some_and(|link| link.answered_ms.is_some()))
     }
 
-    pub fn open_incoming(
+    pub(super) fn open_incoming(
         &mut self,
         link: LinkId,
         peer_ip: NodeIp,
@@ -126,7 +126,7 @@ impl Links {
         );
     }
 
-    pub fn open_outgoing(&mut self, node: Option<NodeIdx>, peer_ip: NodeIp, now_ms: i64) -> LinkId {
+    pub(super) fn open_outgoing(&mut self, node: Option<NodeIdx>, peer_ip: NodeIp, now_ms: i64) -> LinkId {
         self.outgoing_count += 1;
         let link = LinkId::outgoing(self.outgoing_count);
         self.by_id.insert(link, Link { node, created_ms: now_ms, peer_ip, ..Link::default() });

@@ -52,29 +52,29 @@ pub(crate) struct ManualFailover {
 }
 
 impl ManualFailover {
-    pub fn is_active(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.ends_ms.is_some()
     }
 
     /// Returns when it has begun. `timeout_ms` is the time that it may take.
-    pub fn began_ms(&self, timeout_ms: i64) -> Option<i64> {
+    pub(super) fn began_ms(&self, timeout_ms: i64) -> Option<i64> {
         self.ends_ms.map(|ends_ms| ends_ms - timeout_ms)
     }
 
-    pub fn can_start(&self) -> bool {
+    pub(super) fn can_start(&self) -> bool {
         self.is_active() && self.can_start
     }
 
     /// Whether the master has paused its writes for this replica.
-    pub fn has_caught_up(&self) -> bool {
+    pub(super) fn has_caught_up(&self) -> bool {
         self.can_start && self.master_offset.is_some()
     }
 
-    pub fn writes_paused(&self) -> bool {
+    pub(super) fn writes_paused(&self) -> bool {
         self.is_active() && self.writes_paused
     }
 
-    pub fn assert_invariants(&self) {
+    pub(super) fn assert_invariants(&self) {
         let is_candidate = self.can_start || self.master_offset.is_some();
         debug_assert!(
             !is_candidate || self.replica.is_none(),

@@ -126,7 +126,7 @@ impl Node {
         (self.priority, self.id)
     }
 
-    pub fn new(id: NodeId, shard: ShardId, flags: NodeFlags, now_ms: i64) -> Node {
+    pub(super) fn new(id: NodeId, shard: ShardId, flags: NodeFlags, now_ms: i64) -> Node {
         Node {
             id,
             shard,
@@ -172,7 +172,7 @@ impl Node {
     }
 
     /// Notes that a message from this node has arrived, and what it supports.
-    pub fn note_sender(&mut self, header: &Header<'_>) {
+    pub(super) fn note_sender(&mut self, header: &Header<'_>) {
         self.seen_alive = true;
         self.abilities = Abilities::of(header);
         self.is_starting = header.balas.is_some_and(|fields| fields.is_starting);
@@ -180,41 +180,41 @@ impl Node {
     }
 
     /// Whether it takes part in atomic migrations, or has sent nothing since this process started.
-    pub fn may_know_transfers(&self) -> bool {
+    pub(super) fn may_know_transfers(&self) -> bool {
         self.abilities.knows_transfers || !self.seen_alive
     }
 
     /// Whether it answers, and is loading the files that it has started with.
-    pub fn is_loading(&self) -> bool {
+    pub(super) fn is_loading(&self) -> bool {
         self.is_starting && !self.has(NodeFlags::FAILING)
     }
 
-    pub fn has(&self, flags: NodeFlags) -> bool {
+    pub(super) fn has(&self, flags: NodeFlags) -> bool {
         self.flags.any(flags)
     }
 
-    pub fn is_master(&self) -> bool {
+    pub(super) fn is_master(&self) -> bool {
         self.has(NodeFlags::MASTER)
     }
 
-    pub fn is_replica(&self) -> bool {
+    pub(super) fn is_replica(&self) -> bool {
         self.has(NodeFlags::REPLICA)
     }
 
-    pub fn is_failed(&self) -> bool {
+    pub(super) fn is_failed(&self) -> bool {
         self.has(NodeFlags::FAIL)
     }
 
-    pub fn is_pfail(&self) -> bool {
+    pub(super) fn is_pfail(&self) -> bool {
         self.has(NodeFlags::PFAIL)
     }
 
-    pub fn in_handshake(&self) -> bool {
+    pub(super) fn in_handshake(&self) -> bool {
         self.has(NodeFlags::HANDSHAKE)
     }
 
     /// Whether it votes in elections: a master with at least one slot.
-    pub fn is_voter(&self) -> bool {
+    pub(super) fn is_voter(&self) -> bool {
         self.is_master() && !self.slots.is_empty()
     }
 }
@@ -229,18 +229,18 @@ pub(crate) struct NodeTable {
 
 impl NodeTable {
     /// The maximum number of nodes.
-    pub const MAX_NODES: usize = u16::MAX as usize - 1;
+    pub(super) const MAX_NODES: usize = u16::MAX as usize - 1;
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.live.len()
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.live.len() >= Self::MAX_NODES
     }
 
     /// Adds a node. Requires: its ID is not known yet, and the table is not full.
-    pub fn add(&mut self, node: Node) -> NodeIdx {
+    pub(super) fn add(&mut self, node: Node) -> NodeIdx {
         debug_assert!(!self.by_id.contains_key(&node.id));
         let free = self.slab.iter().position(Option::is_none);
         let idx = NodeIdx(free.unwrap_or(self.slab.len()) as u16);
@@ -253,34 +253,34 @@ impl NodeTable {
         idx
     }
 
-    pub fn remove(&mut self, idx: NodeIdx) {
+    pub(super) fn remove(&mut self, idx: NodeIdx) {
         if let Some(node) = self.slab[usize::from(idx.0)].take() {
             self.by_id.remove(&node.id);
             self.live.retain(|&other| other != idx);
         }
     }
 
-    pub fn rename(&mut self, idx: NodeIdx, id: NodeId) {
+    pub(super) fn rename(&mut self, idx: NodeIdx, id: NodeId) {
         let old = std::mem::replace(&mut self[idx].id, id);
         self.by_id.remove(&old);
         self.by_id.insert(id, idx);
     }
 
-    pub fn find(&self, id: &NodeId) -> Option<NodeIdx> {
+    pub(super) fn find(&self, id: &NodeId) -> Option<NodeIdx> {
         self.by_id.get(id).copied()
     }
 
     /// Returns the indices of all nodes.
-    pub fn indices(&self) -> Vec<NodeIdx> {
+    pub(super) fn indices(&self) -> Vec<NodeIdx> {
         self.live.clone()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (NodeIdx, &Node)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeIdx, &Node)> {
         self.live.iter().map(|&idx| (idx, &self[idx]))
     }
 
     /// Returns a random node.
-    pub fn random(&self, rng: &mut fastrand::Rng) -> NodeIdx {
+    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> NodeIdx {
         self.live[rng.usize(..self.live.len())]
     }
 }

@@ -59,7 +59,7 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    pub fn new(reason: impl Into<String>) -> Denial {
+    pub(super) fn new(reason: impl Into<String>) -> Denial {
         Denial { reason: reason.into(), newer_owner: None }
     }
 }
@@ -87,12 +87,12 @@ pub(crate) struct Obligations {
 
 impl Obligations {
     /// Continues with what nodes.conf has.
-    pub fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<Pledge>) -> Obligations {
+    pub(super) fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<Pledge>) -> Obligations {
         Obligations { last_vote_epoch, open, pledges, ..Obligations::default() }
     }
 
     /// Answers the request of `candidate` for a vote in the current `epoch`. It replaces an earlier request that waits.
-    pub fn decide(
+    pub(super) fn decide(
         &mut self,
         now_ms: i64,
         epoch: Epoch,
@@ -130,71 +130,71 @@ impl Obligations {
         Decision::Grant(request)
     }
 
-    pub fn last_vote_epoch(&self) -> Epoch {
+    pub(super) fn last_vote_epoch(&self) -> Epoch {
         self.last_vote_epoch
     }
 
     /// Gives no vote up to this epoch.
-    pub fn abstain_until(&mut self, epoch: Epoch) {
+    pub(super) fn abstain_until(&mut self, epoch: Epoch) {
         self.last_vote_epoch = self.last_vote_epoch.max(epoch);
     }
 
     /// Whether this process has voted for `candidate` after this time.
-    pub fn has_voted_after(&self, candidate: NodeIdx, since_ms: i64) -> bool {
+    pub(super) fn has_voted_after(&self, candidate: NodeIdx, since_ms: i64) -> bool {
         self.voted_ms.get(&candidate).is_some_and(|at_ms| *at_ms > since_ms)
     }
 
     /// Promises a master to vote for none of its replicas until `until_ms`. It relies on no earlier promise after `limit_ms`.
-    pub fn promise(&mut self, master: NodeIdx, until_ms: i64, limit_ms: i64) {
+    pub(super) fn promise(&mut self, master: NodeIdx, until_ms: i64, limit_ms: i64) {
         let end_ms = self.promises.entry(master).or_insert(until_ms);
         *end_ms = (*end_ms).clamp(until_ms, limit_ms);
     }
 
     /// Ends the promise to a master that uses no leases.
-    pub fn end_promise(&mut self, master: NodeIdx) {
+    pub(super) fn end_promise(&mut self, master: NodeIdx) {
         self.promises.remove(&master);
     }
 
-    pub fn has_promised(&self, now_ms: i64, master: NodeIdx) -> bool {
+    pub(super) fn has_promised(&self, now_ms: i64, master: NodeIdx) -> bool {
         self.promises.get(&master).is_some_and(|until_ms| now_ms < *until_ms)
     }
 
-    pub fn open_votes(&self) -> &[OpenVote] {
+    pub(super) fn open_votes(&self) -> &[OpenVote] {
         &self.open
     }
 
     /// Forgets the votes that `is_over` selects, and returns whether there were any.
-    pub fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) -> bool {
+    pub(super) fn close_votes(&mut self, is_over: impl Fn(&OpenVote) -> bool) -> bool {
         self.open.extract_if(.., |vote| is_over(vote)).count() > 0
     }
 
-    pub fn waiting_candidates(&self) -> impl Iterator<Item = NodeIdx> {
+    pub(super) fn waiting_candidates(&self) -> impl Iterator<Item = NodeIdx> {
         self.postponed.iter().map(|(candidate, _)| *candidate)
     }
 
     /// Removes the requests that wait, so that they can be decided again.
-    pub fn take_requests(&mut self) -> Vec<(NodeIdx, Box<[u8]>)> {
+    pub(super) fn take_requests(&mut self) -> Vec<(NodeIdx, Box<[u8]>)> {
         std::mem::take(&mut self.postponed)
     }
 
-    pub fn drop_request(&mut self, candidate: NodeIdx) {
+    pub(super) fn drop_request(&mut self, candidate: NodeIdx) {
         self.postponed.retain(|(other, _)| *other != candidate);
     }
 
     /// Forgets the request and the vote of a candidate that has given up in this epoch. Returns whether a vote was open.
-    pub fn note_withdrawal(&mut self, candidate: NodeIdx, epoch: Epoch) -> bool {
+    pub(super) fn note_withdrawal(&mut self, candidate: NodeIdx, epoch: Epoch) -> bool {
         let is_newer = |request: Message<'_>| request.header.current_epoch > epoch;
         self.postponed
             .retain(|(other, request)| *other != candidate || Message::decode(request).is_ok_and(is_newer));
         self.close_votes(|vote| vote.candidate == candidate && vote.epoch <= epoch)
     }
 
-    pub fn pledges(&self) -> &[Pledge] {
+    pub(super) fn pledges(&self) -> &[Pledge] {
         &self.pledges
     }
 
     /// Keeps a pledge if it is the newest one to its candidate, and returns whether it is.
-    pub fn add_pledge(&mut self, pledge: Pledge) -> bool {
+    pub(super) fn add_pledge(&mut self, pledge: Pledge) -> bool {
         self.pledges.retain(|old| old.candidate != pledge.candidate || old.epoch >= pledge.epoch);
         let is_new = self.pledges.iter().all(|old| old.candidate != pledge.candidate);
         self.pledges.extend(is_new.then_some(pledge));
@@ -203,7 +203,7 @@ impl Obligations {
 
     /// Gives the pledge to a master the epoch in which it has won, which can be that of an earlier request. No set would ever
     /// show the epoch of the last one.
-    pub fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
+    pub(super) fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
         for pledge in &mut self.pledges {
             if pledge.candidate == winner && pledge.epoch <= current_epoch {
                 pledge.epoch = pledge.epoch.min(won_in);
@@ -212,18 +212,18 @@ impl Obligations {
     }
 
     /// Forgets the pledges that `is_over` selects, and returns whether there were any.
-    pub fn end_pledges(&mut self, is_over: impl Fn(&Pledge) -> bool) -> bool {
+    pub(super) fn end_pledges(&mut self, is_over: impl Fn(&Pledge) -> bool) -> bool {
         self.pledges.extract_if(.., |pledge| is_over(pledge)).count() > 0
     }
 
-    pub fn forget_node(&mut self, idx: NodeIdx) {
+    pub(super) fn forget_node(&mut self, idx: NodeIdx) {
         self.open.retain(|vote| vote.candidate != idx && vote.master != idx);
         self.drop_request(idx);
         self.promises.remove(&idx);
         self.voted_ms.remove(&idx);
     }
 
-    pub fn assert_invariants(&self) {
+    pub(super) fn assert_invariants(&self) {
         for (at, vote) in self.open.iter().enumerate() {
             debug_assert!(
                 vote.epoch <= self.last_vote_epoch,

@@ -50,7 +50,7 @@ impl Default for SlotTable {
 }
 
 impl SlotTable {
-    pub fn owner(&self, slot: Slot) -> Option<NodeIdx> {
+    pub(super) fn owner(&self, slot: Slot) -> Option<NodeIdx> {
         match self.owners[slot.index()] {
             NO_OWNER => None,
             idx => Some(NodeIdx(idx)),
@@ -58,39 +58,39 @@ impl SlotTable {
     }
 
     /// Returns the [`NodeIdx`] of each slot's owner as a number, or `NO_OWNER`.
-    pub fn owners(&self) -> &Arc<[u16; SLOT_COUNT]> {
+    pub(super) fn owners(&self) -> &Arc<[u16; SLOT_COUNT]> {
         &self.owners
     }
 
-    pub fn set_owner(&mut self, slot: Slot, owner: Option<NodeIdx>) {
+    pub(super) fn set_owner(&mut self, slot: Slot, owner: Option<NodeIdx>) {
         self.assigned =
             self.assigned + usize::from(owner.is_some()) - usize::from(self.owner(slot).is_some());
         Arc::make_mut(&mut self.owners)[slot.index()] = owner.map_or(NO_OWNER, |idx| idx.0);
     }
 
     /// Whether the slot has no owner, or its owner no longer claims it.
-    pub fn is_unclaimed(&self, slot: Slot) -> bool {
+    pub(super) fn is_unclaimed(&self, slot: Slot) -> bool {
         self.owners[slot.index()] == NO_OWNER || self.unclaimed.contains(slot)
     }
 
-    pub fn is_fully_covered(&self) -> bool {
+    pub(super) fn is_fully_covered(&self) -> bool {
         self.assigned == SLOT_COUNT
     }
 
     /// Whether a slot is being migrated or imported.
-    pub fn has_open(&self) -> bool {
+    pub(super) fn has_open(&self) -> bool {
         !self.migrating.is_empty() || !self.importing.is_empty()
     }
 
     /// Ends all migrations.
-    pub fn clear_migrations(&mut self) {
+    pub(super) fn clear_migrations(&mut self) {
         self.migrating.clear();
         self.importing.clear();
         self.imported.clear();
     }
 
     /// Ends the migrations from and to a node. The caller removes its slots.
-    pub fn forget_node(&mut self, idx: NodeIdx) {
+    pub(super) fn forget_node(&mut self, idx: NodeIdx) {
         self.migrating.retain(|_, target| *target != idx);
         self.importing.retain(|_, source| *source != idx);
     }

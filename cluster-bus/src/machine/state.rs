@@ -32,7 +32,7 @@ pub(super) struct ClusterState {
 
 impl ClusterState {
     /// Ends the waits for news of a replica that has replaced this node. Requires: it knows no other node.
-    pub fn found_cluster(&mut self) {
+    pub(super) fn found_cluster(&mut self) {
         self.is_founder = true;
         self.in_minority_ms = None;
     }

@@ -45,7 +45,7 @@ pub(super) struct Server {
 
 impl Server {
     /// Keeps only what is on the disk.
-    pub fn restart(&mut self, replid: String, node_timeout_ms: i64) {
+    pub(super) fn restart(&mut self, replid: String, node_timeout_ms: i64) {
         let old = std::mem::take(self);
         let (is_master, is_empty) = (old.follows.is_none(), old.writes.is_empty());
         let mut lineage = if is_empty { Lineage::default() } else { old.lineage() };
@@ -73,7 +73,7 @@ impl Server {
     }
 
     /// Ends the process. Without `appendfsync always`, its files lack some of the last writes.
-    pub fn close_files(&mut self, syncs_each_write: bool, is_intact: bool, rng: &mut fastrand::Rng) {
+    pub(super) fn close_files(&mut self, syncs_each_write: bool, is_intact: bool, rng: &mut fastrand::Rng) {
         self.intact_writes = (syncs_each_write && is_intact).then_some(self.writes.len());
         if !syncs_each_write && rng.bool() {
             self.writes.truncate(self.writes.len().saturating_sub(rng.usize(..20)));
@@ -83,11 +83,11 @@ impl Server {
         }
     }
 
-    pub fn has_intact_files(&self) -> bool {
+    pub(super) fn has_intact_files(&self) -> bool {
         self.intact_writes == Some(self.writes.len())
     }
 
-    pub fn follow(&mut self, master: NodeId, ip: NodeIp, is_successor: bool) {
+    pub(super) fn follow(&mut self, master: NodeId, ip: NodeIp, is_successor: bool) {
         if self.follows.is_none_or(|(id, _)| id != master) {
             if is_successor && (self.follows.is_none() || self.has_history()) {
                 self.source = Some(master);
@@ -102,7 +102,7 @@ impl Server {
         self.follows = Some((master, ip));
     }
 
-    pub fn promote(&mut self, replid: String) {
+    pub(super) fn promote(&mut self, replid: String) {
         self.lineage = self.lineage();
         self.lineage.push(Term::new(replid, 0));
         self.lineage.settle();
@@ -128,11 +128,11 @@ impl Server {
         lineage
     }
 
-    pub fn offset(&self) -> u64 {
+    pub(super) fn offset(&self) -> u64 {
         offset_of(self.writes.len())
     }
 
-    pub fn is_linked(&self) -> bool {
+    pub(super) fn is_linked(&self) -> bool {
         matches!(self.link, MasterLink::Up { .. })
     }
 
@@ -140,7 +140,7 @@ impl Server {
         self.follows.is_some_and(|(id, _)| self.source == Some(id))
     }
 
-    pub fn lose_link(&mut self) {
+    pub(super) fn lose_link(&mut self) {
         if let MasterLink::Up { last_interaction_ms } = self.link {
             self.link = MasterLink::Down { since_ms: last_interaction_ms };
         }

@@ -18,7 +18,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(slot: Slot) -> Ledger {
+    pub(super) fn new(slot: Slot) -> Ledger {
         Ledger { slot, writes: Vec::new(), newest: None, acknowledged_ms: 0, is_void: true }
     }
 

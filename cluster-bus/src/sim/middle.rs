@@ -15,7 +15,7 @@ pub(super) enum Which {
 }
 
 impl Which {
-    pub fn random(rng: &mut fastrand::Rng) -> Which {
+    pub(super) fn random(rng: &mut fastrand::Rng) -> Which {
         [Which::Outgoing, Which::Incoming, Which::All][rng.usize(..3)]
     }
 }

@@ -61,7 +61,7 @@ impl Parcels {
     }
 
     /// Checks the promise of synchronous shards again.
-    pub fn renew(&mut self) {
+    pub(super) fn renew(&mut self) {
         (self.members, self.is_void) = (BTreeMap::new(), false);
     }
 }

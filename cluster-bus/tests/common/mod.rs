@@ -13,20 +13,20 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The node timeout in these tests.
-pub const NODE_TIMEOUT_MS: i64 = 2000;
+pub(crate) const NODE_TIMEOUT_MS: i64 = 2000;
 
 fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
 /// Creates a Redis cluster node, but does not start it.
-pub fn stock_node(directives: &[&str]) -> Server {
+pub(crate) fn stock_node(directives: &[&str]) -> Server {
     let timeout = format!("cluster-node-timeout {NODE_TIMEOUT_MS}");
     let common = ["bind 127.0.0.1", "cluster-enabled yes", "cluster-replica-validity-factor 0", &timeout];
     Server::new(Kind::Stock, &[&common, directives].concat())
 }
 
-pub fn start_stock(directives: &[&str]) -> Server {
+pub(crate) fn start_stock(directives: &[&str]) -> Server {
     let mut stock = stock_node(directives);
     stock.restart();
     stock
@@ -39,7 +39,7 @@ struct Connection {
 }
 
 /// A state machine with sockets. [`SocketNode::poll`] must be called regularly.
-pub struct SocketNode {
+pub(crate) struct SocketNode {
     pub machine: Machine,
     pub port: u16,
     pub rng: fastrand::Rng,
@@ -55,7 +55,7 @@ pub struct SocketNode {
 }
 
 impl SocketNode {
-    pub fn start(seed: u64) -> SocketNode {
+    pub(crate) fn start(seed: u64) -> SocketNode {
         let port = free_port();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 10_000)).unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -80,12 +80,12 @@ impl SocketNode {
         }
     }
 
-    pub fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         self.machine.my_id().to_string()
     }
 
     /// Calls the state machine, and carries out its actions.
-    pub fn call<T>(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> T) -> T {
+    pub(crate) fn call<T>(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> T) -> T {
         let mut out = Vec::new();
         let result = f(&mut self.machine, &mut Cx::new(now_ms(), &mut self.rng, &mut out));
         out.into_iter().for_each(|action| self.carry_out(action));
@@ -139,7 +139,7 @@ impl SocketNode {
     }
 
     /// Returns the log of the state machine.
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         let line = |action: &Action| match action {
             Action::Log { level, text } => Some(format!("{level:?} {text}\n")),
             _ => None,
@@ -148,7 +148,7 @@ impl SocketNode {
     }
 
     /// Accepts connections, sends and receives messages, and ticks. Does not block.
-    pub fn poll(&mut self) {
+    pub(crate) fn poll(&mut self) {
         while let Ok((stream, peer)) = self.listener.accept() {
             self.incoming += 1;
             let link = LinkId::incoming(self.incoming);
@@ -212,7 +212,7 @@ impl SocketNode {
 }
 
 /// Polls the nodes until `done` returns true. Panics after 40 seconds.
-pub fn drive_until(what: &str, nodes: &mut [SocketNode], mut done: impl FnMut(&[SocketNode]) -> bool) {
+pub(crate) fn drive_until(what: &str, nodes: &mut [SocketNode], mut done: impl FnMut(&[SocketNode]) -> bool) {
     let started = Instant::now();
     let mut checked = Instant::now();
     loop {

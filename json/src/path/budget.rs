@@ -37,7 +37,7 @@ pub(super) struct Allowance {
 
 impl Allowance {
     #[inline]
-    pub fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
+    pub(super) fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
         self.left = self.left.checked_sub(amount).ok_or(self.limit)?;
         Ok(())
     }

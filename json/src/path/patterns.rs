@@ -25,7 +25,7 @@ const USUAL_STATES: usize = 512;
 const STEPS_PER_UNUSUAL_STATE: usize = 4;
 
 #[derive(Default)]
-pub struct Patterns {
+pub(super) struct Patterns {
     /// `None` stands for an invalid pattern.
     compiled: HashMap<Box<str>, Option<Compiled>>,
     /// The size of the patterns and their automata.

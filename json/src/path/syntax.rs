@@ -3,7 +3,7 @@
 use crate::value::Value;
 
 #[derive(Clone, Debug)]
-pub enum Step {
+pub(super) enum Step {
     /// `.name` or `['name']`.
     Name(Value),
     /// `['a','b']`.
@@ -21,7 +21,7 @@ pub enum Step {
 }
 
 #[derive(Clone, Debug)]
-pub enum Filter {
+pub(super) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
     /// `!=` is the negation of `==`.
@@ -34,11 +34,11 @@ pub enum Filter {
 }
 
 impl Filter {
-    pub const NEVER: Filter = Filter::Any(Vec::new());
+    pub(super) const NEVER: Filter = Filter::Any(Vec::new());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Comparison {
+pub(super) enum Comparison {
     Equal,
     Less,
     LessOrEqual,
@@ -47,7 +47,7 @@ pub enum Comparison {
 }
 
 #[derive(Clone, Debug)]
-pub enum Term {
+pub(super) enum Term {
     Literal(Value),
     /// A path from `@`.
     Current(Vec<Step>),

@@ -18,7 +18,7 @@ const MAX_PARTS: usize = 64;
 
 /// A child of a branch. It is not empty.
 #[derive(Clone)]
-pub struct Part {
+pub(super) struct Part {
     /// The number of elements in this part and those before it.
     end: usize,
     pub array: Value,
@@ -252,12 +252,12 @@ fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool
 }
 
 #[inline]
-pub fn memory_bytes(values: &[Value]) -> usize {
+pub(super) fn memory_bytes(values: &[Value]) -> usize {
     values.iter().map(Value::memory_bytes).sum()
 }
 
 /// Lets `change` change a child, and adjusts the size of its parent.
-pub fn resized<R>(parent: &mut Size, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
+pub(super) fn resized<R>(parent: &mut Size, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
     let before = child.memory_bytes();
     let result = change(child);
     parent.adjust(before, child.memory_bytes());
@@ -308,7 +308,7 @@ fn branch(mut parts: Vec<Part>) -> Value {
 }
 
 /// Returns the memory of a branch without its children.
-pub fn branch_bytes(parts: &[Part]) -> usize {
+pub(super) fn branch_bytes(parts: &[Part]) -> usize {
     size_of::<usize>() + size_of::<Vec<Part>>() + size_of_val(parts)
 }
 

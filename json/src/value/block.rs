@@ -4,49 +4,52 @@ use std::mem;
 use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
-pub type Block<H, T> = ThinArc<H, T>;
+pub(super) type Block<H, T> = ThinArc<H, T>;
 
 /// The reference count and the length.
-pub const OVERHEAD_BYTES: usize = 16;
+pub(super) const OVERHEAD_BYTES: usize = 16;
 
 /// The memory of a container with all that it contains. Its 48 bits fit beside the tag and the pointer of a value.
 #[derive(Clone, Copy)]
-pub struct Size([u16; 3]);
+pub(super) struct Size([u16; 3]);
 
 impl Size {
     #[inline]
-    pub fn new(bytes: usize) -> Size {
+    pub(super) fn new(bytes: usize) -> Size {
         let bytes = bytes.min((1 << 48) - 1);
         Size([bytes as u16, (bytes >> 16) as u16, (bytes >> 32) as u16])
     }
 
     #[inline]
-    pub fn get(self) -> usize {
+    pub(super) fn get(self) -> usize {
         let [low, middle, high] = self.0.map(usize::from);
         low | middle << 16 | high << 32
     }
 
     /// Notes that a part has changed its size.
-    pub fn adjust(&mut self, before: usize, after: usize) {
+    pub(super) fn adjust(&mut self, before: usize, after: usize) {
         *self = Size::new((self.get() + after).saturating_sub(before));
     }
 }
 
 #[inline]
-pub fn bytes<H, T>(block: &Block<H, T>) -> usize {
+pub(super) fn bytes<H, T>(block: &Block<H, T>) -> usize {
     (OVERHEAD_BYTES + size_of::<H>() + size_of_val(&block.slice)).next_multiple_of(8)
 }
 
-pub fn is_unique<H, T>(block: &Block<H, T>) -> bool {
+pub(super) fn is_unique<H, T>(block: &Block<H, T>) -> bool {
     block.with_arc(Arc::is_unique)
 }
 
-pub fn copy<H: Clone, T: Clone>(block: &Block<H, T>) -> Block<H, T> {
+pub(super) fn copy<H: Clone, T: Clone>(block: &Block<H, T>) -> Block<H, T> {
     Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned())
 }
 
 /// Lets `change` change the slice. A shared block is copied first.
-pub fn modify<H: Clone, T: Clone, R>(block: &mut Block<H, T>, change: impl FnOnce(&mut [T]) -> R) -> R {
+pub(super) fn modify<H: Clone, T: Clone, R>(
+    block: &mut Block<H, T>,
+    change: impl FnOnce(&mut [T]) -> R,
+) -> R {
     if !is_unique(block) {
         *block = copy(block);
     }
@@ -54,7 +57,7 @@ pub fn modify<H: Clone, T: Clone, R>(block: &mut Block<H, T>, change: impl FnOnc
 }
 
 /// Gives a block another header. A shared block is copied first.
-pub fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
+pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
     modify(block, |_| ());
     block.with_arc_mut(|arc| *Arc::get_mut(arc).expect("the block has one owner").header_mut() = header);
 }
@@ -63,7 +66,7 @@ pub fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
 ///
 /// The items after `len` are spare room. A block that is too small, or more than half empty, is replaced by one with a quarter
 /// to spare, but with room for at most `max_len` items.
-pub fn splice<H: Clone, T: Clone + Default>(
+pub(super) fn splice<H: Clone, T: Clone + Default>(
     block: &mut Block<H, T>,
     len: usize,
     max_len: usize,
@@ -99,7 +102,7 @@ fn resize<H: Clone, T: Clone + Default>(block: &mut Block<H, T>, capacity: usize
 }
 
 /// Returns the first `len` items of a block that is about to be dropped, in a vector with room for one more.
-pub fn take<H, T: Clone + Default>(block: &mut Block<H, T>, len: u8) -> Vec<T> {
+pub(super) fn take<H, T: Clone + Default>(block: &mut Block<H, T>, len: u8) -> Vec<T> {
     let len = usize::from(len);
     let mut items = Vec::with_capacity(len + 1);
     block.with_arc_mut(|arc| match Arc::get_mut(arc) {

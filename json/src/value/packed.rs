@@ -28,7 +28,7 @@ impl FloatType {
 
 /// The form of each element, in little-endian order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     I8,
     U8,
     I16,
@@ -44,7 +44,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the narrowest kind that holds all items, if there is one.
-    pub fn of(items: &[Value]) -> Option<Kind> {
+    pub(crate) fn of(items: &[Value]) -> Option<Kind> {
         match items.first()?.0 {
             Node::Int(_) => Kind::of_integers(items),
             Node::Float(_) => Kind::of_floats(items),
@@ -83,7 +83,7 @@ impl Kind {
     }
 
     #[inline]
-    pub fn width(self) -> usize {
+    pub(crate) fn width(self) -> usize {
         match self {
             Kind::I8 | Kind::U8 => 1,
             Kind::I16 | Kind::U16 | Kind::F16 | Kind::Bf16 => 2,
@@ -93,7 +93,7 @@ impl Kind {
     }
 
     /// Returns whether `item` can be packed in this form without a loss.
-    pub fn holds(self, item: &Value) -> bool {
+    pub(crate) fn holds(self, item: &Value) -> bool {
         let number = match item.0 {
             Node::Int(value) => Number::Int(value),
             Node::Float(value) => Number::Float(value),
@@ -105,7 +105,7 @@ impl Kind {
     }
 
     /// Requires: this kind holds the items.
-    pub fn pack(self, items: &[Value], out: &mut [u8]) {
+    pub(crate) fn pack(self, items: &[Value], out: &mut [u8]) {
         let bits = |item: &Value| match (self, &item.0) {
             (Kind::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
             (Kind::Bf16, Node::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
@@ -129,7 +129,7 @@ impl Kind {
 
     /// Returns the first element of `bytes`.
     #[inline]
-    pub fn read(self, bytes: &[u8]) -> Option<Number> {
+    pub(crate) fn read(self, bytes: &[u8]) -> Option<Number> {
         Some(match self {
             Kind::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
             Kind::U8 => Number::Int((*bytes.first()?).into()),

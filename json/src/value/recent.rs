@@ -51,7 +51,7 @@ impl Table {
     }
 }
 
-pub fn text(bytes: &[u8]) -> Block<(), u8> {
+pub(super) fn text(bytes: &[u8]) -> Block<(), u8> {
     let table = if bytes.len() <= MAX_TEXT_BYTES { &TEXTS } else { &LONG_TEXTS };
     let shared = (bytes.len() <= MAX_LONG_TEXT_BYTES)
         .then(|| table.with_borrow_mut(|table| table.share(bytes, || true)));
@@ -59,7 +59,7 @@ pub fn text(bytes: &[u8]) -> Block<(), u8> {
 }
 
 /// Returns a block with a list of names, unless the list is new and `is_valid` refuses it.
-pub fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
+pub(super) fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
     if bytes.len() > MAX_NAMES_BYTES {
         return is_valid().then(|| Block::from_header_and_slice((), bytes));
     }
@@ -67,6 +67,6 @@ pub fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), 
 }
 
 /// Returns a block with a list of names that needs no check.
-pub fn valid_names(bytes: &[u8]) -> Block<(), u8> {
+pub(super) fn valid_names(bytes: &[u8]) -> Block<(), u8> {
     names(bytes, || true).expect("the list is not refused")
 }

@@ -3,20 +3,20 @@
 use super::block::Block;
 use super::recent;
 
-pub type Shape = Block<(), u8>;
+pub(super) type Shape = Block<(), u8>;
 
 /// The most names of a shape. They are searched one by one.
-pub const MAX_NAMES: usize = 254;
+pub(super) const MAX_NAMES: usize = 254;
 /// This byte stands for a length that follows in 8 bytes. Shapes have no such names.
 const LONG: u8 = u8::MAX;
 
 /// A list of names that is being built.
 #[derive(Default)]
-pub struct Names(pub Vec<u8>);
+pub(crate) struct Names(pub Vec<u8>);
 
 impl Names {
     #[inline]
-    pub fn push(&mut self, name: &[u8]) {
+    pub(crate) fn push(&mut self, name: &[u8]) {
         if name.len() < usize::from(LONG) {
             self.0.push(name.len() as u8);
         } else {
@@ -29,7 +29,7 @@ impl Names {
 
 /// Reads the bytes of [`Names`] or of a shape.
 #[derive(Clone)]
-pub struct NameIter<'a>(pub &'a [u8]);
+pub(super) struct NameIter<'a>(pub &'a [u8]);
 
 impl<'a> Iterator for NameIter<'a> {
     type Item = &'a [u8];
@@ -49,7 +49,7 @@ impl<'a> Iterator for NameIter<'a> {
 }
 
 /// Returns the shape of `count` names, unless they are too many, one is too long, or one occurs twice.
-pub fn shape(names: &[u8], count: usize) -> Option<Shape> {
+pub(super) fn shape(names: &[u8], count: usize) -> Option<Shape> {
     if count > MAX_NAMES {
         return None;
     }
@@ -61,13 +61,13 @@ pub fn shape(names: &[u8], count: usize) -> Option<Shape> {
 }
 
 /// Returns whether a shape can have each of these names.
-pub fn are_short(names: &[u8]) -> bool {
+pub(super) fn are_short(names: &[u8]) -> bool {
     NameIter(names).all(|name| name.len() < usize::from(LONG))
 }
 
 /// Returns the position of a name, and the name as it is stored.
 #[inline]
-pub fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
+pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
     // The last byte tells most names apart without a call.
     NameIter(&shape.slice).enumerate().find(|(_, other)| other.last() == name.last() && *other == name)
 }
@@ -75,12 +75,12 @@ pub fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
 /// Returns a shape with further names at its end.
 ///
 /// Requires: the names are new and [short](are_short).
-pub fn extended(shape: &Shape, names: &[u8]) -> Shape {
+pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {
     recent::valid_names(&[&shape.slice, names].concat())
 }
 
 /// Returns a shape in which the last name has taken the place of the one at `position`.
-pub fn swap_removed(shape: &Shape, position: usize) -> Shape {
+pub(super) fn swap_removed(shape: &Shape, position: usize) -> Shape {
     let mut names = NameIter(&shape.slice);
     let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());
     let (before, after) = (&shape.slice[..shape.slice.len() - names.0.len() - removed_bytes], names.0);

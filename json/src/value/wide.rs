@@ -11,7 +11,7 @@ const SEGMENT_LEN: usize = 1024;
 const FREE: u32 = 0;
 
 #[derive(Clone)]
-pub struct Wide {
+pub(super) struct Wide {
     pub names: Value,
     pub values: Value,
     pub table: Table,
@@ -20,7 +20,7 @@ pub struct Wide {
 /// Open addressing with linear probing. A place is [`FREE`], or has a position plus 1 in the bits of `mask`. Its other bits are
 /// those of the name's hash, so a search rarely reads another name.
 #[derive(Clone)]
-pub struct Table {
+pub(super) struct Table {
     pub segments: Vec<Arc<Vec<u32>>>,
     mask: usize,
     hasher: RandomState,
@@ -75,7 +75,7 @@ impl Table {
         }
     }
 
-    pub fn shared_bytes(&self) -> usize {
+    pub(super) fn shared_bytes(&self) -> usize {
         self.segments
             .iter()
             .filter(|segment| !segment.is_unique())
@@ -83,18 +83,18 @@ impl Table {
             .sum()
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         (self.mask + 1) * size_of::<u32>()
             + self.segments.len() * (2 * size_of::<usize>() + size_of::<Vec<u32>>())
     }
 }
 
-pub fn text(name: View<'_>) -> &[u8] {
+pub(super) fn text(name: View<'_>) -> &[u8] {
     if let View::String(text) = name { text } else { &[] }
 }
 
 /// Removes the members whose name has occurred before. The first one with a name gets the last value.
-pub fn without_duplicates<'a>(
+pub(super) fn without_duplicates<'a>(
     members: impl Iterator<Item = (&'a [u8], Value)>,
     count: usize,
 ) -> (Vec<&'a [u8]>, Vec<Value>, Table) {
@@ -115,20 +115,20 @@ pub fn without_duplicates<'a>(
 }
 
 impl Wide {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         Array(&self.names).len()
     }
 
-    pub fn name(&self, position: usize) -> &[u8] {
+    pub(super) fn name(&self, position: usize) -> &[u8] {
         Array(&self.names).get(position).map_or(&[], text)
     }
 
-    pub fn position(&self, name: &[u8]) -> Option<usize> {
+    pub(super) fn position(&self, name: &[u8]) -> Option<usize> {
         self.table.probe(self.table.hash(name), |position| self.name(position) == name).1
     }
 
     /// Requires: no member has this name.
-    pub fn push(&mut self, name: &[u8], value: Value) {
+    pub(super) fn push(&mut self, name: &[u8], value: Value) {
         let len = self.len();
         self.names.splice(len..len, &[Value::from_utf8(name)]);
         self.values.splice(len..len, &[value]);
@@ -139,7 +139,7 @@ impl Wide {
     }
 
     /// Removes a member, and moves the last one to its position.
-    pub fn swap_remove(&mut self, position: usize) {
+    pub(super) fn swap_remove(&mut self, position: usize) {
         let last = self.len() - 1;
         self.free(self.place_of(position).0);
         if position != last {
@@ -184,7 +184,7 @@ impl Wide {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let own = size_of::<usize>() + size_of::<Wide>() + self.table.memory_bytes();
         own + self.names.memory_bytes() + self.values.memory_bytes()
     }

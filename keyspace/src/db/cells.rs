@@ -28,13 +28,13 @@ pub(super) struct Cells {
 }
 
 impl Cells {
-    pub fn allocated(count: usize) -> Cells {
+    pub(super) fn allocated(count: usize) -> Cells {
         Cells { all: (0..count).map(|_| Cell::default()).collect(), groups: OnceLock::new() }
     }
 
     /// Returns a cell, if it is allocated.
     #[inline]
-    pub fn get(&self, index: usize) -> Option<&Mutex<SlotData>> {
+    pub(super) fn get(&self, index: usize) -> Option<&Mutex<SlotData>> {
         match self.all.get(index) {
             Some(cell) => Some(&cell.0),
             None => Some(&self.groups.get()?.get(index / GROUP)?.get()?[index % GROUP].0),
@@ -43,7 +43,7 @@ impl Cells {
 
     /// Allocates one of `count` cells, for which [`Cells::get`] has returned `None`.
     #[cold]
-    pub fn allocate(&self, index: usize, count: usize) -> &Mutex<SlotData> {
+    pub(super) fn allocate(&self, index: usize, count: usize) -> &Mutex<SlotData> {
         let groups = self.groups.get_or_init(|| (0..count / GROUP).map(|_| Group::new()).collect());
         &groups[index / GROUP].get_or_init(Box::default)[index % GROUP].0
     }

@@ -91,14 +91,19 @@ pub(super) struct PartsMut<'a> {
 
 impl PartsMut<'_> {
     #[inline(always)]
-    pub fn set_access(self, access: u32) {
+    pub(super) fn set_access(self, access: u32) {
         self.header.set_access(access);
     }
 }
 
 impl Block {
     #[inline]
-    pub fn new(key: &[u8], value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>, access: u32) -> Block {
+    pub(super) fn new(
+        key: &[u8],
+        value: Stored<'_, SharedObject>,
+        expire_at_ms: Option<i64>,
+        access: u32,
+    ) -> Block {
         let shape = Shape::of(key.len(), &value, expire_at_ms.is_some());
         let layout = shape.layout();
         // SAFETY: a block is at least a header long.
@@ -118,7 +123,7 @@ impl Block {
 
     /// Replaces value and expiry. Allocates only if the size of the block or the place of the key changes.
     #[inline]
-    pub fn replace(&mut self, value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>) {
+    pub(super) fn replace(&mut self, value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>) {
         let (old, access) = (self.shape(), self.parts().access);
         let new = Shape::of(old.key_len, &value, expire_at_ms.is_some());
         if (new.size(), new.key_at()) != (old.size(), old.key_at()) {
@@ -166,7 +171,7 @@ impl Block {
     }
 
     #[inline(always)]
-    pub fn parts(&self) -> Parts<'_> {
+    pub(super) fn parts(&self) -> Parts<'_> {
         let shape = self.shape();
         // SAFETY: by the invariant, each part of the shape is initialised. It does not change while `self` is borrowed.
         unsafe {
@@ -188,7 +193,7 @@ impl Block {
     }
 
     #[inline(always)]
-    pub fn parts_mut(&mut self) -> PartsMut<'_> {
+    pub(super) fn parts_mut(&mut self) -> PartsMut<'_> {
         let shape = self.shape();
         // SAFETY: as in `parts`. The parts do not overlap, and `self` is borrowed mutably.
         unsafe {
@@ -201,23 +206,23 @@ impl Block {
     }
 
     #[inline]
-    pub fn take_object(&mut self) -> Option<SharedObject> {
+    pub(super) fn take_object(&mut self) -> Option<SharedObject> {
         self.parts_mut().object?.take()
     }
 
     /// Returns the size of the block, without its object.
     #[inline]
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         self.shape().size()
     }
 
     #[inline]
-    pub fn as_ptr(&self) -> *const u8 {
+    pub(super) fn as_ptr(&self) -> *const u8 {
         self.at(0)
     }
 
     #[inline]
-    pub fn has_expiry(&self) -> bool {
+    pub(super) fn has_expiry(&self) -> bool {
         self.0.addr().get() & usize::from(EXPIRES) != 0
     }
 

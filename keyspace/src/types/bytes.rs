@@ -14,16 +14,16 @@ pub const INLINE_MAX: usize = 1023;
 
 /// An empty collection borrows a constant, so that it needs no memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PackBytes(Cow<'static, [u8]>);
+pub(crate) struct PackBytes(Cow<'static, [u8]>);
 
 impl PackBytes {
-    pub const fn borrowed(bytes: &'static [u8]) -> Self {
+    pub(crate) const fn borrowed(bytes: &'static [u8]) -> Self {
         PackBytes(Cow::Borrowed(bytes))
     }
 
     /// Returns the bytes for a change, with memory for `extra_bytes` more. Copies borrowed ones.
     #[inline]
-    pub fn edit(&mut self, extra_bytes: usize) -> &mut Vec<u8> {
+    pub(crate) fn edit(&mut self, extra_bytes: usize) -> &mut Vec<u8> {
         if let Cow::Borrowed(bytes) = self.0 {
             let mut copy = Vec::with_capacity(usable(bytes.len() + extra_bytes));
             copy.extend_from_slice(bytes);
@@ -35,7 +35,7 @@ impl PackBytes {
     }
 
     /// Moves the bytes to a [smaller block](smaller_block), if there is one.
-    pub fn shrink_if_sparse(&mut self) {
+    pub(crate) fn shrink_if_sparse(&mut self) {
         if let Some(capacity) = smaller_block(self.len(), self.capacity()) {
             // With `shrink_to`, the allocator would keep a block that is at least half full.
             let mut copy = Vec::with_capacity(capacity);
@@ -45,14 +45,14 @@ impl PackBytes {
     }
 
     /// Returns the size of the memory, which is 0 for borrowed bytes.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         match &self.0 {
             Cow::Borrowed(_) => 0,
             Cow::Owned(bytes) => bytes.capacity(),
         }
     }
 
-    pub fn into_vec(self) -> Vec<u8> {
+    pub(crate) fn into_vec(self) -> Vec<u8> {
         self.0.into_owned()
     }
 }
@@ -73,7 +73,7 @@ impl Deref for PackBytes {
 }
 
 impl PackBytes {
-    pub fn defragment(&mut self, mover: &mut Mover) {
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
         if let Cow::Owned(bytes) = &mut self.0 {
             mover.vec(bytes);
         }

@@ -25,7 +25,7 @@ const EMPTY_STRING: u64 = 9;
 const ROUNDED_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Default, Debug)]
-pub struct Chunk {
+pub(super) struct Chunk {
     bytes: Box<[u8]>,
     data: Range<u32>,
     headers: Range<u32>,
@@ -52,7 +52,7 @@ impl Size {
 
 /// The position before an element, or after the last one. Adding or removing an earlier element invalidates it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Pos(Size);
+pub(super) struct Pos(Size);
 
 /// Returns the size of the block for a chunk of `bytes`.
 fn capacity_of(bytes: usize) -> usize {
@@ -67,34 +67,34 @@ fn indices(range: &Range<u32>) -> Range<usize> {
 // ---- Reading ---------------------------------------------------------------------------------------------
 
 impl Chunk {
-    pub fn with_capacity(bytes: usize) -> Chunk {
+    pub(super) fn with_capacity(bytes: usize) -> Chunk {
         let mut chunk = Chunk::default();
         chunk.arrange(capacity_of(bytes), Size::default());
         chunk
     }
 
     /// Returns the bytes that the elements need.
-    pub fn byte_len(&self) -> usize {
+    pub(super) fn byte_len(&self) -> usize {
         self.end().0.total()
     }
 
     /// Returns the allocated memory.
-    pub fn capacity(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         self.bytes.len()
     }
 
-    pub fn start(&self) -> Pos {
+    pub(super) fn start(&self) -> Pos {
         Pos::default()
     }
 
     #[inline]
-    pub fn end(&self) -> Pos {
+    pub(super) fn end(&self) -> Pos {
         Pos(Size { data: self.data.end - self.data.start, headers: self.headers.end - self.headers.start })
     }
 
     /// Returns the position `count` elements after `pos`, or the end.
     #[inline]
-    pub fn after(&self, Pos(pos): Pos, count: usize) -> Pos {
+    pub(super) fn after(&self, Pos(pos): Pos, count: usize) -> Pos {
         let mut headers = &self.bytes[indices(&(self.headers.start..self.headers.end - pos.headers))];
         let data: usize = (0..count).map_while(|_| take_first(&mut headers)).map(data_len).sum();
         Pos(Size { data: pos.data + data as u32, headers: self.end().0.headers - headers.len() as u32 })
@@ -102,19 +102,19 @@ impl Chunk {
 
     /// Returns the position `count` elements before `pos`, or the start.
     #[inline]
-    pub fn before(&self, Pos(pos): Pos, count: usize) -> Pos {
+    pub(super) fn before(&self, Pos(pos): Pos, count: usize) -> Pos {
         let mut headers = &self.bytes[indices(&(self.headers.end - pos.headers..self.headers.end))];
         let data: usize = (0..count).map_while(|_| take_last(&mut headers)).map(data_len).sum();
         Pos(Size { data: pos.data - data as u32, headers: headers.len() as u32 })
     }
 
     #[inline]
-    pub fn iter(&self) -> Iter<'_> {
+    pub(super) fn iter(&self) -> Iter<'_> {
         self.range(self.start()..self.end())
     }
 
     #[inline]
-    pub fn range(&self, Range { start: Pos(start), end: Pos(end) }: Range<Pos>) -> Iter<'_> {
+    pub(super) fn range(&self, Range { start: Pos(start), end: Pos(end) }: Range<Pos>) -> Iter<'_> {
         let data = self.data.start + start.data..self.data.start + end.data;
         let headers = self.headers.end - end.headers..self.headers.end - start.headers;
         Iter { data: &self.bytes[indices(&data)], headers: &self.bytes[indices(&headers)] }
@@ -167,12 +167,12 @@ fn take_last(headers: &mut &[u8]) -> Option<u64> {
 
 impl Chunk {
     #[inline(always)]
-    pub fn push_back(&mut self, element: Element<'_>) {
+    pub(super) fn push_back(&mut self, element: Element<'_>) {
         write_data(self.push_header(header_of(element)), element);
     }
 
     /// Appends a string of `len` bytes, and returns it to be filled.
-    pub fn push_string(&mut self, len: usize) -> &mut [u8] {
+    pub(super) fn push_string(&mut self, len: usize) -> &mut [u8] {
         self.push_header(EMPTY_STRING + len as u64)
     }
 
@@ -186,7 +186,7 @@ impl Chunk {
         self.write_header(data_start, header_end, header)
     }
 
-    pub fn insert(&mut self, pos: Pos, element: Element<'_>) {
+    pub(super) fn insert(&mut self, pos: Pos, element: Element<'_>) {
         if pos == self.end() {
             return self.push_back(element);
         }
@@ -218,7 +218,7 @@ impl Chunk {
     }
 
     #[inline]
-    pub fn remove(&mut self, Range { start, end }: Range<Pos>) {
+    pub(super) fn remove(&mut self, Range { start, end }: Range<Pos>) {
         if start == self.start() {
             self.data.start += end.0.data;
             self.headers.end -= end.0.headers;
@@ -228,12 +228,12 @@ impl Chunk {
     }
 
     /// Returns the data of the elements from `pos` on, to change a string in place.
-    pub fn data_from(&mut self, Pos(pos): Pos) -> &mut [u8] {
+    pub(super) fn data_from(&mut self, Pos(pos): Pos) -> &mut [u8] {
         &mut self.bytes[indices(&(self.data.start + pos.data..self.data.end))]
     }
 
     /// Frees unused memory.
-    pub fn shrink_to_fit(&mut self) {
+    pub(super) fn shrink_to_fit(&mut self) {
         let capacity = capacity_of(self.byte_len());
         if capacity < self.capacity() {
             self.arrange(capacity, Size::default());
@@ -242,7 +242,7 @@ impl Chunk {
 
     /// Moves the elements to a [smaller block](smaller_block), if there is one.
     #[inline]
-    pub fn shrink_if_sparse(&mut self) {
+    pub(super) fn shrink_if_sparse(&mut self) {
         if let Some(capacity) = smaller_block(self.byte_len(), self.capacity()) {
             self.arrange(capacity, Size::default());
         }
@@ -325,13 +325,13 @@ impl Chunk {
 
 /// Returns the bytes that an element needs.
 #[inline]
-pub fn element_len(element: Element<'_>) -> usize {
+pub(super) fn element_len(element: Element<'_>) -> usize {
     Size::of(header_of(element)).total()
 }
 
 /// Appends an element with its header before it, for a sequence that is read only forwards.
 #[inline(always)]
-pub fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
+pub(super) fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
     let header = header_of(element);
     varint::write(header, |byte| out.push(byte));
     match element {
@@ -346,13 +346,13 @@ pub fn write_element(out: &mut Vec<u8>, element: Element<'_>) {
 
 /// Removes an element that [`write_element`] has written from the beginning of `bytes`.
 #[inline(always)]
-pub fn take_element<'a>(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
+pub(super) fn take_element<'a>(bytes: &mut &'a [u8]) -> Option<Element<'a>> {
     let header = varint::take(bytes)?;
     Some(decode(header, bytes.split_off(..data_len(header))?))
 }
 
 #[inline]
-pub fn header_of(element: Element<'_>) -> u64 {
+pub(super) fn header_of(element: Element<'_>) -> u64 {
     match element {
         Element::Bytes(bytes) => EMPTY_STRING + bytes.len() as u64,
         Element::Int(0) => 0,
@@ -365,12 +365,12 @@ pub fn header_of(element: Element<'_>) -> u64 {
 }
 
 #[inline(always)]
-pub fn data_len(header: u64) -> usize {
+pub(super) fn data_len(header: u64) -> usize {
     header.checked_sub(EMPTY_STRING).unwrap_or(header) as usize
 }
 
 #[inline(always)]
-pub fn write_data(data: &mut [u8], element: Element<'_>) {
+pub(super) fn write_data(data: &mut [u8], element: Element<'_>) {
     match element {
         Element::Bytes(text) => copy_text(data, text),
         Element::Int(value) => (0..8).zip(data).for_each(|(at, byte)| *byte = (value >> (8 * at)) as u8),
@@ -378,7 +378,7 @@ pub fn write_data(data: &mut [u8], element: Element<'_>) {
 }
 
 #[inline(always)]
-pub fn decode(header: u64, data: &[u8]) -> Element<'_> {
+pub(super) fn decode(header: u64, data: &[u8]) -> Element<'_> {
     if header >= EMPTY_STRING { Element::Bytes(data) } else { Element::Int(integer(data)) }
 }
 

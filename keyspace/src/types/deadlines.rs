@@ -13,69 +13,69 @@ use crate::mover::Mover;
 /// over the buckets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(C, packed(4))]
-pub struct Deadline {
+pub(crate) struct Deadline {
     at_ms: i64,
     hash: u32,
 }
 
 impl Deadline {
-    pub fn new(at_ms: i64, name: &[u8]) -> Deadline {
+    pub(crate) fn new(at_ms: i64, name: &[u8]) -> Deadline {
         Deadline { at_ms, hash: hash(name) as u32 }
     }
 
-    pub fn at_ms(self) -> i64 {
+    pub(crate) fn at_ms(self) -> i64 {
         self.at_ms
     }
 
     /// Returns the bits of the name's hash that select its bucket.
-    pub fn bucket_hash(self) -> u64 {
+    pub(crate) fn bucket_hash(self) -> u64 {
         u64::from(self.hash)
     }
 
     /// Whether this is the deadline of an item.
-    pub fn is_of(self, at_ms: i64, name: &[u8]) -> bool {
+    pub(crate) fn is_of(self, at_ms: i64, name: &[u8]) -> bool {
         at_ms == self.at_ms() && self == Deadline::new(at_ms, name)
     }
 }
 
 #[derive(Clone, Default, Debug)]
-pub struct Deadlines(Ordered<Deadline>);
+pub(crate) struct Deadlines(Ordered<Deadline>);
 
 impl Deadlines {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn first(&self) -> Option<Deadline> {
+    pub(crate) fn first(&self) -> Option<Deadline> {
         self.0.first_key()
     }
 
     /// Returns the number of deadlines before a time.
-    pub fn count_before(&self, ms: i64) -> usize {
+    pub(crate) fn count_before(&self, ms: i64) -> usize {
         self.0.rank(Deadline { at_ms: ms, hash: 0 })
     }
 
     /// Returns the different deadlines in order, without the first `skipped`.
-    pub fn distinct_from(&self, skipped: usize) -> impl Iterator<Item = Deadline> {
+    pub(crate) fn distinct_from(&self, skipped: usize) -> impl Iterator<Item = Deadline> {
         let mut previous = None;
         let all = self.0.iter_from_rank(skipped).map(|(deadline, ())| deadline);
         all.filter(move |&deadline| previous.replace(deadline) != Some(deadline))
     }
 
     /// Returns the deadline with a rank, and the number of equal ones before it.
-    pub fn at_rank(&self, rank: usize) -> Option<(Deadline, usize)> {
+    pub(crate) fn at_rank(&self, rank: usize) -> Option<(Deadline, usize)> {
         let (deadline, ()) = self.0.iter_from_rank(rank).next()?;
         Some((deadline, rank - self.0.rank(deadline)))
     }
 
     /// Records that the expiry of an item has changed. `None` stands for an item that does not expire, or does not exist.
-    pub fn change(&mut self, name: &[u8], old_ms: Option<i64>, new_ms: Option<i64>) {
+    pub(crate) fn change(&mut self, name: &[u8], old_ms: Option<i64>, new_ms: Option<i64>) {
         if old_ms == new_ms {
             return;
         }
@@ -89,16 +89,16 @@ impl Deadlines {
     }
 
     /// Returns the approximate memory.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.0.memory_bytes()
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(crate) fn unshared_bytes(&self) -> usize {
         self.0.unshared_bytes()
     }
 
     /// Returns the approximate number of allocations.
-    pub fn free_effort(&self) -> usize {
+    pub(crate) fn free_effort(&self) -> usize {
         2 * self.0.node_count()
     }
 

@@ -22,7 +22,7 @@ const MIN_GROWTH: usize = 2;
 
 /// **Invariant:** all leaves have the same depth, and only the root can be empty.
 #[derive(Clone, Debug)]
-pub struct Ordered<K, V = ()> {
+pub(super) struct Ordered<K, V = ()> {
     root: Node<K, V>,
     len: usize,
 }
@@ -85,24 +85,24 @@ impl<K, V> Default for Ordered<K, V> {
 
 impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    pub fn first_key(&self) -> Option<K> {
+    pub(super) fn first_key(&self) -> Option<K> {
         self.leaf_from(0).first().map(|item| item.0)
     }
 
-    pub fn last_key(&self) -> Option<K> {
+    pub(super) fn last_key(&self) -> Option<K> {
         self.root.last_key()
     }
 
-    pub fn get(&self, key: K) -> Option<&V> {
+    pub(super) fn get(&self, key: K) -> Option<&V> {
         let mut node = &self.root;
         loop {
             match node {
@@ -115,7 +115,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     }
 
     /// Returns the number of items with a smaller key.
-    pub fn rank(&self, key: K) -> usize {
+    pub(super) fn rank(&self, key: K) -> usize {
         let (mut node, mut before) = (&self.root, 0);
         loop {
             match node {
@@ -130,17 +130,17 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
         }
     }
 
-    pub fn iter(&self) -> Iter<'_, K, V> {
+    pub(super) fn iter(&self) -> Iter<'_, K, V> {
         self.iter_from_rank(0)
     }
 
     /// Returns the items in a range, which can be empty.
-    pub fn range(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = (K, &V)> {
+    pub(super) fn range(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = (K, &V)> {
         self.iter_from_rank(self.rank(*keys.start())).take_while(move |(key, _)| key <= keys.end())
     }
 
     /// Returns all items but the first `rank`.
-    pub fn iter_from_rank(&self, rank: usize) -> Iter<'_, K, V> {
+    pub(super) fn iter_from_rank(&self, rank: usize) -> Iter<'_, K, V> {
         Iter { map: self, leaf: [].iter(), next_rank: rank }
     }
 
@@ -159,7 +159,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     }
 
     /// Returns the approximate memory.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         match &self.root {
             Node::Leaf(items) => items.capacity() * size_of::<(K, V)>(),
             Node::Branch(_) => {
@@ -170,12 +170,12 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     }
 
     /// Returns the memory of the nodes that no clone shares.
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         self.root.unshared_bytes()
     }
 
     /// Returns the approximate number of nodes.
-    pub fn node_count(&self) -> usize {
+    pub(super) fn node_count(&self) -> usize {
         self.len.div_ceil(WIDTH * 2 / 3)
     }
 }
@@ -202,7 +202,7 @@ fn child_with_rank<K, V>(children: &[Child<K, V>], rank: &mut usize) -> Option<u
 }
 
 /// An iterator over items, in the order of their keys.
-pub struct Iter<'a, K, V> {
+pub(super) struct Iter<'a, K, V> {
     map: &'a Ordered<K, V>,
     leaf: slice::Iter<'a, (K, V)>,
     /// The rank of the first item after `leaf`.
@@ -225,7 +225,7 @@ impl<'a, K: Ord + Copy, V: Copy> Iterator for Iter<'a, K, V> {
 
 impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     /// Requires: the keys ascend.
-    pub fn from_sorted(items: &[(K, V)]) -> Self {
+    pub(super) fn from_sorted(items: &[(K, V)]) -> Self {
         let mut level: Vec<_> = items.chunks(WIDTH).map(|items| Node::Leaf(items.to_vec())).collect();
         while level.len() > 1 {
             let children: Vec<_> = level.into_iter().map(Child::of).collect();
@@ -235,12 +235,12 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     }
 
     /// Sets the value of a key. Returns the value that it replaces.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.put((key, value), IfPresent::Replace)
     }
 
     /// Adds an item, even if others have the same key.
-    pub fn add(&mut self, key: K, value: V) {
+    pub(super) fn add(&mut self, key: K, value: V) {
         self.put((key, value), IfPresent::Repeat);
     }
 
@@ -262,7 +262,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
     }
 
     /// Removes one item with this key, and returns its value.
-    pub fn remove(&mut self, key: K) -> Option<V> {
+    pub(super) fn remove(&mut self, key: K) -> Option<V> {
         let value = self.root.remove(key)?;
         self.len -= 1;
         if self.len == 0 {

@@ -18,7 +18,7 @@
 
 mod builder;
 
-pub use builder::Builder;
+pub(super) use builder::Builder;
 
 use crate::hash::hash;
 use crate::linear::{bucket_of, depth_of, reversed};
@@ -47,7 +47,7 @@ type Bucket = Option<ThinBytes>;
 ///
 /// **Invariant:** `len` and `bytes` are the sums over all buckets. An empty bucket has no block.
 #[derive(Clone, Default, Debug)]
-pub struct Packed<const PARTS: usize> {
+pub(super) struct Packed<const PARTS: usize> {
     buckets: Segments<Bucket, SEGMENT>,
     len: usize,
     /// The size of all blocks.
@@ -254,16 +254,16 @@ fn split_record<const PARTS: usize>(bytes: &[u8]) -> ([&[u8]; PARTS], usize) {
 // ---- The table -------------------------------------------------------------------------------------------
 
 impl<const PARTS: usize> Packed<PARTS> {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the memory of the table and its records.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.allocated_bytes + self.buckets.memory_bytes()
     }
 
@@ -274,11 +274,11 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Returns the number of allocations.
-    pub fn block_count(&self) -> usize {
+    pub(super) fn block_count(&self) -> usize {
         1 + self.buckets.len()
     }
 
-    pub fn find(&self, key: &[u8]) -> Option<[&[u8]; PARTS]> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<[&[u8]; PARTS]> {
         if self.is_empty() {
             return None;
         }
@@ -288,14 +288,14 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Returns one part of a record without copying it.
-    pub fn share(&self, key: &[u8], part: usize) -> Option<SharedBytes> {
+    pub(super) fn share(&self, key: &[u8], part: usize) -> Option<SharedBytes> {
         let parts = self.find(key)?;
         let block = self.bucket(self.index_of(hash(key))).as_ref()?;
         Some(SharedBytes::part_of(block, parts[part]))
     }
 
     /// Prefetches the buckets for the hashes of keys. Small tables are in the cache anyway.
-    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         const CACHED_BYTES: usize = 256 << 10;
         if self.bytes > CACHED_BYTES {
             for block in hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()) {
@@ -306,7 +306,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Inserts a record, or replaces the one with the same key. Returns `true` if it was inserted.
-    pub fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
+    pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
         if self.buckets.is_empty() {
             self.buckets.push(None);
         }
@@ -356,7 +356,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     /// Overwrites the last bytes of a record, if it exists.
     ///
     /// Requires: they belong to its last part, which is not the key.
-    pub fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
+    pub(super) fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
         if self.is_empty() {
             return;
         }
@@ -369,7 +369,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Removes a record. Returns `false` if it does not exist.
-    pub fn remove(&mut self, key: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, key: &[u8]) -> bool {
         if self.is_empty() {
             return false;
         }
@@ -399,21 +399,21 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Returns all records, in the order of the buckets.
-    pub fn iter(&self) -> Iter<'_, PARTS> {
+    pub(super) fn iter(&self) -> Iter<'_, PARTS> {
         Iter { buckets: &self.buckets, next: 0, records: &[] }
     }
 
     /// Visits the records of the bucket at `cursor`, and returns the next cursor. A scan begins with cursor
     /// 0, and ends when 0 is returned. A record that exists from the first to the last call is visited
     /// exactly once, even if others are inserted and removed meanwhile.
-    pub fn scan(&self, cursor: u64, visit: impl FnMut([&[u8]; PARTS])) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, visit: impl FnMut([&[u8]; PARTS])) -> u64 {
         let span = self.span(cursor);
         self.scan_span(span, visit);
         span.next_cursor()
     }
 
     /// Returns the positions from `cursor` to the end of its bucket.
-    pub fn span(&self, cursor: u64) -> Span {
+    pub(super) fn span(&self, cursor: u64) -> Span {
         let start = reversed(cursor, POSITION_BITS);
         let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
         Span { start, end: (start & !(width - 1)) + width }
@@ -422,7 +422,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     /// Visits the records in a span.
     ///
     /// Requires: it does not reach beyond [`Packed::span`].
-    pub fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
+    pub(super) fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
         if self.is_empty() {
             return;
         }
@@ -443,13 +443,13 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 
     /// Returns the records of the bucket to which a hash belongs.
-    pub fn bucket_records(&self, hash: u64) -> impl Iterator<Item = [&[u8]; PARTS]> {
+    pub(super) fn bucket_records(&self, hash: u64) -> impl Iterator<Item = [&[u8]; PARTS]> {
         let bucket = if self.is_empty() { &None } else { self.bucket(self.index_of(hash)) };
         Block::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
     }
 
     /// Returns a random record. All records have the same probability.
-    pub fn random(&self, rng: &mut fastrand::Rng) -> Option<[&[u8]; PARTS]> {
+    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<[&[u8]; PARTS]> {
         const TRIES: usize = 1024;
         let buckets = self.bucket_count();
         if buckets == 0 {
@@ -474,20 +474,20 @@ impl<const PARTS: usize> Packed<PARTS> {
 
 /// The positions that one step of a scan visits. Of two spans with the same start, the shorter one is less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span {
+pub(super) struct Span {
     start: u64,
     end: u64,
 }
 
 impl Span {
     /// Returns the cursor of the next step, or 0 at the end.
-    pub fn next_cursor(self) -> u64 {
+    pub(super) fn next_cursor(self) -> u64 {
         reversed(self.end, POSITION_BITS)
     }
 }
 
 /// An iterator over the records of a table.
-pub struct Iter<'a, const PARTS: usize> {
+pub(super) struct Iter<'a, const PARTS: usize> {
     buckets: &'a Segments<Bucket, SEGMENT>,
     /// The index of the next bucket.
     next: usize,

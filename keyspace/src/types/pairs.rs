@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 
 /// An iterator over pairs, in both directions.
 #[derive(Clone)]
-pub struct Pairs<'a>(Iter<'a>);
+pub(super) struct Pairs<'a>(Iter<'a>);
 
 impl<'a> Pairs<'a> {
-    pub fn of(pack: &'a Listpack) -> Self {
+    pub(super) fn of(pack: &'a Listpack) -> Self {
         Pairs(pack.iter())
     }
 
-    pub fn over(iter: Iter<'a>) -> Self {
+    pub(super) fn over(iter: Iter<'a>) -> Self {
         Pairs(iter)
     }
 
     /// Returns the next pair and its position.
-    pub fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>, Element<'a>)> {
+    pub(super) fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>, Element<'a>)> {
         let (pos, first) = self.0.next_with_pos()?;
         Some((pos, first, self.0.next()?))
     }
@@ -42,7 +42,7 @@ impl DoubleEndedIterator for Pairs<'_> {
 }
 
 /// Checks an untrusted listpack: every `stride`-th element, beginning with the first, must be unique.
-pub fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
+pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
     if pack.is_empty() || !pack.len().is_multiple_of(stride) {
         return Err(Corrupt { offset: 4 });
     }

@@ -2,7 +2,7 @@
 
 /// Returns `count` different random indices below `len` in ascending order. All selections have the same
 /// probability (Floyd's method).
-pub fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng) -> Vec<usize> {
+pub(super) fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng) -> Vec<usize> {
     if count >= len {
         return (0..len).collect();
     }
@@ -22,24 +22,27 @@ pub fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng) -> Ve
 }
 
 /// Returns the elements at ascending indices.
-pub fn at_indices<T>(mut elements: impl Iterator<Item = T>, indices: Vec<usize>) -> impl Iterator<Item = T> {
+pub(super) fn at_indices<T>(
+    mut elements: impl Iterator<Item = T>,
+    indices: Vec<usize>,
+) -> impl Iterator<Item = T> {
     let mut next = 0;
     indices.into_iter().map_while(move |index| elements.nth(index - std::mem::replace(&mut next, index + 1)))
 }
 
 /// Selects `count` of `len` elements in sequence.
-pub struct Selection {
+pub(super) struct Selection {
     left: usize,
     wanted: usize,
 }
 
 impl Selection {
-    pub fn new(len: usize, count: usize) -> Self {
+    pub(super) fn new(len: usize, count: usize) -> Self {
         Selection { left: len, wanted: count.min(len) }
     }
 
     /// Whether the next element is selected.
-    pub fn takes_next(&mut self, rng: &mut fastrand::Rng) -> bool {
+    pub(super) fn takes_next(&mut self, rng: &mut fastrand::Rng) -> bool {
         let takes = self.wanted > 0 && rng.usize(..self.left.max(1)) < self.wanted;
         self.left = self.left.saturating_sub(1);
         self.wanted -= usize::from(takes);

@@ -18,7 +18,7 @@ use std::ops::Index;
 use triomphe::Arc;
 
 #[derive(Clone, Debug)]
-pub struct Segments<T, const SIZE: usize> {
+pub(super) struct Segments<T, const SIZE: usize> {
     /// Full if there are other segments.
     first: Vec<T>,
     /// All are full except the last, which is not empty.
@@ -64,22 +64,22 @@ impl<T, const SIZE: usize> Index<usize> for Segments<T, SIZE> {
 
 impl<T, const SIZE: usize> Segments<T, SIZE> {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     #[cfg(test)]
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         self.first.iter().chain(self.rest.iter().flat_map(|segment| &segment.0))
     }
 
     /// Returns the memory of the array, without that of its items.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         const HEAD: usize = size_of::<usize>() + size_of::<Vec<u8>>();
         (self.first.capacity() + self.rest.len() * SIZE) * size_of::<T>()
             + self.rest.capacity() * size_of::<usize>()
@@ -87,7 +87,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
     }
 
     /// Returns the memory of the segments that no clone shares, with `item_bytes` for each of their items.
-    pub fn unshared_bytes(&self, item_bytes: impl Fn(&T) -> usize) -> usize {
+    pub(super) fn unshared_bytes(&self, item_bytes: impl Fn(&T) -> usize) -> usize {
         let later = self.rest.iter().filter(|segment| segment.is_unique()).map(|segment| &segment.0);
         let bytes =
             |items: &Vec<T>| items.capacity() * size_of::<T>() + items.iter().map(&item_bytes).sum::<usize>();
@@ -98,14 +98,14 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
 impl<T: Clone, const SIZE: usize> Segments<T, SIZE> {
     /// Returns an item for a change. Copies its segment first if a clone of the array shares it.
     #[inline]
-    pub fn get_mut(&mut self, index: usize) -> &mut T {
+    pub(super) fn get_mut(&mut self, index: usize) -> &mut T {
         match index.checked_sub(SIZE) {
             None => &mut self.first[index],
             Some(beyond) => &mut Arc::make_mut(&mut self.rest[beyond / SIZE]).0[beyond % SIZE],
         }
     }
 
-    pub fn push(&mut self, item: T) {
+    pub(super) fn push(&mut self, item: T) {
         if self.len < SIZE {
             if self.len == self.first.capacity() {
                 self.first.reserve_exact((self.len / 8).clamp(1, SIZE - self.len));
@@ -119,7 +119,7 @@ impl<T: Clone, const SIZE: usize> Segments<T, SIZE> {
         self.len += 1;
     }
 
-    pub fn pop(&mut self) -> Option<T> {
+    pub(super) fn pop(&mut self) -> Option<T> {
         let popped = match self.rest.last_mut() {
             None => self.first.pop()?,
             Some(last) => Arc::make_mut(last).0.pop()?,

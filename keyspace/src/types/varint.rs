@@ -1,17 +1,17 @@
 //! Numbers in LEB128: seven bits per byte, the lowest first. All bytes except the last have their highest bit set.
 
 /// The bit that says that another byte follows.
-pub const MORE: u8 = 0x80;
+pub(super) const MORE: u8 = 0x80;
 
 /// Returns the number of bytes that a number needs.
 #[inline]
-pub fn len_of(number: u64) -> usize {
+pub(super) fn len_of(number: u64) -> usize {
     if number < u64::from(MORE) { 1 } else { number.ilog2() as usize / 7 + 1 }
 }
 
 /// Passes the bytes of a number to `put`.
 #[inline]
-pub fn write(number: u64, mut put: impl FnMut(u8)) {
+pub(super) fn write(number: u64, mut put: impl FnMut(u8)) {
     let mut rest = number;
     while rest >= u64::from(MORE) {
         put(rest as u8 | MORE);
@@ -22,7 +22,7 @@ pub fn write(number: u64, mut put: impl FnMut(u8)) {
 
 /// Reads a number that [`write`] has written. `next` returns its bytes.
 #[inline(always)]
-pub fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
+pub(super) fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     let mut byte = next()?;
     if byte < MORE {
         return Some(u64::from(byte));
@@ -38,7 +38,7 @@ pub fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
 
 /// Removes a number from the beginning of `bytes`.
 #[inline(always)]
-pub fn take(bytes: &mut &[u8]) -> Option<u64> {
+pub(super) fn take(bytes: &mut &[u8]) -> Option<u64> {
     read(|| bytes.split_off_first().copied())
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Obstacles {
 }
 
 impl Obstacles {
-    pub fn note_entry(&mut self, entry: &LoadedEntry) {
+    pub(super) fn note_entry(&mut self, entry: &LoadedEntry) {
         let Value::Object(object) = &entry.value else { return };
         if let Some(module) = object.type_of().module()
             && !self.module_keys.iter().any(|(known, _)| *known == module)
@@ -48,7 +48,7 @@ impl Obstacles {
         }
     }
 
-    pub fn note_unsupported(&mut self, key: Vec<u8>, what: &Unsupported) {
+    pub(super) fn note_unsupported(&mut self, key: Vec<u8>, what: &Unsupported) {
         let (count, keys) =
             self.unsupported.entry(what.type_name().unwrap_or_default().to_owned()).or_default();
         *count += 1;
@@ -58,28 +58,33 @@ impl Obstacles {
         }
     }
 
-    pub fn note_library(&mut self, code: &[u8]) {
+    pub(super) fn note_library(&mut self, code: &[u8]) {
         if self.valkey_library.is_none() && library::needs_server_global(code) {
             self.valkey_library = Some(library::name(code).to_vec());
         }
     }
 
-    pub fn note_indexes(&mut self, catalog: &[u8]) {
+    pub(super) fn note_indexes(&mut self, catalog: &[u8]) {
         self.indexes = Catalog::decode(catalog).unwrap_or_default();
     }
 
-    pub fn note_module(&mut self, name: String) {
+    pub(super) fn note_module(&mut self, name: String) {
         if !self.modules.contains(&name) {
             self.modules.push(name);
         }
     }
 
-    pub fn balas_can_load(&self) -> bool {
+    pub(super) fn balas_can_load(&self) -> bool {
         self.unsupported.is_empty()
     }
 
     /// Prints a line for Balas and for each stock server. `written_in` is the dialect of the dump's header.
-    pub fn print(&self, written_in: Dialect, producer: Dialect, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn print(
+        &self,
+        written_in: Dialect,
+        producer: Dialect,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
         let backlens = if producer.reads(written_in) { producer } else { written_in }.backlens();
         writeln!(out, "[move] Balas: {}", if self.balas_can_load() { "yes" } else { "no" })?;
         for (name, (count, keys)) in &self.unsupported {

@@ -52,7 +52,7 @@ impl Value {
 
 /// What a file tells about the type and the encoding of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Form {
+pub(crate) struct Form {
     /// The type byte.
     pub kind: u8,
     /// The ID that begins the value of a module: the [name](module::name) of its type, and a version.
@@ -84,7 +84,7 @@ impl Form {
 }
 
 /// Whether `kind` is the type of a value in a file or payload of `dialect`, and not an opcode.
-pub fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
+pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
     let last = match dialect {
         Dialect::Redis88 => kind::ARRAY,
         Dialect::Redis812 => kind::GCRA,
@@ -96,7 +96,7 @@ pub fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
 }
 
 /// Decodes the values of one file.
-pub struct Decoder<'a, R> {
+pub(crate) struct Decoder<'a, R> {
     pub input: &'a mut Input<R>,
     pub limits: &'a Limits,
     pub dialect: Dialect,
@@ -106,7 +106,7 @@ pub struct Decoder<'a, R> {
 impl<R: Read> Decoder<'_, R> {
     /// Decodes a value of the type `kind`. Returns `None` for an empty collection, which old versions of Redis could
     /// save because of a bug.
-    pub fn value(&mut self, kind: u8) -> Result<Option<Value>, RdbError> {
+    pub(crate) fn value(&mut self, kind: u8) -> Result<Option<Value>, RdbError> {
         let module_id = if kind == kind::MODULE_2 { Some(self.input.len()?) } else { None };
         let form = Form { kind, module_id };
         if let Some(of) = form.value_type(self.dialect) {

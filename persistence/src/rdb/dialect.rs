@@ -35,7 +35,7 @@ pub enum Fork {
 }
 
 /// The beginning of an RDB file: a magic word and a version.
-pub type Header = [u8; 9];
+pub(super) type Header = [u8; 9];
 
 /// A row of the table.
 struct Formats {

@@ -262,7 +262,7 @@ fn put_compressed(out: &mut Vec<u8>, bytes: &[u8]) -> bool {
 }
 
 /// Appends a length in its shortest encoding.
-pub fn put_len(out: &mut Vec<u8>, len: u64) {
+pub(super) fn put_len(out: &mut Vec<u8>, len: u64) {
     let mut bytes = [0; MAX_LEN_BYTES];
     write_len(&mut bytes, len);
     out.extend_from_slice(&bytes[..len_bytes(len)]);
@@ -295,7 +295,7 @@ fn len_bytes(len: u64) -> usize {
 }
 
 /// Appends the decimal text of an integer as a string.
-pub fn put_int_string(out: &mut Vec<u8>, value: i64) {
+pub(super) fn put_int_string(out: &mut Vec<u8>, value: i64) {
     if !put_small_int(out, value) {
         let text = value.to_string();
         put_len(out, text.len() as u64);

@@ -10,7 +10,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// length that is much too large.
 const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
-pub struct Input<R> {
+pub(crate) struct Input<R> {
     inner: R,
     buffer: Vec<u8>,
     /// The position of the next byte in the buffer.
@@ -23,38 +23,38 @@ pub struct Input<R> {
 }
 
 impl<R: Read> Input<R> {
-    pub fn new(inner: R) -> Self {
+    pub(crate) fn new(inner: R) -> Self {
         Input::with_buffer(inner, BUFFER_BYTES)
     }
 
-    pub fn with_buffer(inner: R, buffer_bytes: usize) -> Self {
+    pub(crate) fn with_buffer(inner: R, buffer_bytes: usize) -> Self {
         let buffer = Vec::with_capacity(buffer_bytes.clamp(64, BUFFER_BYTES));
         Input { inner, buffer, at: 0, summed: 0, base: 0, crc: 0 }
     }
 
     /// Returns the offset of the next byte in the file.
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.base + self.at as u64
     }
 
     /// Returns the checksum of all bytes before the current offset.
-    pub fn checksum(&mut self) -> u64 {
+    pub(crate) fn checksum(&mut self) -> u64 {
         self.crc = crc64(self.crc, &self.buffer[self.summed..self.at]);
         self.summed = self.at;
         self.crc
     }
 
     /// Counts bytes of the file that the reader leaves out at this offset.
-    pub fn note_gap(&mut self, len: u64) {
+    pub(crate) fn note_gap(&mut self, len: u64) {
         self.base += len;
     }
 
-    pub fn corrupt(&self, what: &'static str) -> RdbError {
+    pub(crate) fn corrupt(&self, what: &'static str) -> RdbError {
         RdbError::Corrupt { offset: self.offset(), what }
     }
 
     #[inline]
-    pub fn u8(&mut self) -> Result<u8, RdbError> {
+    pub(crate) fn u8(&mut self) -> Result<u8, RdbError> {
         if self.at == self.buffer.len() {
             self.fill()?;
         }
@@ -62,7 +62,7 @@ impl<R: Read> Input<R> {
         Ok(self.buffer[self.at - 1])
     }
 
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
         let mut bytes = [0; N];
         if let Some(ready) = self.buffer.get(self.at..self.at + N) {
             bytes.copy_from_slice(ready);
@@ -78,7 +78,7 @@ impl<R: Read> Input<R> {
 
     /// Returns the next `len` bytes if they are in the buffer.
     #[inline]
-    pub fn buffered(&mut self, len: u64) -> Option<&[u8]> {
+    pub(crate) fn buffered(&mut self, len: u64) -> Option<&[u8]> {
         let bytes = self.buffer[self.at..].get(..usize::try_from(len).ok()?)?;
         self.at += bytes.len();
         Some(bytes)
@@ -86,7 +86,7 @@ impl<R: Read> Input<R> {
 
     /// Returns the next `len` bytes. Memory is allocated while they are read, so a wrong length does not exhaust it.
     #[inline]
-    pub fn bytes(&mut self, len: u64) -> Result<Vec<u8>, RdbError> {
+    pub(crate) fn bytes(&mut self, len: u64) -> Result<Vec<u8>, RdbError> {
         self.buffered(len).map(<[u8]>::to_vec).map_or_else(|| self.unbuffered_bytes(len), Ok)
     }
 
@@ -107,7 +107,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Passes the next `len` bytes to `take`, in pieces.
-    pub fn pass(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+    pub(crate) fn pass(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
         while len > 0 {
             if self.at == self.buffer.len() {
                 self.fill()?;
@@ -170,19 +170,19 @@ impl<R: Read> Input<R> {
         }
     }
 
-    pub fn inner(&self) -> &R {
+    pub(crate) fn inner(&self) -> &R {
         &self.inner
     }
 
     /// Like [`Input::into_parts`], for a reader that will deliver another file. Offsets then count from its start.
-    pub fn restart(&mut self) -> (Vec<u8>, &mut R) {
+    pub(crate) fn restart(&mut self) -> (Vec<u8>, &mut R) {
         let unread = self.buffer.drain(..).skip(self.at).collect();
         (self.at, self.summed, self.base, self.crc) = (0, 0, 0, 0);
         (unread, &mut self.inner)
     }
 
     /// Returns the bytes that are still in the buffer, and the reader.
-    pub fn into_parts(self) -> (Vec<u8>, R) {
+    pub(crate) fn into_parts(self) -> (Vec<u8>, R) {
         (self.buffer[self.at..].to_vec(), self.inner)
     }
 }

@@ -18,75 +18,79 @@ use crate::pieces::Pieces;
 
 impl Form {
     /// Returns the version of the value, if it has the type with this name of nine characters.
-    pub fn module_version(self, name: &str) -> Option<u64> {
+    pub(crate) fn module_version(self, name: &str) -> Option<u64> {
         let version = self.module_id? & module::VERSION_MAX;
         (self.module_id == Some(module::id(name, version))).then_some(version)
     }
 }
 
 /// Appends the items of a value. [`ModuleWriter::end`] must follow the last one.
-pub struct ModuleWriter<'w, 'b, 't> {
+pub(super) struct ModuleWriter<'w, 'b, 't> {
     encoder: &'w Encoder,
     out: &'w mut Pieces<'b, 't>,
 }
 
 impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
     /// Appends the ID of the type with this name of nine characters.
-    pub fn begin(encoder: &'w Encoder, out: &'w mut Pieces<'b, 't>, name: &str, version: u64) -> Self {
+    pub(super) fn begin(encoder: &'w Encoder, out: &'w mut Pieces<'b, 't>, name: &str, version: u64) -> Self {
         put_len(out, module::id(name, version));
         ModuleWriter { encoder, out }
     }
 
-    pub fn unsigned(&mut self, value: u64) {
+    pub(super) fn unsigned(&mut self, value: u64) {
         put_len(self.out, module::UINT);
         put_len(self.out, value);
     }
 
-    pub fn double(&mut self, value: f64) {
+    pub(super) fn double(&mut self, value: f64) {
         put_len(self.out, module::DOUBLE);
         self.out.extend_from_slice(&value.to_le_bytes());
     }
 
-    pub fn string(&mut self, bytes: &[u8]) {
+    pub(super) fn string(&mut self, bytes: &[u8]) {
         put_len(self.out, module::STRING);
         self.encoder.long_string(self.out, bytes);
     }
 
     /// Appends a string of `len` bytes that are not in one place.
-    pub fn string_of_parts(&mut self, len: usize, parts: impl Iterator<Item = impl AsRef<[u8]>> + Clone) {
+    pub(super) fn string_of_parts(
+        &mut self,
+        len: usize,
+        parts: impl Iterator<Item = impl AsRef<[u8]>> + Clone,
+    ) {
         put_len(self.out, module::STRING);
         self.encoder.string_of_parts(self.out, len, parts);
     }
 
-    pub fn end(self) {
+    pub(super) fn end(self) {
         put_len(self.out, module::EOF);
     }
 }
 
 /// Reads the items of a value whose ID was read. An item of another kind is an error.
 impl<R: Read> Input<R> {
-    pub fn module_unsigned(&mut self) -> Result<u64, RdbError> {
+    pub(crate) fn module_unsigned(&mut self) -> Result<u64, RdbError> {
         self.module_code(module::UINT)?;
         self.len()
     }
 
-    pub fn module_double(&mut self) -> Result<f64, RdbError> {
+    pub(crate) fn module_double(&mut self) -> Result<f64, RdbError> {
         self.module_code(module::DOUBLE)?;
         self.double()
     }
 
-    pub fn module_string(&mut self) -> Result<Vec<u8>, RdbError> {
+    pub(crate) fn module_string(&mut self) -> Result<Vec<u8>, RdbError> {
         self.module_code(module::STRING)?;
         self.string()
     }
 
-    pub fn module_string_in_pieces(&mut self, take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+    pub(crate) fn module_string_in_pieces(&mut self, take: impl FnMut(&[u8])) -> Result<(), RdbError> {
         self.module_code(module::STRING)?;
         self.string_in_pieces(take)
     }
 
     /// Must follow the last item.
-    pub fn module_end(&mut self) -> Result<(), RdbError> {
+    pub(crate) fn module_end(&mut self) -> Result<(), RdbError> {
         self.module_code(module::EOF)
     }
 

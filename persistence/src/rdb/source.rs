@@ -15,7 +15,7 @@ use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 /// minus its limit.
 type Compressed<R> = Take<Chain<Cursor<Vec<u8>>, R>>;
 
-pub enum Source<R: Read> {
+pub(super) enum Source<R: Read> {
     Plain(R),
     Lz4(Box<Lz4Decoder<Compressed<R>>>),
     Zstd(Box<StreamingDecoder<Compressed<R>, FrameDecoder>>),
@@ -25,7 +25,7 @@ pub enum Source<R: Read> {
 
 impl<R: Read> Source<R> {
     /// Continues with the contents of a compressed file. `start` is all that was read from it.
-    pub fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
+    pub(super) fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
         let unknown = || io::Error::other("unknown kind of compressed file (VCS)");
         let Source::Plain(rest) = std::mem::replace(self, Source::Invalid) else { return Err(unknown()) };
         let (mut file, mut envelope) = (Cursor::new(start).chain(rest).take(u64::MAX), [0; 7]);
@@ -42,7 +42,7 @@ impl<R: Read> Source<R> {
 
     /// Returns the number of bytes that were read from the file, if it is compressed.
     #[inline]
-    pub fn compressed_offset(&self) -> Option<u64> {
+    pub(super) fn compressed_offset(&self) -> Option<u64> {
         match self {
             Source::Lz4(frame) => Some(u64::MAX - frame.get_ref().limit()),
             Source::Zstd(frame) => Some(u64::MAX - frame.get_ref().limit()),
@@ -51,7 +51,7 @@ impl<R: Read> Source<R> {
     }
 
     /// Returns the rest of the file after the frame, and appends to `unread` what was read of it.
-    pub fn into_rest(self, unread: &mut Vec<u8>) -> Source<R> {
+    pub(super) fn into_rest(self, unread: &mut Vec<u8>) -> Source<R> {
         let file = match self {
             Source::Lz4(frame) => frame.into_inner(),
             Source::Zstd(frame) => frame.into_inner(),

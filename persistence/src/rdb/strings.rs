@@ -17,13 +17,13 @@ pub(super) enum LenOrEncoding {
 
 /// A string as it is stored in the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Stored {
+pub(crate) enum Stored {
     Int(i64),
     Bytes(Vec<u8>),
 }
 
 impl Stored {
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         match self {
             Stored::Int(value) => value.to_string().into_bytes(),
             Stored::Bytes(bytes) => bytes,
@@ -48,7 +48,7 @@ impl<R: Read> Input<R> {
         })
     }
 
-    pub fn len(&mut self) -> Result<u64, RdbError> {
+    pub(crate) fn len(&mut self) -> Result<u64, RdbError> {
         match self.len_or_encoding()? {
             LenOrEncoding::Len(len) => Ok(len),
             LenOrEncoding::Encoding(_) => Err(self.corrupt("Unknown length encoding")),
@@ -56,7 +56,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Reads a string. If it is stored as an integer, returns the integer.
-    pub fn stored(&mut self) -> Result<Stored, RdbError> {
+    pub(crate) fn stored(&mut self) -> Result<Stored, RdbError> {
         match self.len_or_encoding()? {
             LenOrEncoding::Len(len) => self.bytes(len).map(Stored::Bytes),
             LenOrEncoding::Encoding(encoding) => self.encoded(encoding),
@@ -64,7 +64,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Passes a string to `take` in pieces, so that it is not in memory as a whole.
-    pub fn string_in_pieces(&mut self, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
+    pub(crate) fn string_in_pieces(&mut self, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
         match self.len_or_encoding()? {
             LenOrEncoding::Len(len) => self.pass(len, take),
             LenOrEncoding::Encoding(encoding::LZF) => {
@@ -99,13 +99,13 @@ impl<R: Read> Input<R> {
         text.ok_or_else(|| self.corrupt("Invalid LZF compressed string"))
     }
 
-    pub fn string(&mut self) -> Result<Vec<u8>, RdbError> {
+    pub(crate) fn string(&mut self) -> Result<Vec<u8>, RdbError> {
         self.stored().map(Stored::into_bytes)
     }
 
     /// Reads a score of the type `ZSET`: a length byte and decimal text. Three values of the length byte stand for
     /// special scores.
-    pub fn text_double(&mut self) -> Result<f64, RdbError> {
+    pub(crate) fn text_double(&mut self) -> Result<f64, RdbError> {
         match self.u8()? {
             255 => Ok(f64::NEG_INFINITY),
             254 => Ok(f64::INFINITY),
@@ -117,11 +117,11 @@ impl<R: Read> Input<R> {
         }
     }
 
-    pub fn double(&mut self) -> Result<f64, RdbError> {
+    pub(crate) fn double(&mut self) -> Result<f64, RdbError> {
         Ok(f64::from_le_bytes(self.array()?))
     }
 
-    pub fn milliseconds(&mut self) -> Result<i64, RdbError> {
+    pub(crate) fn milliseconds(&mut self) -> Result<i64, RdbError> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 }

@@ -19,7 +19,7 @@ use super::types::Codec;
 use crate::pieces::Pieces;
 
 /// The name of the AUX field, and the mark in a payload.
-pub const SUPPLEMENT: &[u8; 12] = b"balas-stream";
+pub(super) const SUPPLEMENT: &[u8; 12] = b"balas-stream";
 
 impl Encoder {
     /// Returns the supplement, if the value needs one.

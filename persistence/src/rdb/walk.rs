@@ -10,7 +10,7 @@ use super::input::Input;
 use super::strings::LenOrEncoding;
 
 #[derive(Clone, Copy)]
-pub enum Field {
+pub(super) enum Field {
     Len,
     String,
     Bytes(u64),
@@ -20,7 +20,7 @@ pub enum Field {
 
 /// The parts of a value.
 #[derive(Clone, Copy)]
-pub enum Layout {
+pub(super) enum Layout {
     Fields(&'static [Field]),
     /// `head`, a count, and so many items. Any run of the items is a value of the same type.
     Items {
@@ -39,7 +39,7 @@ const STREAM_NODE: &[Field] = &[Field::String; 2];
 
 impl Layout {
     /// Returns the fields before the count and those of an item, if the value can be read in parts.
-    pub fn items(self) -> Option<(&'static [Field], &'static [Field])> {
+    pub(super) fn items(self) -> Option<(&'static [Field], &'static [Field])> {
         match self {
             Layout::Items { head, item } => Some((head, item)),
             Layout::Stream => Some((&[], STREAM_NODE)),
@@ -50,7 +50,7 @@ impl Layout {
     /// Returns `None` for the one type whose end cannot be found.
     ///
     /// Requires: `kind` is the type of a value in `dialect`, and not that of a hash with a template.
-    pub fn of(kind: u8, dialect: Dialect) -> Option<Layout> {
+    pub(super) fn of(kind: u8, dialect: Dialect) -> Option<Layout> {
         use Field::{Bytes, Len, String, TextDouble};
         let items = |item| Layout::Items { head: &[], item };
         Some(match kind {
@@ -81,7 +81,7 @@ impl Layout {
 }
 
 /// Reads the parts of a value.
-pub struct Walk<'w, R> {
+pub(super) struct Walk<'w, R> {
     input: &'w mut Input<R>,
     /// Gets the bytes that are read, as long as `bytes` is at most `copied_bytes_max`.
     pub copy: &'w mut Vec<u8>,
@@ -92,15 +92,15 @@ pub struct Walk<'w, R> {
 }
 
 impl<'w, R: Read> Walk<'w, R> {
-    pub fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
+    pub(super) fn new(input: &'w mut Input<R>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
         Walk { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 
-    pub fn is_copied(&self) -> bool {
+    pub(super) fn is_copied(&self) -> bool {
         self.bytes <= self.copied_bytes_max
     }
 
-    pub fn value(&mut self, kind: u8, dialect: Dialect) -> Result<(), RdbError> {
+    pub(super) fn value(&mut self, kind: u8, dialect: Dialect) -> Result<(), RdbError> {
         match Layout::of(kind, dialect) {
             Some(Layout::Fields(fields)) => self.fields(fields),
             Some(Layout::Items { head, item }) => self.fields(head).and_then(|()| self.items(item)),
@@ -116,7 +116,7 @@ impl<'w, R: Read> Walk<'w, R> {
         }
     }
 
-    pub fn fields(&mut self, fields: &[Field]) -> Result<(), RdbError> {
+    pub(super) fn fields(&mut self, fields: &[Field]) -> Result<(), RdbError> {
         fields.iter().try_for_each(|field| match *field {
             Field::Len => self.len().map(drop),
             Field::String => self.string(),
@@ -149,7 +149,7 @@ impl<'w, R: Read> Walk<'w, R> {
         len
     }
 
-    pub fn len(&mut self) -> Result<u64, RdbError> {
+    pub(super) fn len(&mut self) -> Result<u64, RdbError> {
         let len = self.input.len()?;
         Ok(self.note_len(len))
     }
@@ -181,7 +181,7 @@ impl<'w, R: Read> Walk<'w, R> {
     }
 
     /// Reads what follows the nodes of a stream. The codec of streams describes it.
-    pub fn stream_tail(&mut self, kind: u8) -> Result<(), RdbError> {
+    pub(super) fn stream_tail(&mut self, kind: u8) -> Result<(), RdbError> {
         use Field::{Len, String};
         let has_marks = kind >= kind::STREAM_LISTPACKS_2;
         self.fields(if has_marks { &[Len; 8] } else { &[Len; 3] })?;
@@ -217,7 +217,7 @@ impl<'w, R: Read> Walk<'w, R> {
     }
 
     /// Reads what follows the ID of a module.
-    pub fn module_data(&mut self) -> Result<(), RdbError> {
+    pub(super) fn module_data(&mut self) -> Result<(), RdbError> {
         loop {
             let field = match self.len()? {
                 module::EOF => return Ok(()),

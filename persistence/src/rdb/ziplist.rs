@@ -23,7 +23,7 @@ const END: u8 = 0xFF;
 const BIG: u8 = 0xFE;
 
 /// Converts a ziplist to a listpack. Returns `None` if the ziplist is invalid.
-pub fn to_listpack(bytes: &[u8]) -> Option<Listpack> {
+pub(super) fn to_listpack(bytes: &[u8]) -> Option<Listpack> {
     if bytes.len() < HEADER_BYTES + 1 || bytes.last() != Some(&END) || le(&bytes[..4]) != bytes.len() {
         return None;
     }
@@ -88,7 +88,7 @@ fn element(data: &[u8]) -> Option<(Element<'_>, usize)> {
 }
 
 /// Returns the fields and values of a zipmap, or `None` if it is invalid or empty.
-pub fn zipmap_pairs(bytes: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+pub(super) fn zipmap_pairs(bytes: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     let (&stated, mut rest) = bytes.split_first()?;
     let mut pairs = Vec::new();
     while *rest.first()? != END {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 #[derive(PartialEq, Debug)]
-pub enum Content {
+pub(crate) enum Content {
     Str(Vec<u8>),
     List(Vec<Vec<u8>>),
     Set(BTreeSet<Vec<u8>>),
@@ -20,7 +20,7 @@ pub enum Content {
 }
 
 #[derive(PartialEq, Debug)]
-pub struct Stream {
+pub(crate) struct Stream {
     marks: StreamMarks,
     entries: Vec<(StreamId, Pairs)>,
     groups: Vec<GroupContent>,
@@ -100,7 +100,7 @@ impl fmt::Display for Stream {
     }
 }
 
-pub fn content(value: ValueRef<'_>) -> Content {
+pub(crate) fn content(value: ValueRef<'_>) -> Content {
     match value {
         ValueRef::Int(value) => Content::Str(value.to_string().into_bytes()),
         ValueRef::Bytes(bytes) => Content::Str(bytes.to_vec()),
@@ -124,7 +124,7 @@ pub fn content(value: ValueRef<'_>) -> Content {
     }
 }
 
-pub fn encoding_name(entry: &keyspace::Entry) -> &'static str {
+pub(crate) fn encoding_name(entry: &keyspace::Entry) -> &'static str {
     match entry.value() {
         ValueRef::Object(object) => object.encoding_name(),
         _ => entry.string_encoding().map_or("?", |encoding| encoding.name()),

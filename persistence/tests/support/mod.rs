@@ -1,4 +1,4 @@
 #![allow(dead_code, reason = "each test file uses only a part")]
 
-pub mod content;
-pub mod stock;
+pub(crate) mod content;
+pub(crate) mod stock;

@@ -5,7 +5,7 @@ use balas_tests::server::{Kind, Server};
 use std::path::Path;
 
 /// Starts a Redis server after `prepare` has written files to its folder. Returns `None` if Redis is not installed.
-pub fn start_stock(directives: &[&str], prepare: impl FnOnce(&Path)) -> Option<(Server, Client)> {
+pub(crate) fn start_stock(directives: &[&str], prepare: impl FnOnce(&Path)) -> Option<(Server, Client)> {
     if !Kind::Stock.is_installed() {
         return None;
     }
@@ -17,7 +17,7 @@ pub fn start_stock(directives: &[&str], prepare: impl FnOnce(&Path)) -> Option<(
 }
 
 /// Returns the reply of DUMP.
-pub fn dump_of(client: &mut Client, key: &[u8]) -> Vec<u8> {
+pub(crate) fn dump_of(client: &mut Client, key: &[u8]) -> Vec<u8> {
     let reply = client.call(&[b"DUMP", key]);
     reply.bytes().unwrap_or_else(|| panic!("no key {}", key.escape_ascii())).to_vec()
 }

@@ -11,12 +11,12 @@ use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
 /// The row of a group has its keys, and then a value for each reducer.
-pub struct Grouping {
+pub(super) struct Grouping {
     pub keys: Vec<usize>,
     pub reducers: Vec<Reducer>,
 }
 
-pub struct Groups<'a> {
+pub(super) struct Groups<'a> {
     grouping: &'a Grouping,
     /// Numbers the groups by their encoded keys, in the order of their first rows.
     numbers: HashMap<Box<[u8]>, usize, FixedState>,
@@ -28,7 +28,7 @@ pub struct Groups<'a> {
 }
 
 impl<'a> Groups<'a> {
-    pub fn new(grouping: &'a Grouping, seed: u64) -> Groups<'a> {
+    pub(super) fn new(grouping: &'a Grouping, seed: u64) -> Groups<'a> {
         let numbers = HashMap::with_hasher(FixedState::with_seed(seed));
         Groups { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
     }
@@ -48,7 +48,7 @@ impl<'a> Groups<'a> {
     }
 
     /// If keys are lists, the row is in a group for each combination of their items.
-    pub fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
+    pub(super) fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
         let Grouping { keys, reducers } = self.grouping;
         let lists = keys.iter().map(|&column| row[column].items());
         let combinations =
@@ -72,7 +72,7 @@ impl<'a> Groups<'a> {
     }
 
     /// Adds the groups of a shard.
-    pub fn merge(&mut self, mut part: Rows, deadline: &Deadline<'_>) -> Result<(), Error> {
+    pub(super) fn merge(&mut self, mut part: Rows, deadline: &Deadline<'_>) -> Result<(), Error> {
         let Grouping { keys, reducers } = self.grouping;
         while let Some(mut row) = part.pop(keys.len() + reducers.len(), deadline)? {
             let first = self.find(row[..keys.len()].iter());
@@ -85,7 +85,7 @@ impl<'a> Groups<'a> {
         Ok(())
     }
 
-    pub fn into_rows(
+    pub(super) fn into_rows(
         self,
         convert: fn(&Reducer, State) -> Value,
         deadline: &Deadline<'_>,

@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 /// Calls the function with the value of a key, if it exists, and with whether it may have changed since it was indexed.
-pub type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
+pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum FromIndex {
+pub(super) enum FromIndex {
     Key,
     Score,
     /// A place among the similarities of the query.
@@ -33,7 +33,7 @@ pub enum FromIndex {
     Fused(usize),
 }
 
-pub enum FromKey {
+pub(super) enum FromKey {
     Field {
         location: Location,
         is_numeric: bool,
@@ -45,7 +45,7 @@ pub enum FromKey {
     MatchedTerms,
 }
 
-pub struct KeyInput {
+pub(super) struct KeyInput {
     pub column: usize,
     pub from: FromKey,
     pub need: Need,
@@ -53,7 +53,7 @@ pub struct KeyInput {
 
 /// The sources of columns.
 #[derive(Default)]
-pub struct Inputs {
+pub(super) struct Inputs {
     pub from_index: Vec<(usize, FromIndex)>,
     /// In the order of their needs.
     pub from_key: Vec<KeyInput>,
@@ -66,7 +66,7 @@ pub struct Inputs {
 
 impl Inputs {
     /// Drops the inputs that nothing needs, and tells the others when they are read.
-    pub fn schedule(&mut self, needs: &[Option<Need>]) {
+    pub(super) fn schedule(&mut self, needs: &[Option<Need>]) {
         let need_of = |column: usize| needs.get(column).copied().flatten();
         self.from_index.retain(|&(column, _)| need_of(column).is_some());
         self.from_key.retain_mut(|input| need_of(input.column).map(|need| input.need = need).is_some());
@@ -82,13 +82,13 @@ impl Inputs {
     }
 
     /// Returns the inputs from the key that the first stage needs.
-    pub fn early(&self) -> &[KeyInput] {
+    pub(super) fn early(&self) -> &[KeyInput] {
         &self.from_key[..self.from_key.partition_point(|input| input.need.stage == 0)]
     }
 }
 
 /// A document, with what the query has found out about it.
-pub struct Found {
+pub(super) struct Found {
     pub doc: DocId,
     pub score: f64,
     pub distances: Vec<Option<f64>>,
@@ -98,16 +98,16 @@ pub struct Found {
 
 impl Found {
     #[inline]
-    pub fn new(found: &Match<'_>, score: f64) -> Found {
+    pub(super) fn new(found: &Match<'_>, score: f64) -> Found {
         Found { doc: found.doc, score, distances: found.distances(), is_outdated: false }
     }
 
-    pub fn key<'a>(&self, index: &'a Index) -> &'a [u8] {
+    pub(super) fn key<'a>(&self, index: &'a Index) -> &'a [u8] {
         index.key_of(self.doc).expect("it was found in this snapshot")
     }
 }
 
-pub struct Loader<'a> {
+pub(super) struct Loader<'a> {
     pub inputs: &'a Inputs,
     /// Those of the first stage.
     pub steps: &'a [Step],
@@ -124,7 +124,7 @@ impl Loader<'_> {
     ///
     /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
     #[inline]
-    pub fn fill(&self, row: &mut [Value], found: &Found, wanted: &[KeyInput]) -> Result<bool, Error> {
+    pub(super) fn fill(&self, row: &mut [Value], found: &Found, wanted: &[KeyInput]) -> Result<bool, Error> {
         if found.is_outdated {
             return Ok(self.fill_from_key(row, found, wanted, wanted)? == ControlFlow::Break(true));
         }

@@ -4,7 +4,7 @@ use super::stage::{End, Stage, Step};
 
 /// A place in the pipeline. The reply is the stage behind the last one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Need {
+pub(super) struct Need {
     pub stage: usize,
     /// A shard reads the column before this step of the first stage. That is the first one or follows a FILTER, because only
     /// fewer rows are worth another look at the key.
@@ -12,7 +12,7 @@ pub struct Need {
 }
 
 /// Returns a need for each column, or `None` if nothing uses it.
-pub fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<Need>> {
+pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<Need>> {
     let (mut needs, mut now) = (vec![None; stages[0].width], Need::default());
     let mut note =
         |columns: &[usize], now| columns.iter().for_each(|&column| _ = needs[column].get_or_insert(now));

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const SPARSE_MAX_BYTES: usize = 1000;
 
 /// A `usize` is the column that the reducer reads.
-pub enum Reducer {
+pub(super) enum Reducer {
     Count,
     Sum(usize),
     Mean(usize),
@@ -31,7 +31,7 @@ pub enum Reducer {
 }
 
 /// What becomes of the picked rows.
-pub enum Shape {
+pub(super) enum Shape {
     FirstValue,
     Sample,
     /// COLLECT, with the names of the first columns.
@@ -40,7 +40,7 @@ pub enum Shape {
 
 /// Describes some numbers.
 #[derive(Clone, Copy, Default)]
-pub struct Summary {
+pub(super) struct Summary {
     count: f64,
     /// Their sum, minimum, maximum or, for a deviation, their mean.
     value: f64,
@@ -50,7 +50,7 @@ pub struct Summary {
     rest: Option<i16>,
 }
 
-pub enum State {
+pub(super) enum State {
     Summary(Summary),
     Numbers(Vec<f64>),
     Set(BTreeSet<Value>),
@@ -60,7 +60,7 @@ pub enum State {
 
 impl Reducer {
     /// Returns the columns that it reads.
-    pub fn columns(&self) -> &[usize] {
+    pub(super) fn columns(&self) -> &[usize] {
         use Reducer::*;
         match self {
             Count => &[],
@@ -77,7 +77,7 @@ impl Reducer {
         }
     }
 
-    pub fn start(&self) -> State {
+    pub(super) fn start(&self) -> State {
         match self {
             Reducer::Min(_) => State::Summary(Summary { value: f64::INFINITY, ..Summary::default() }),
             Reducer::Max(_) => State::Summary(Summary { value: f64::NEG_INFINITY, ..Summary::default() }),
@@ -93,7 +93,7 @@ impl Reducer {
 
     /// Adds a row to a group, and returns the work that this was.
     #[inline]
-    pub fn add(&self, state: &mut State, row: &[Value], rng: &mut Rng) -> usize {
+    pub(super) fn add(&self, state: &mut State, row: &[Value], rng: &mut Rng) -> usize {
         use Reducer::*;
         let values = match (self, &mut *state) {
             (Pick { columns, selection, shape }, State::Top(top)) => {
@@ -162,7 +162,7 @@ impl Reducer {
     }
 
     /// Returns a state as a value for [`Reducer::merge`].
-    pub fn part(&self, state: State) -> Value {
+    pub(super) fn part(&self, state: State) -> Value {
         let packed =
             |numbers: &[f64]| Value::Text(numbers.iter().flat_map(|number| number.to_le_bytes()).collect());
         match state {
@@ -178,7 +178,7 @@ impl Reducer {
     }
 
     /// Adds the state of another shard. Returns `None` if it is not one of this reducer.
-    pub fn merge(&self, state: &mut State, part: Value) -> Option<()> {
+    pub(super) fn merge(&self, state: &mut State, part: Value) -> Option<()> {
         match (state, part) {
             (State::Summary(summary), Value::Text(bytes)) => {
                 let mut numbers = unpacked(&bytes);
@@ -209,7 +209,7 @@ impl Reducer {
         Some(())
     }
 
-    pub fn result(&self, state: State) -> Value {
+    pub(super) fn result(&self, state: State) -> Value {
         Value::Number(match (self, state) {
             (Reducer::Mean(_), State::Summary(summary)) => summary.value / summary.count,
             (Reducer::Deviation(_), State::Summary(summary)) => {

@@ -13,7 +13,7 @@ const INTEGER: u8 = 6;
 /// A stage can put values into a list of maps.
 const DEPTH_MAX: usize = 2 * limits::STAGES + 4;
 
-pub type Row = Vec<Value>;
+pub(super) type Row = Vec<Value>;
 
 /// A queue.
 #[derive(Clone, Default)]
@@ -88,7 +88,7 @@ impl Rows {
 }
 
 /// Equal values get equal bytes.
-pub fn write_value(out: &mut Writer, value: &Value) {
+pub(super) fn write_value(out: &mut Writer, value: &Value) {
     out.0.push(if let Value::Integer(..) = value { INTEGER } else { value.kind() });
     match value {
         Value::Missing | Value::Null => {}
@@ -106,7 +106,7 @@ pub fn write_value(out: &mut Writer, value: &Value) {
     }
 }
 
-pub fn read_row(input: &mut Reader<'_>) -> Result<Row, Error> {
+pub(super) fn read_row(input: &mut Reader<'_>) -> Result<Row, Error> {
     input.list(|input| read_value(input, DEPTH_MAX)).ok_or(Error::DamagedRows)
 }
 
@@ -125,6 +125,6 @@ fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
 }
 
 /// Returns the work of copying values.
-pub fn work(values: &[Value]) -> usize {
+pub(super) fn work(values: &[Value]) -> usize {
     1 + values.iter().map(Value::memory_bytes).sum::<usize>() / BYTES_PER_WORK
 }

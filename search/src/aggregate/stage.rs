@@ -9,17 +9,17 @@ use crate::error::Error;
 use crate::expression::{Expression, Value};
 use std::borrow::Cow;
 
-pub enum Step {
+pub(super) enum Step {
     Apply(Expression, usize),
     Filter(Expression),
 }
 
-pub enum End {
+pub(super) enum End {
     Group(Grouping),
     Select(Selection),
 }
 
-pub struct Stage {
+pub(super) struct Stage {
     /// The number of columns before the end.
     pub width: usize,
     pub steps: Vec<Step>,
@@ -27,14 +27,14 @@ pub struct Stage {
 }
 
 impl Stage {
-    pub fn selection(&self) -> Option<&Selection> {
+    pub(super) fn selection(&self) -> Option<&Selection> {
         if let End::Select(selection) = &self.end { Some(selection) } else { None }
     }
 }
 
 /// Returns false if a FILTER drops the row.
 #[inline]
-pub fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'_>) -> Result<bool, Error> {
+pub(super) fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'_>) -> Result<bool, Error> {
     for step in steps {
         match step {
             Step::Apply(expression, column) => row[*column] = expression.evaluate_until(row, deadline)?,
@@ -52,7 +52,7 @@ enum Collected<'a> {
 }
 
 /// A stage while it runs.
-pub struct Run<'a> {
+pub(super) struct Run<'a> {
     stage: &'a Stage,
     collected: Collected<'a>,
     /// The total of the input. FILTER lowers it.
@@ -61,7 +61,7 @@ pub struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    pub fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> Run<'a> {
+    pub(super) fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> Run<'a> {
         let collected = match &stage.end {
             End::Group(grouping) => Collected::Groups(Groups::new(grouping, seed)),
             End::Select(selection) if selection.keys.is_empty() => {
@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
         Run { stage, collected, total: 0, deadline }
     }
 
-    pub fn push(&mut self, row: &mut [Value]) -> Result<(), Error> {
+    pub(super) fn push(&mut self, row: &mut [Value]) -> Result<(), Error> {
         if !run_steps(&self.stage.steps, row, self.deadline)? {
             self.total = self.total.saturating_sub(1);
             return Ok(());
@@ -82,7 +82,7 @@ impl<'a> Run<'a> {
 
     /// Adds a row that has passed the steps.
     #[inline]
-    pub fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
+    pub(super) fn collect(&mut self, row: Cow<'_, [Value]>) -> Result<(), Error> {
         match &mut self.collected {
             Collected::Groups(groups) => groups.add(&row, self.deadline),
             Collected::Sorted(selection, top) => {
@@ -96,12 +96,12 @@ impl<'a> Run<'a> {
     }
 
     /// Whether further rows change only the total.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         matches!(&self.collected, Collected::Unsorted(selection, rows) if rows.len == selection.end)
     }
 
     /// Returns what a shard sends: the states of its groups, or its rows up to the end of the selection.
-    pub fn into_part(self) -> Result<Rows, Error> {
+    pub(super) fn into_part(self) -> Result<Rows, Error> {
         let mut part = Rows::default();
         match self.collected {
             Collected::Groups(groups) => return groups.into_rows(Reducer::part, self.deadline),
@@ -115,7 +115,7 @@ impl<'a> Run<'a> {
     }
 
     /// Adds the result of [`Run::into_part`].
-    pub fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
+    pub(super) fn merge(&mut self, mut part: Rows) -> Result<(), Error> {
         self.total = self.total.saturating_add(part.total);
         match &mut self.collected {
             Collected::Groups(groups) => groups.merge(part, self.deadline)?,
@@ -129,7 +129,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    pub fn into_rows(self) -> Result<Rows, Error> {
+    pub(super) fn into_rows(self) -> Result<Rows, Error> {
         let deadline = self.deadline;
         match self.collected {
             Collected::Groups(groups) => groups.into_rows(Reducer::result, deadline),

@@ -4,7 +4,7 @@ use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
 use crate::limits;
 
-pub enum Clause<'a> {
+pub(super) enum Clause<'a> {
     Load(Args<'a>),
     LoadAll,
     Apply { expression: &'a [u8], name: &'a [u8] },
@@ -14,7 +14,7 @@ pub enum Clause<'a> {
     Limit { start: usize, end: usize },
 }
 
-pub struct Reduce<'a> {
+pub(super) struct Reduce<'a> {
     pub function: &'a [u8],
     pub args: Args<'a>,
     pub name: Option<&'a [u8]>,
@@ -28,7 +28,7 @@ pub struct CursorOptions {
 }
 
 /// A part of an aggregation that asks the shards twice.
-pub enum Round {
+pub(super) enum Round {
     /// Adds a column with a reference to the document of each row.
     Select,
     /// Makes the rows of these references, in their order.
@@ -36,7 +36,7 @@ pub enum Round {
 }
 
 #[derive(Default)]
-pub struct Syntax<'a> {
+pub(super) struct Syntax<'a> {
     /// The query, and the options that FT.SEARCH has too.
     pub search: Vec<&'a [u8]>,
     pub clauses: Vec<Clause<'a>>,
@@ -51,7 +51,7 @@ pub struct Syntax<'a> {
 }
 
 impl<'a> Syntax<'a> {
-    pub fn parse(args: Args<'a>) -> Result<Syntax<'a>, Error> {
+    pub(super) fn parse(args: Args<'a>) -> Result<Syntax<'a>, Error> {
         let mut cursor = Cursor(args);
         let mut syntax = Syntax { search: vec![cursor.value("the query")?], ..Syntax::default() };
         while let Some(option) = cursor.next() {
@@ -149,11 +149,11 @@ fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause
     }))
 }
 
-pub fn alias<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Error> {
+pub(super) fn alias<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Error> {
     cursor.flag("AS").then(|| cursor.value("AS")).transpose()
 }
 
 /// Returns the name of a property without `@`.
-pub fn bare(name: &[u8]) -> &[u8] {
+pub(super) fn bare(name: &[u8]) -> &[u8] {
     name.strip_prefix(b"@").unwrap_or(name)
 }

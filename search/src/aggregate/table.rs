@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// How a reply shows a column.
 #[derive(Clone)]
-pub enum Column {
+pub(super) enum Column {
     Named(Vec<u8>),
     Hidden,
     /// A map, whose pairs are shown unless a column has their name.
@@ -18,7 +18,7 @@ pub enum Column {
 }
 
 impl Column {
-    pub fn name(&self) -> Option<&Vec<u8>> {
+    pub(super) fn name(&self) -> Option<&Vec<u8>> {
         if let Column::Named(name) = self { Some(name) } else { None }
     }
 }

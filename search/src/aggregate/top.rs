@@ -7,13 +7,13 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy)]
-pub struct SortKey {
+pub(super) struct SortKey {
     pub column: usize,
     pub is_descending: bool,
 }
 
 /// An order, and the places in it that are wanted. Equal rows stay in the order of their arrival.
-pub struct Selection {
+pub(super) struct Selection {
     pub keys: Vec<SortKey>,
     pub start: usize,
     pub end: usize,
@@ -22,11 +22,11 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub fn first(end: usize, keys: Vec<SortKey>) -> Selection {
+    pub(super) fn first(end: usize, keys: Vec<SortKey>) -> Selection {
         Selection { keys, start: 0, end, distinct_columns: None }
     }
 
-    pub fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
+    pub(super) fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
         let mut orders = self.keys.iter().map(|key| match (&a[key.column], &b[key.column]) {
             // In both directions, missing values come last.
             (a @ Value::Missing, b) | (a, b @ Value::Missing) => b.cmp(a),
@@ -38,7 +38,7 @@ impl Selection {
 }
 
 #[derive(Default)]
-pub struct Top {
+pub(super) struct Top {
     rows: Vec<Row>,
     /// So many first rows are in order.
     sorted: usize,
@@ -46,12 +46,12 @@ pub struct Top {
 
 impl Top {
     /// Returns false if the row is known to be behind the selection.
-    pub fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
+    pub(super) fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
         let is_before = |last: &Row| selection.compare(row, last).is_lt();
         self.sorted < selection.end || self.rows[..self.sorted].last().is_some_and(is_before)
     }
 
-    pub fn offer(&mut self, selection: &Selection, row: Cow<'_, [Value]>) {
+    pub(super) fn offer(&mut self, selection: &Selection, row: Cow<'_, [Value]>) {
         if !self.has_room_for(selection, &row) {
             return;
         }
@@ -73,7 +73,7 @@ impl Top {
     }
 
     /// Also returns the rows before the start of the selection.
-    pub fn into_sorted(mut self, selection: &Selection) -> std::vec::IntoIter<Row> {
+    pub(super) fn into_sorted(mut self, selection: &Selection) -> std::vec::IntoIter<Row> {
         self.sort(selection);
         self.rows.into_iter()
     }

@@ -9,11 +9,11 @@ use crate::vector::{Hnsw, Space};
 use std::sync::Arc;
 
 /// A set of TEXT fields, with a bit for each.
-pub type TextFields = u128;
+pub(crate) type TextFields = u128;
 
 /// Where a value is in a key.
 #[derive(Clone, Debug)]
-pub struct Location {
+pub(crate) struct Location {
     /// The name of a field of a hash, or the text of a path.
     pub identifier: Vec<u8>,
     pub path: Option<Arc<json::Path>>,
@@ -26,7 +26,7 @@ impl PartialEq for Location {
 }
 
 impl Location {
-    pub fn parse(identifier: &[u8], key_type: KeyType) -> Result<Location, Error> {
+    pub(crate) fn parse(identifier: &[u8], key_type: KeyType) -> Result<Location, Error> {
         let path = match key_type {
             KeyType::Hash => None,
             KeyType::Json => Some(json::Path::parse(identifier).map_err(|_| Error::Path(identifier.into()))?),
@@ -34,13 +34,13 @@ impl Location {
         Ok(Location { identifier: identifier.to_vec(), path: path.map(Arc::new) })
     }
 
-    pub fn select<'a>(&self, document: &'a json::Value) -> Vec<json::View<'a>> {
+    pub(crate) fn select<'a>(&self, document: &'a json::Value) -> Vec<json::View<'a>> {
         self.path.as_ref().map_or(Vec::new(), |path| path.select(document))
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// `number` counts the TEXT fields before this one.
     Text {
         number: u8,
@@ -60,7 +60,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Kind::Text { .. } => "TEXT",
             Kind::Tag { .. } => "TAG",
@@ -72,7 +72,7 @@ impl Kind {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Field {
+pub(crate) struct Field {
     pub location: Location,
     /// The name in queries.
     pub name: Vec<u8>,
@@ -92,7 +92,7 @@ pub struct Field {
 
 impl Field {
     /// Parses what follows the identifier. `texts` is the number of TEXT fields before this one.
-    pub fn parse(
+    pub(crate) fn parse(
         identifier: &[u8],
         cursor: &mut Cursor<'_>,
         key_type: KeyType,
@@ -135,7 +135,7 @@ impl Field {
     }
 
     /// Returns the set of only this field. It is empty unless the field is TEXT.
-    pub fn text_bit(&self) -> TextFields {
+    pub(crate) fn text_bit(&self) -> TextFields {
         if let Kind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }
 

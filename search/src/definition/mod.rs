@@ -4,8 +4,8 @@ mod vector;
 mod field;
 mod rules;
 
-pub use field::{Field, Kind, Location, TextFields};
-pub use rules::Properties;
+pub(crate) use field::{Field, Kind, Location, TextFields};
+pub(crate) use rules::Properties;
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;

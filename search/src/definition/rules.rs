@@ -8,7 +8,7 @@ use crate::words::Language;
 
 /// A value that the rules read.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Input {
+pub(crate) struct Input {
     /// That of a field of the schema, or else an identifier.
     pub name: Vec<u8>,
     pub location: Location,
@@ -17,7 +17,7 @@ pub struct Input {
 
 /// The numbers are places among the inputs.
 #[derive(Clone, Default, Debug)]
-pub struct Rules {
+pub(crate) struct Rules {
     pub inputs: Vec<Input>,
     pub filter: Option<Vec<u8>>,
     condition: Option<Expression>,
@@ -26,7 +26,7 @@ pub struct Rules {
     pub payload: Option<usize>,
 }
 
-pub struct Properties {
+pub(crate) struct Properties {
     pub language: Language,
     pub score: f64,
     pub payload: Option<Vec<u8>>,

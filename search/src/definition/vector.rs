@@ -11,14 +11,14 @@ const COMPRESSIONS: [&str; 7] =
 
 /// What FT.INFO shows of SVS-VAMANA. Such a field has an HNSW graph of the whole vectors.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Vamana {
+pub(crate) struct Vamana {
     pub max_degree: usize,
     pub compression: &'static str,
     pub training_threshold: Option<usize>,
     pub reduced_dimensions: Option<usize>,
 }
 
-pub fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
+pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), Error> {
     let algorithm = cursor.one_of("the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
     let mut hnsw = Hnsw::default();
     let mut vamana = Vamana {

@@ -3,10 +3,10 @@
 use chrono::format::{Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Days, NaiveDate, Utc};
 
-pub const DEFAULT_FORMAT: &[u8] = b"%FT%TZ";
+pub(super) const DEFAULT_FORMAT: &[u8] = b"%FT%TZ";
 const FORMAT_MAX_BYTES: usize = 1024;
 
-pub fn date(seconds: f64) -> Option<DateTime<Utc>> {
+pub(super) fn date(seconds: f64) -> Option<DateTime<Utc>> {
     DateTime::from_timestamp(seconds.is_finite().then_some(seconds as i64)?, 0)
 }
 
@@ -15,14 +15,14 @@ fn items(format: &[u8]) -> Option<StrftimeItems<'_>> {
 }
 
 /// Like strftime in C.
-pub fn format(seconds: f64, format: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn format(seconds: f64, format: &[u8]) -> Option<Vec<u8>> {
     let mut text = String::new();
     date(seconds)?.format_with_items(items(format)?).write_to(&mut text).ok()?;
     (!text.is_empty()).then(|| text.into_bytes())
 }
 
 /// Like strptime and timegm in C: the parts that the format lacks are those of day 0 of January 1900, and a zone is ignored.
-pub fn parse(text: &[u8], format: &[u8]) -> Option<f64> {
+pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<f64> {
     let mut parts = Parsed::new();
     parse_and_remainder(&mut parts, str::from_utf8(text).ok()?, items(format)?).ok()?;
     if let Some(seconds) = parts.timestamp() {

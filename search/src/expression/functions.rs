@@ -15,7 +15,7 @@ const MATCHED_TERMS_MAX: usize = 100;
 type Outcome = Result<Value, Error>;
 
 #[derive(Debug)]
-pub struct Function {
+pub(super) struct Function {
     name: &'static str,
     pub arity: RangeInclusive<usize>,
     body: fn(&Call<'_>) -> Outcome,
@@ -62,12 +62,12 @@ static FUNCTIONS: &[Function] = &[
 ];
 
 impl Function {
-    pub fn named(name: &[u8]) -> Option<&'static Function> {
+    pub(super) fn named(name: &[u8]) -> Option<&'static Function> {
         FUNCTIONS.iter().find(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))
     }
 
     /// Requires: the values fit the arity.
-    pub fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
+    pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
         debug_assert!(self.arity.contains(&values.len()));
         (self.body)(&Call { name: self.name, values })
     }

@@ -30,7 +30,7 @@ const OPERATORS: &[(&str, u8, Operator)] = &[
     ("^", POWER, Operator::Arithmetic(f64::powf)),
 ];
 
-pub fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
+pub(super) fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
     let mut parser = Parser { text, at: 0, resolve, depth: 0, operands: 0, parameter_bytes: 0 };
     let node = parser.expression(0)?;
     debug_assert_eq!(parser.depth, 0);

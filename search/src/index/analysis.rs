@@ -21,7 +21,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// The analysis of a text takes about so many times its size.
 const MEMORY_FACTOR: usize = 12;
 
-pub enum Value {
+pub(super) enum Value {
     Missing,
     /// JSON's null, or an empty array.
     Null,
@@ -38,7 +38,7 @@ pub enum Value {
     Vectors(Vec<Vector>),
 }
 
-pub struct Content {
+pub(super) struct Content {
     /// In the order of the schema.
     pub values: Vec<Value>,
     pub score: f64,

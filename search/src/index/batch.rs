@@ -18,7 +18,7 @@ const SKIP_FACTOR: usize = 32;
 /// So many documents are tested between two looks at the deadline.
 const FILTER_STEP: usize = 256;
 
-pub struct Batch<'a> {
+pub(super) struct Batch<'a> {
     /// Sorted, and not empty. The *place* of a document is its index in here.
     pub docs: &'a [DocId],
     /// The number of all documents that would be in a batch as dense as this one.
@@ -53,7 +53,7 @@ impl<'a> Batch<'a> {
 
     /// Visits the documents that are also in a list, by their places.
     #[inline(always)]
-    pub fn join<'l>(
+    pub(super) fn join<'l>(
         &self,
         list: &List<'l>,
         mut visit: impl FnMut(usize, &mut Cursor<'l>),
@@ -90,17 +90,17 @@ impl<'a> Batch<'a> {
 
 /// What the evaluation of a plan needs besides the plan.
 #[derive(Clone, Copy)]
-pub struct Context<'a> {
+pub(super) struct Context<'a> {
     pub index: &'a Index,
     pub deadline: &'a Deadline<'a>,
 }
 
 impl Context<'_> {
-    pub fn union(&self) -> Union {
+    pub(super) fn union(&self) -> Union {
         Union::new(self.index.records.slab.end())
     }
 
-    pub fn filter(&self, docs: &DocSet, test: impl Fn(DocId) -> bool) -> Result<DocSet, Error> {
+    pub(super) fn filter(&self, docs: &DocSet, test: impl Fn(DocId) -> bool) -> Result<DocSet, Error> {
         let mut kept = self.union();
         docs.try_chunks(FILTER_STEP, |docs| {
             kept.extend(docs.iter().copied().filter(|&doc| test(doc)));
@@ -110,7 +110,7 @@ impl Context<'_> {
     }
 
     /// Visits a set in batches. Each batch seeks in each of the `lists`, so many lists make the batches longer.
-    pub fn for_each_batch<E>(
+    pub(super) fn for_each_batch<E>(
         &self,
         docs: &DocSet,
         lists: usize,

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// Any number of values for each document. Most have one.
 #[derive(Clone, Default)]
-pub struct Values<T> {
+pub(super) struct Values<T> {
     single: Slab<T>,
     several: Slab<Arc<[T]>>,
     heap_bytes: usize,
@@ -26,13 +26,13 @@ pub struct Values<T> {
 
 impl<T: Copy + Default> Values<T> {
     #[inline]
-    pub fn of(&self, doc: DocId) -> &[T] {
+    pub(super) fn of(&self, doc: DocId) -> &[T] {
         let several = || self.several.get(doc).map_or(&[][..], |values| values);
         self.single.get(doc).map_or_else(several, std::slice::from_ref)
     }
 
     /// Whether no document has more than one value.
-    pub fn are_single(&self) -> bool {
+    pub(super) fn are_single(&self) -> bool {
         self.several.len() == 0
     }
 
@@ -52,7 +52,7 @@ impl<T: Copy + Default> Values<T> {
 
 /// Only the parts for the kind of the field are used.
 #[derive(Clone, Default)]
-pub struct Column {
+pub(super) struct Column {
     pub terms: Inverted,
     pub summaries: Summaries,
     /// The sums of all summaries.
@@ -86,7 +86,7 @@ fn distinct_keys(numbers: &[f64]) -> Vec<u64> {
 }
 
 impl Column {
-    pub fn new(field: &Field, seed: u64) -> Column {
+    pub(super) fn new(field: &Field, seed: u64) -> Column {
         let vectors = match field.kind {
             Kind::Vector { space, hnsw } => Some(Box::new(Vectors::new(space, hnsw, seed))),
             _ => None,
@@ -96,31 +96,31 @@ impl Column {
     }
 
     /// Returns the memory that finds documents by their values, without that for vectors.
-    pub fn inverted_bytes(&self) -> usize {
+    pub(super) fn inverted_bytes(&self) -> usize {
         let missing = self.missing.as_deref().map_or(0, DocSet::memory_bytes);
         self.terms.memory_bytes() + self.order.memory_bytes() + missing
     }
 
     /// Returns the memory that finds values by their documents.
-    pub fn document_bytes(&self) -> usize {
+    pub(super) fn document_bytes(&self) -> usize {
         let strings = self.summaries.memory_bytes() + self.sort_texts.memory_bytes() + self.sort_text_bytes;
         strings + self.numbers.memory_bytes() + self.rests.memory_bytes() + self.vector_ids.memory_bytes()
     }
 
     /// Returns the memory of a document's values that is outside of pages and segments.
-    pub fn block_bytes(&self, doc: DocId) -> usize {
+    pub(super) fn block_bytes(&self, doc: DocId) -> usize {
         let vector_bytes = self.vectors.as_ref().map_or(0, |vectors| vectors.space().vector_bytes());
         self.vector_ids.of(doc).len() * vector_bytes
             + self.sort_texts.get(doc).map_or(0, SmallBytes::heap_bytes)
     }
 
     /// Returns the number of pairs of a document and one of its terms or numbers.
-    pub fn records(&self) -> usize {
+    pub(super) fn records(&self) -> usize {
         self.distinct_terms + self.order.len() - self.sort_texts.len()
     }
 
     /// Whether [`Column::put`] would change nothing.
-    pub fn has(&self, doc: DocId, value: &Value) -> bool {
+    pub(super) fn has(&self, doc: DocId, value: &Value) -> bool {
         match value {
             Value::Unchanged => true,
             Value::Numbers(numbers, rest) => {
@@ -131,7 +131,7 @@ impl Column {
     }
 
     /// Replaces the value of a document. [`Value::Null`] leaves nothing of it. Requires: the column does not have the value.
-    pub fn put(&mut self, doc: DocId, value: Value, records: &Records) {
+    pub(super) fn put(&mut self, doc: DocId, value: Value, records: &Records) {
         if let Some(missing) = &mut self.missing {
             missing.edit(DocSet::memory_bytes).set(doc, matches!(value, Value::Missing));
         }
@@ -192,7 +192,7 @@ impl Column {
     }
 
     /// Returns a document once for each of its numbers in the range, in pieces.
-    pub fn in_range<'a>(
+    pub(super) fn in_range<'a>(
         &'a self,
         range: &RangeInclusive<f64>,
     ) -> impl DoubleEndedIterator<Item = &'a [Keyed]> + use<'a> {
@@ -204,7 +204,10 @@ impl Column {
     }
 
     /// Returns the documents that have a value for SORTBY, in its order. It may skip those without a number in `range`.
-    pub fn sorted(&self, range: Option<RangeInclusive<f64>>) -> impl DoubleEndedIterator<Item = DocId> {
+    pub(super) fn sorted(
+        &self,
+        range: Option<RangeInclusive<f64>>,
+    ) -> impl DoubleEndedIterator<Item = DocId> {
         let are_single = self.numbers.are_single();
         let (first, last) = range
             .filter(|_| are_single)
@@ -215,7 +218,7 @@ impl Column {
 
     /// Of a string that is not SORTABLE, this is only the start.
     #[inline]
-    pub fn sort_value(&self, doc: DocId) -> SortValue<&[u8]> {
+    pub(super) fn sort_value(&self, doc: DocId) -> SortValue<&[u8]> {
         if let Some(text) = self.sort_texts.get(doc) {
             SortValue::Text(text)
         } else if let Some(number) = self.numbers.of(doc).first() {

@@ -10,7 +10,7 @@ use crate::inverted::{Form, List};
 use crate::query::{Dictionary, Pattern};
 
 /// The fields in which a term is looked up.
-pub struct Fields<'a>(Vec<Field<'a>>);
+pub(super) struct Fields<'a>(Vec<Field<'a>>);
 
 struct Field<'a> {
     column: &'a Column,
@@ -27,7 +27,7 @@ impl<'a> Field<'a> {
 
 impl<'a> Fields<'a> {
     /// The score of a word needs all TEXT fields.
-    pub fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
+    pub(super) fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
         Ok(Fields(match of {
             Dictionary::Tags(field) => {
                 vec![Field { column: index.column(field)?, number: None, weight: 1.0, is_asked: true }]
@@ -50,17 +50,17 @@ impl<'a> Fields<'a> {
         lists
     }
 
-    pub fn exact(&self, text: &[u8]) -> Term<'a> {
+    pub(super) fn exact(&self, text: &[u8]) -> Term<'a> {
         Term::new(self.lists(|column| column.terms.lists(text)))
     }
 
-    pub fn with_form(&self, form: &Form<'_>) -> Term<'a> {
+    pub(super) fn with_form(&self, form: &Form<'_>) -> Term<'a> {
         let key = form.key();
         Term { is_disjoint: false, ..Term::new(self.lists(|column| column.terms.with_form(key))) }
     }
 
     /// Visits the terms that match, in their order. It reads all that have the prefix of the pattern.
-    pub fn expand(
+    pub(super) fn expand(
         &self,
         pattern: Option<&Pattern>,
         deadline: &Deadline<'_>,

@@ -11,20 +11,20 @@ const UNIT: f64 = 0.5;
 const OTHER: u16 = u16::MAX;
 
 #[derive(Clone, Default)]
-pub struct Lengths {
+pub(super) struct Lengths {
     /// A page ends with its last code that is not 0.
     pages: Vec<Shared<Vec<u16>>>,
     others: Slab<f64>,
 }
 
 impl Lengths {
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.pages.iter().map(|page| page.capacity() * size_of::<u16>()).sum::<usize>()
             + self.others.memory_bytes()
     }
 
     #[inline]
-    pub fn get(&self, doc: DocId) -> f64 {
+    pub(super) fn get(&self, doc: DocId) -> f64 {
         match self.pages.get(doc as usize / PAGE_LEN).and_then(|page| page.get(doc as usize % PAGE_LEN)) {
             Some(&OTHER) => self.others[doc],
             Some(&code) => f64::from(code) * UNIT,
@@ -32,7 +32,7 @@ impl Lengths {
         }
     }
 
-    pub fn set(&mut self, doc: DocId, length: f64) {
+    pub(super) fn set(&mut self, doc: DocId, length: f64) {
         if self.get(doc) == length {
             return;
         }

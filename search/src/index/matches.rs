@@ -15,7 +15,7 @@ use crate::request::Request;
 use crate::vector::{Neighbor, Vectors};
 use std::borrow::Cow;
 
-pub struct Search<'a> {
+pub(super) struct Search<'a> {
     pub cx: Context<'a>,
     pub request: &'a Request,
     pub plan: Plan<'a>,
@@ -27,13 +27,13 @@ pub struct Search<'a> {
 }
 
 /// The matches, as a set and the tests that its members must still pass.
-pub struct Candidates<'a> {
+pub(super) struct Candidates<'a> {
     pub docs: Cow<'a, DocSet>,
     pub ranges: Vec<Ranges<'a>>,
 }
 
 impl Candidates<'_> {
-    pub fn contains(&self, doc: DocId) -> bool {
+    pub(super) fn contains(&self, doc: DocId) -> bool {
         self.docs.contains(doc) && self.ranges.iter().all(|ranges| ranges.contains(doc))
     }
 }
@@ -54,7 +54,7 @@ fn within(range: &VectorRange, cx: Context<'_>) -> Result<Vec<Neighbor>, Error> 
 }
 
 impl<'a> Search<'a> {
-    pub fn new(
+    pub(super) fn new(
         cx: Context<'a>,
         request: &'a Request,
         wants_scores: bool,
@@ -73,18 +73,18 @@ impl<'a> Search<'a> {
     }
 
     /// Runs the plan, except for the required ranges with at least `wide` values.
-    pub fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
+    pub(super) fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
         let ranges = self.plan.take_ranges(wide);
         let detail = if self.is_scored { Detail::Scores } else { Detail::None };
         Ok(Candidates { docs: self.plan.find(&self.cx.index.records.all, detail, self.cx)?, ranges })
     }
 
-    pub fn can_see(&self, doc: DocId) -> bool {
+    pub(super) fn can_see(&self, doc: DocId) -> bool {
         self.is_visible.is_none_or(|is_visible| is_visible(&self.cx.index.records.slab[doc].key))
     }
 
     /// Returns the candidates that match and are visible.
-    pub fn confirm<'c>(&self, candidates: &'c Candidates<'_>) -> Result<Cow<'c, DocSet>, Error> {
+    pub(super) fn confirm<'c>(&self, candidates: &'c Candidates<'_>) -> Result<Cow<'c, DocSet>, Error> {
         let mut docs = Cow::Borrowed(&*candidates.docs);
         for ranges in &candidates.ranges {
             docs = Cow::Owned(ranges.find(&docs, self.cx)?);
@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
 
     /// Visits matches with their scores.
     #[inline]
-    pub fn visit<'s, E: From<Error>>(
+    pub(super) fn visit<'s, E: From<Error>>(
         &'s self,
         docs: &DocSet,
         mut visit: impl FnMut(Match<'s>) -> Result<(), E>,
@@ -114,18 +114,18 @@ impl<'a> Search<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub struct Match<'a> {
+pub(crate) struct Match<'a> {
     pub(super) search: &'a Search<'a>,
     pub doc: DocId,
     score: f64,
 }
 
 impl Match<'_> {
-    pub fn score(&self) -> f64 {
+    pub(crate) fn score(&self) -> f64 {
         self.score
     }
 
-    pub fn distance(&self, similarity: usize) -> Option<f64> {
+    pub(crate) fn distance(&self, similarity: usize) -> Option<f64> {
         let neighbors = self.search.neighbors.get(similarity)?;
         neighbors
             .binary_search_by_key(&self.doc, |neighbor| neighbor.doc)
@@ -135,7 +135,7 @@ impl Match<'_> {
 
     /// Returns one for each similarity of the query.
     #[inline]
-    pub fn distances(&self) -> Vec<Option<f64>> {
+    pub(crate) fn distances(&self) -> Vec<Option<f64>> {
         (0..self.search.neighbors.len()).map(|place| self.distance(place)).collect()
     }
 }

@@ -22,7 +22,7 @@ mod changes;
 mod report;
 
 pub use analysis::Analysis;
-pub use matches::Match;
+pub(crate) use matches::Match;
 pub use merges::Merges;
 pub use search::Stored;
 

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 impl Search<'_> {
     /// Returns the nearest matches, and keeps their distances.
-    pub fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
+    pub(super) fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
         let vectors = self.cx.index.vectors(&knn.to)?;
         // A search of the graph tests only the documents that it meets.
         let wide = vectors.graph_plan(knn.k, knn.ef_runtime).map_or(usize::MAX, |(_, few)| few);

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::query::{Node, Proximity};
 use std::borrow::Cow;
 
-pub enum Step<'a> {
+pub(super) enum Step<'a> {
     All,
     And,
     /// An AND of terms that follow each other.
@@ -32,13 +32,13 @@ pub enum Step<'a> {
 
 /// What will be asked about the matches.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Detail {
+pub(super) enum Detail {
     None,
     Positions,
     Scores,
 }
 
-pub struct Plan<'a> {
+pub(super) struct Plan<'a> {
     pub step: Step<'a>,
     pub parts: Vec<Plan<'a>>,
     /// It has at most so many matches.
@@ -54,7 +54,7 @@ pub struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub fn new(step: Step<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
+    pub(super) fn new(step: Step<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
         let sizes = parts.iter().map(|part| part.size);
         let size = match &step {
             Step::All | Step::Not | Step::Optional => usize::MAX,
@@ -69,12 +69,12 @@ impl<'a> Plan<'a> {
         Plan { step, parts, size, lists, matches: None, condition: None, counts: None }
     }
 
-    pub fn leaf(step: Step<'a>) -> Plan<'a> {
+    pub(super) fn leaf(step: Step<'a>) -> Plan<'a> {
         Plan::new(step, Vec::new())
     }
 
     /// Returns the conditions for numbers that each match meets.
-    pub fn required_ranges(&self) -> Vec<&Ranges<'a>> {
+    pub(super) fn required_ranges(&self) -> Vec<&Ranges<'a>> {
         match &self.step {
             Step::Ranges(ranges) => vec![ranges],
             Step::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
@@ -83,7 +83,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Removes the required ranges with at least `size` values, for a caller that tests few documents.
-    pub fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
+    pub(super) fn take_ranges(&mut self, size: usize) -> Vec<Ranges<'a>> {
         match std::mem::replace(&mut self.step, Step::And) {
             Step::Ranges(ranges) if ranges.size >= size => return vec![ranges],
             Step::And => return self.parts.iter_mut().flat_map(|part| part.take_ranges(size)).collect(),
@@ -93,7 +93,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the matches among `within`.
-    pub fn find<'w>(
+    pub(super) fn find<'w>(
         &mut self,
         within: &'w DocSet,
         detail: Detail,
@@ -197,7 +197,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Visits the place of each document, with the sorted positions of each part. They run on through all TEXT fields.
-    pub fn for_each_arrangement(
+    pub(super) fn for_each_arrangement(
         &self,
         batch: &Batch<'_>,
         cx: Context<'_>,

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The work of a lookup, in the units of a deadline.
 const LOOKUP_WORK: usize = 32;
 
-pub struct Planner<'a, 'r> {
+pub(super) struct Planner<'a, 'r> {
     pub cx: Context<'a>,
     /// The documents in each VECTOR_RANGE.
     pub ranges: &'r [Vec<Neighbor>],
@@ -37,7 +37,7 @@ fn any_of<'a>(step: Step<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
 }
 
 impl<'a> Planner<'a, '_> {
-    pub fn plan(&mut self, node: &'a Node) -> Result<Plan<'a>, Error> {
+    pub(super) fn plan(&mut self, node: &'a Node) -> Result<Plan<'a>, Error> {
         let step = match node {
             Node::And(_) => Step::And,
             Node::Near { proximity, .. } => Step::Near(proximity),

@@ -15,7 +15,7 @@ const TEST_COST: usize = 4;
 const MAX_BOXED_METERS: f64 = 500_000.0;
 const MAX_BOXED_LATITUDE: f64 = 75.0;
 
-pub struct Ranges<'a> {
+pub(super) struct Ranges<'a> {
     column: &'a Column,
     /// Sorted and disjoint. With a circle, the numbers are the scores of places.
     ranges: Vec<RangeInclusive<f64>>,
@@ -25,7 +25,7 @@ pub struct Ranges<'a> {
 }
 
 impl<'a> Ranges<'a> {
-    pub fn new(column: &'a Column, mut ranges: Vec<RangeInclusive<f64>>) -> Ranges<'a> {
+    pub(super) fn new(column: &'a Column, mut ranges: Vec<RangeInclusive<f64>>) -> Ranges<'a> {
         ranges.sort_unstable_by(|a, b| a.start().total_cmp(b.start()));
         ranges.dedup_by(|next, kept| {
             let overlaps = next.start() <= kept.end();
@@ -38,7 +38,7 @@ impl<'a> Ranges<'a> {
         Ranges { column, ranges, circle: None, size }
     }
 
-    pub fn circle(column: &'a Column, center: Point, meters: f64) -> Ranges<'a> {
+    pub(super) fn circle(column: &'a Column, center: Point, meters: f64) -> Ranges<'a> {
         let ranges = if meters <= MAX_BOXED_METERS && center.latitude.abs() <= MAX_BOXED_LATITUDE {
             let shape = Shape::Circle { radius: meters, unit_meters: 1.0 };
             Area::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
@@ -49,17 +49,17 @@ impl<'a> Ranges<'a> {
     }
 
     /// Returns the number of matches, if that is known without a look at them.
-    pub fn count(&self) -> Option<usize> {
+    pub(super) fn count(&self) -> Option<usize> {
         (self.circle.is_none() && self.column.numbers.are_single()).then_some(self.size)
     }
 
     /// Returns a range around all ranges, if they are for this column.
-    pub fn hull_in(&self, column: &Column) -> Option<RangeInclusive<f64>> {
+    pub(super) fn hull_in(&self, column: &Column) -> Option<RangeInclusive<f64>> {
         std::ptr::eq(self.column, column)
             .then_some(*self.ranges.first()?.start()..=*self.ranges.last()?.end())
     }
 
-    pub fn contains(&self, doc: DocId) -> bool {
+    pub(super) fn contains(&self, doc: DocId) -> bool {
         self.column.numbers.of(doc).iter().any(|number| {
             let next = self.ranges.get(self.ranges.partition_point(|range| range.end() < number));
             next.is_some_and(|range| range.contains(number))
@@ -69,7 +69,7 @@ impl<'a> Ranges<'a> {
         })
     }
 
-    pub fn find(&self, within: &DocSet, cx: Context<'_>) -> Result<DocSet, Error> {
+    pub(super) fn find(&self, within: &DocSet, cx: Context<'_>) -> Result<DocSet, Error> {
         if self.count() == Some(cx.index.len()) {
             return Ok(within.clone());
         }

@@ -13,14 +13,14 @@ use std::hash::BuildHasher;
 const HASH_BITS: u32 = u32::BITS - SLOT_COUNT.ilog2();
 
 #[derive(Clone, Default)]
-pub struct Record {
+pub(super) struct Record {
     pub key: SmallBytes,
     /// Counts the documents that were added before this one. An update keeps it.
     pub sequence: u64,
 }
 
 #[derive(Clone)]
-pub struct Records {
+pub(super) struct Records {
     pub slab: Slab<Record>,
     pub all: Shared<DocSet>,
     /// By the code of the key, and then by the key.
@@ -53,7 +53,7 @@ fn before_length(slab: &Slab<Record>, lengths: &Lengths, doc: DocId) -> impl Fn(
 }
 
 impl Records {
-    pub fn new() -> Records {
+    pub(super) fn new() -> Records {
         Records {
             slab: Slab::default(),
             all: Shared::new(DocSet::Bitmap(Vec::new())),
@@ -66,29 +66,29 @@ impl Records {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let orders = self.by_key.memory_bytes() + self.by_length.memory_bytes();
         let figures = self.lengths.memory_bytes() + self.scores.memory_bytes() + self.payloads.memory_bytes();
         self.slab.memory_bytes() + self.all.memory_bytes() + orders + figures + self.heap_bytes
     }
 
-    pub fn find(&self, key: &[u8]) -> Option<DocId> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<DocId> {
         let code = code_of(key);
         let (other, doc) = self.by_key.at(before_key(&self.slab, key, code))?;
         (other == code && *self.slab[doc].key == *key).then_some(doc)
     }
 
     /// Returns the first slot from this one on that has a document.
-    pub fn next_slot(&self, from: Slot) -> Option<Slot> {
+    pub(super) fn next_slot(&self, from: Slot) -> Option<Slot> {
         let (code, _) = self.by_key.at(|(code, _)| code >> HASH_BITS < from.get().into())?;
         Slot::new((code >> HASH_BITS) as u16)
     }
 
-    pub fn next_number(&self) -> DocId {
+    pub(super) fn next_number(&self) -> DocId {
         self.slab.first_unused()
     }
 
-    pub fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64, length: f64) {
+    pub(super) fn insert(&mut self, doc: DocId, key: &[u8], sequence: u64, length: f64) {
         let (code, record) = (code_of(key), Record { key: SmallBytes::new(key), sequence });
         self.heap_bytes += record.key.heap_bytes();
         self.slab.put(doc, record);
@@ -98,7 +98,7 @@ impl Records {
         self.by_length.insert(doc, before_length(&self.slab, &self.lengths, doc));
     }
 
-    pub fn set_length(&mut self, doc: DocId, length: f64) {
+    pub(super) fn set_length(&mut self, doc: DocId, length: f64) {
         if length != self.lengths.get(doc) {
             self.by_length.remove(before_length(&self.slab, &self.lengths, doc));
             self.lengths.set(doc, length);
@@ -106,14 +106,14 @@ impl Records {
         }
     }
 
-    pub fn set_properties(&mut self, doc: DocId, score: Option<f64>, payload: Option<SmallBytes>) {
+    pub(super) fn set_properties(&mut self, doc: DocId, score: Option<f64>, payload: Option<SmallBytes>) {
         self.heap_bytes += payload.as_ref().map_or(0, SmallBytes::heap_bytes);
         self.heap_bytes -= self.payloads.get(doc).map_or(0, SmallBytes::heap_bytes);
         self.scores.set(doc, score);
         self.payloads.set(doc, payload);
     }
 
-    pub fn remove(&mut self, doc: DocId) {
+    pub(super) fn remove(&mut self, doc: DocId) {
         self.set_properties(doc, None, None);
         let key = &self.slab[doc].key;
         self.heap_bytes -= key.heap_bytes();

@@ -95,7 +95,7 @@ impl Index {
 }
 
 impl Search<'_> {
-    pub fn explain_score(&self, hit: &mut Hit) -> Result<(), Error> {
+    pub(super) fn explain_score(&self, hit: &mut Hit) -> Result<(), Error> {
         let (scorer, doc) = (&self.request.scorer, DocSet::from_iter(self.cx.index.records.find(&hit.key)));
         let scores = &mut Scores::new(self.cx, scorer);
         self.cx.for_each_batch(&doc, self.plan.lists, |batch| {

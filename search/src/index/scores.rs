@@ -8,7 +8,7 @@ use crate::postings::DocId;
 use crate::scoring::{Figures, Scorer, spread};
 use multiversion::multiversion;
 
-pub struct Scores<'a> {
+pub(super) struct Scores<'a> {
     cx: Context<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
@@ -22,14 +22,14 @@ pub struct Scores<'a> {
 }
 
 impl<'a> Scores<'a> {
-    pub fn new(cx: Context<'a>, scorer: &'a Scorer) -> Scores<'a> {
+    pub(super) fn new(cx: Context<'a>, scorer: &'a Scorer) -> Scores<'a> {
         let mean_length = cx.index.weigh(|field| field.column.words) / cx.index.len().max(1) as f64;
         let (lengths, totals, seen_at, summands) = Default::default();
         Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
     }
 
     /// Requires: the plan has found the documents with the details for scores.
-    pub fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
+    pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
         let (index, len) = (self.cx.index, batch.docs.len());
         self.lengths.clear();
         self.lengths.extend(batch.docs.iter().map(|&doc| index.records.lengths.get(doc)));
@@ -56,11 +56,11 @@ impl<'a> Scores<'a> {
     }
 
     /// Returns what a part of the plan adds to all scores. Requires: the batch was the last one of [`Scores::of`].
-    pub fn sum_of_part(&mut self, part: &Plan<'_>, batch: &Batch<'_>) -> Result<f64, Error> {
+    pub(super) fn sum_of_part(&mut self, part: &Plan<'_>, batch: &Batch<'_>) -> Result<f64, Error> {
         self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
     }
 
-    pub fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
+    pub(super) fn figures(&self, doc: DocId, spread: f64) -> Figures<'a> {
         let (index, records) = (self.cx.index, &self.cx.index.records);
         let frequencies = index.text_fields().filter_map(|field| {
             Some(field.weight * f64::from(field.column.summaries.get(doc)?.max_frequency))

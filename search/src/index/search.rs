@@ -77,7 +77,7 @@ impl Index {
 }
 
 impl<'a> Search<'a> {
-    pub fn for_page(
+    pub(super) fn for_page(
         cx: Context<'a>,
         request: &'a Request,
         is_visible: Visibility<'a>,
@@ -89,7 +89,7 @@ impl<'a> Search<'a> {
         Search::new(cx, request, wants_scores, is_visible)
     }
 
-    pub fn run(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
+    pub(super) fn run(&mut self, stored: Stored<'_>) -> Result<Hits, Error> {
         let Some(knn) = &self.request.query.knn else { return self.best(stored) };
         let docs = self.nearest(knn)?;
         Ok(Hits { total: docs.len() as u64, ..self.first(&docs, docs.len(), stored)? })

@@ -4,13 +4,13 @@ use crate::postings::DocId;
 use crate::slab::Slab;
 
 /// The unused positions between the strings of a JSON array, as in Redis.
-pub const GAP: u32 = 100;
+pub(super) const GAP: u32 = 100;
 const _: () = assert!(crate::limits::WORDS * GAP < 1 << 31, "a position in a posting list has 31 bits");
 /// The index has so many bytes of a string that is not SORTABLE.
-pub const START_BYTES: usize = 7;
+pub(super) const START_BYTES: usize = 7;
 
 #[derive(Clone, Copy, Default)]
-pub struct Head {
+pub(super) struct Head {
     /// Tells whether a change has left the value as it is.
     pub hash: u64,
     start: [u8; START_BYTES],
@@ -18,19 +18,19 @@ pub struct Head {
 }
 
 impl Head {
-    pub fn new(hash: u64, text: &[u8]) -> Head {
+    pub(super) fn new(hash: u64, text: &[u8]) -> Head {
         let (mut start, len) = ([0; START_BYTES], text.len().min(START_BYTES));
         start[..len].copy_from_slice(&text[..len]);
         Head { hash, start, start_len: len as u8 }
     }
 
-    pub fn start(&self) -> &[u8] {
+    pub(super) fn start(&self) -> &[u8] {
         &self.start[..self.start_len.into()]
     }
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Summary {
+pub(super) struct Summary {
     pub head: Head,
     pub words: u32,
     pub distinct_terms: u32,
@@ -41,41 +41,41 @@ pub struct Summary {
 
 impl Summary {
     /// Returns the position behind the last word.
-    pub fn end(&self) -> u32 {
+    pub(super) fn end(&self) -> u32 {
         self.words + self.gaps * GAP
     }
 }
 
 #[derive(Clone, Default)]
-pub struct Summaries {
+pub(super) struct Summaries {
     /// Those without gaps whose figures have 16 bits.
     small: Slab<(Head, [u16; 4])>,
     large: Slab<Summary>,
 }
 
 impl Summaries {
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.small.memory_bytes() + self.large.memory_bytes()
     }
 
-    pub fn head(&self, doc: DocId) -> Option<&Head> {
+    pub(super) fn head(&self, doc: DocId) -> Option<&Head> {
         self.small.get(doc).map(|(head, _)| head).or_else(|| Some(&self.large.get(doc)?.head))
     }
 
-    pub fn get(&self, doc: DocId) -> Option<Summary> {
+    pub(super) fn get(&self, doc: DocId) -> Option<Summary> {
         let Some(&(head, figures)) = self.small.get(doc) else { return self.large.get(doc).copied() };
         let [words, distinct_terms, segment_bytes, max_frequency] = figures.map(u32::from);
         Some(Summary { head, words, distinct_terms, segment_bytes, max_frequency, gaps: 0 })
     }
 
-    pub fn put(&mut self, doc: DocId, summary: Summary) {
+    pub(super) fn put(&mut self, doc: DocId, summary: Summary) {
         let figures = [summary.words, summary.distinct_terms, summary.segment_bytes, summary.max_frequency];
         let is_small = summary.gaps == 0 && figures.iter().all(|&figure| u16::try_from(figure).is_ok());
         self.small.set(doc, is_small.then(|| (summary.head, figures.map(|figure| figure as u16))));
         self.large.set(doc, (!is_small).then_some(summary));
     }
 
-    pub fn remove(&mut self, doc: DocId) {
+    pub(super) fn remove(&mut self, doc: DocId) {
         self.small.remove(doc);
         self.large.remove(doc);
     }

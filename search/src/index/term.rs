@@ -9,7 +9,7 @@ use crate::inverted::List;
 const SEEK_COST: usize = 32;
 
 #[derive(Clone, Copy)]
-pub struct FieldList<'a> {
+pub(super) struct FieldList<'a> {
     pub list: List<'a>,
     /// The number of the TEXT field. `None` for a tag.
     pub field: Option<u8>,
@@ -19,7 +19,7 @@ pub struct FieldList<'a> {
 }
 
 /// A term for scoring: one word or tag, or all words with the same stem or sound.
-pub struct Term<'a> {
+pub(super) struct Term<'a> {
     /// In the order of their fields.
     pub lists: Vec<FieldList<'a>>,
     /// No document is live in two of the lists.
@@ -39,19 +39,24 @@ fn union_of<'a>(lists: impl Iterator<Item = &'a FieldList<'a>>, cx: Context<'_>)
 
 impl<'a> Term<'a> {
     /// Creates the term of one word or tag.
-    pub fn new(lists: Vec<FieldList<'a>>) -> Term<'a> {
+    pub(super) fn new(lists: Vec<FieldList<'a>>) -> Term<'a> {
         Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
     }
 
-    pub fn asked(&self) -> impl Iterator<Item = &FieldList<'a>> {
+    pub(super) fn asked(&self) -> impl Iterator<Item = &FieldList<'a>> {
         self.lists.iter().filter(|list| list.is_asked)
     }
 
-    pub fn is_restricted(&self) -> bool {
+    pub(super) fn is_restricted(&self) -> bool {
         self.lists.iter().any(|list| !list.is_asked)
     }
 
-    pub fn find(&mut self, within: &DocSet, is_scored: bool, cx: Context<'_>) -> Result<DocSet, Error> {
+    pub(super) fn find(
+        &mut self,
+        within: &DocSet,
+        is_scored: bool,
+        cx: Context<'_>,
+    ) -> Result<DocSet, Error> {
         if is_scored {
             if self.is_disjoint && self.lists.iter().all(|own| own.list.is_whole()) {
                 self.doc_count = self.lists.iter().map(|own| own.list.len).sum();
@@ -76,7 +81,7 @@ impl<'a> Term<'a> {
 }
 
 /// Visits the places of the documents that have the words in a row, in one field.
-pub fn find_phrase(
+pub(super) fn find_phrase(
     words: &[&Term<'_>],
     batch: &Batch<'_>,
     mut visit: impl FnMut(usize),

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-pub struct Top<T, C> {
+pub(super) struct Top<T, C> {
     len: usize,
     compare: C,
     items: Vec<T>,
@@ -11,17 +11,17 @@ pub struct Top<T, C> {
 }
 
 impl<T, C: Fn(&T, &T) -> Ordering> Top<T, C> {
-    pub fn new(len: usize, compare: C) -> Self {
+    pub(super) fn new(len: usize, compare: C) -> Self {
         Top { len, compare, items: Vec::new(), has_bar: false }
     }
 
     /// Returns an item behind which none is kept.
     #[inline]
-    pub fn bar(&self) -> Option<&T> {
+    pub(super) fn bar(&self) -> Option<&T> {
         self.has_bar.then(|| &self.items[self.len - 1])
     }
 
-    pub fn offer(&mut self, item: T) {
+    pub(super) fn offer(&mut self, item: T) {
         if self.len == 0 || self.bar().is_some_and(|bar| (self.compare)(&item, bar).is_gt()) {
             return;
         }
@@ -33,7 +33,7 @@ impl<T, C: Fn(&T, &T) -> Ordering> Top<T, C> {
         }
     }
 
-    pub fn into_sorted(mut self) -> Vec<T> {
+    pub(super) fn into_sorted(mut self) -> Vec<T> {
         self.items.sort_unstable_by(&self.compare);
         self.items.truncate(self.len);
         self.items

@@ -19,9 +19,9 @@ const WIDTH_BITS: u32 = 5;
 /// A list also has a bitmap if that takes at most so many bits for each document.
 const BITMAP_BITS: usize = 24;
 /// The document of a cursor behind the last one.
-pub const END: DocId = DocId::MAX;
+pub(super) const END: DocId = DocId::MAX;
 
-pub fn write_varint(out: &mut Vec<u8>, mut number: usize) {
+pub(super) fn write_varint(out: &mut Vec<u8>, mut number: usize) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -30,7 +30,7 @@ pub fn write_varint(out: &mut Vec<u8>, mut number: usize) {
 }
 
 #[inline]
-pub fn read_varint(bytes: &mut &[u8]) -> usize {
+pub(super) fn read_varint(bytes: &mut &[u8]) -> usize {
     let (mut number, mut shift) = (0, 0);
     while let Some(&byte) = bytes.split_off_first() {
         number |= usize::from(byte & 0x7f) << shift;
@@ -55,7 +55,7 @@ fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
 }
 
 #[derive(Default)]
-pub struct ListWriter {
+pub(crate) struct ListWriter {
     docs: Vec<DocId>,
     /// Those of the open block.
     frequencies: Vec<u32>,
@@ -65,13 +65,13 @@ pub struct ListWriter {
 }
 
 impl ListWriter {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.docs.is_empty()
     }
 
     /// Requires: the documents ascend, and each has positions, which ascend.
     #[inline]
-    pub fn push(&mut self, doc: DocId, positions: impl ExactSizeIterator<Item = u32>) {
+    pub(crate) fn push(&mut self, doc: DocId, positions: impl ExactSizeIterator<Item = u32>) {
         debug_assert!(self.docs.last().is_none_or(|&last| last < doc) && doc < END);
         debug_assert_ne!(positions.len(), 0);
         if self.frequencies.len() == BLOCK_LEN {
@@ -99,7 +99,7 @@ impl ListWriter {
     }
 
     /// Appends the list, and begins the next one. Requires: it is not empty.
-    pub fn finish(&mut self, out: &mut Vec<u8>) {
+    pub(crate) fn finish(&mut self, out: &mut Vec<u8>) {
         self.close_block();
         let len = self.docs.len();
         write_varint(out, len);
@@ -122,7 +122,7 @@ impl ListWriter {
 }
 
 #[derive(Clone, Copy)]
-pub struct List<'a> {
+pub(crate) struct List<'a> {
     /// What follows the count. It goes on beyond the list, so that values are read as whole words.
     bytes: &'a [u8],
     /// Includes the removed documents.
@@ -140,7 +140,7 @@ struct Layout<'a> {
 }
 
 impl<'a> List<'a> {
-    pub fn new(mut bytes: &'a [u8], live: Option<&'a DocSet>) -> List<'a> {
+    pub(crate) fn new(mut bytes: &'a [u8], live: Option<&'a DocSet>) -> List<'a> {
         List { len: read_varint(&mut bytes), bytes, live }
     }
 
@@ -157,31 +157,31 @@ impl<'a> List<'a> {
     }
 
     /// Whether all of its documents are known to be live.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.live.is_none()
     }
 
     #[inline]
-    pub fn is_live(&self, doc: DocId) -> bool {
+    pub(crate) fn is_live(&self, doc: DocId) -> bool {
         self.live.is_none_or(|live| live.contains(doc))
     }
 
     /// Returns the number of steps that [`List::add_to`] takes.
-    pub fn work(&self) -> usize {
+    pub(crate) fn work(&self) -> usize {
         let words = self.layout().bitmap.len();
         if words == 0 { self.len } else { words }
     }
 
     /// The cursor also stops at removed documents.
     #[inline]
-    pub fn cursor(&self) -> Cursor<'a> {
+    pub(crate) fn cursor(&self) -> Cursor<'a> {
         let Layout { skips, blocks, .. } = self.layout();
         let mut cursor = Cursor { skips, blocks, list_len: self.len, ..Cursor::default() };
         cursor.open(0);
         cursor
     }
 
-    pub fn docs(self) -> impl Iterator<Item = DocId> {
+    pub(crate) fn docs(self) -> impl Iterator<Item = DocId> {
         let mut cursor = self.cursor();
         let all = std::iter::from_fn(move || {
             Some(cursor.doc).filter(|&doc| doc != END).inspect(|_| cursor.advance())
@@ -189,7 +189,7 @@ impl<'a> List<'a> {
         all.filter(move |&doc| self.is_live(doc))
     }
 
-    pub fn add_to(&self, union: &mut Union) {
+    pub(crate) fn add_to(&self, union: &mut Union) {
         let Layout { first_word, bitmap, .. } = self.layout();
         union.reserve(self.len);
         if bitmap.is_empty() || matches!(self.live, Some(DocSet::List(_))) {
@@ -221,7 +221,7 @@ impl Packed<'_> {
 }
 
 #[derive(Default)]
-pub struct Cursor<'a> {
+pub(crate) struct Cursor<'a> {
     pub doc: DocId,
     skips: &'a [[u8; 8]],
     blocks: &'a [u8],
@@ -279,7 +279,7 @@ impl<'a> Cursor<'a> {
 
     /// Visits the documents below `end`. `visit` gets the cursor to read their frequencies and positions.
     #[inline(always)]
-    pub fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
+    pub(crate) fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
         while self.doc < end {
             // These stay in registers.
             let (gaps, last, mut doc, mut at) = (self.gaps, self.block_len - 1, self.doc, self.at);
@@ -301,7 +301,7 @@ impl<'a> Cursor<'a> {
 
     /// Goes on to the first document that is not below `target`.
     #[inline]
-    pub fn seek(&mut self, target: DocId) {
+    pub(crate) fn seek(&mut self, target: DocId) {
         let later = self.skips.get(self.block + 1..).unwrap_or_default();
         if later.first().is_some_and(|next| first_doc(next) <= target) {
             self.open(self.block + gallop(later, |skip| first_doc(skip) <= target));
@@ -310,13 +310,13 @@ impl<'a> Cursor<'a> {
     }
 
     #[inline]
-    pub fn frequency(&self) -> u32 {
+    pub(crate) fn frequency(&self) -> u32 {
         debug_assert!(self.doc != END && self.at < self.block_len);
         self.frequencies.get(self.at) + 1
     }
 
     #[inline]
-    pub fn positions(&mut self) -> impl ExactSizeIterator<Item = u32> + use<'a> {
+    pub(crate) fn positions(&mut self) -> impl ExactSizeIterator<Item = u32> + use<'a> {
         let (from, before) = self.counted;
         let start = (from..self.at).fold(before, |sum, at| sum + self.frequencies.get(at) + 1);
         self.counted = (self.at, start);
@@ -327,7 +327,7 @@ impl<'a> Cursor<'a> {
 
 /// Like `partition_point`, but faster if the point is near the start.
 #[inline]
-pub fn gallop<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+pub(crate) fn gallop<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     let mut end = 4;
     while items.get(end).is_some_and(&is_before) {
         end *= 4;

@@ -10,7 +10,7 @@ use std::collections::BinaryHeap;
 /// The new number of a term that has no document left.
 const DROPPED: u32 = u32::MAX;
 
-pub struct Merge {
+pub(crate) struct Merge {
     pub(super) inputs: Vec<Part>,
     /// For each input, the new numbers of the terms that have been merged.
     numbers: Vec<Vec<u32>>,
@@ -18,7 +18,7 @@ pub struct Merge {
     memory: Transient,
 }
 
-pub struct Merged {
+pub(crate) struct Merged {
     pub(super) inputs: Vec<Part>,
     pub(super) segment: Segment,
     _memory: Transient,
@@ -39,12 +39,12 @@ impl Merge {
         }
     }
 
-    pub fn input_bytes(&self) -> usize {
+    pub(crate) fn input_bytes(&self) -> usize {
         bytes_of(&self.inputs)
     }
 
     /// Reads about `budget` bytes, and subtracts them. Returns whether all terms have been merged.
-    pub fn advance(&mut self, budget: &mut usize) -> bool {
+    pub(crate) fn advance(&mut self, budget: &mut usize) -> bool {
         let Merge { inputs, numbers, writer, .. } = self;
         let head = |input: usize, number: usize| {
             let segment = &inputs[input].segment;
@@ -82,7 +82,7 @@ impl Merge {
     }
 
     /// Requires: all terms have been merged.
-    pub fn finish(mut self) -> Merged {
+    pub(crate) fn finish(mut self) -> Merged {
         // The result is copied to blocks of its size.
         let _copy = Transient::new(self.input_bytes());
         for (part, numbers) in self.inputs.iter().zip(self.numbers) {

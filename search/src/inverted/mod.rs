@@ -9,9 +9,9 @@ mod segment;
 mod part;
 mod merge;
 
-pub use list::{Cursor, List, gallop};
-pub use merge::{Merge, Merged};
-pub use segment::{Form, Segment, SegmentWriter, Term, leading_bytes};
+pub(crate) use list::{Cursor, List, gallop};
+pub(crate) use merge::{Merge, Merged};
+pub(crate) use segment::{Form, Segment, SegmentWriter, Term, leading_bytes};
 
 use crate::doc_set::{DocSet, Union};
 use crate::postings::DocId;
@@ -30,34 +30,34 @@ const MERGE_PARTS: usize = 64;
 const SAMPLE_LEN: usize = 4096;
 
 #[derive(Clone, Default)]
-pub struct Inverted {
+pub(crate) struct Inverted {
     /// The smallest segment comes first.
     parts: Vec<Part>,
 }
 
 impl Inverted {
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.parts.iter().map(Part::memory_bytes).sum()
     }
 
     /// Returns an estimate of the memory of removed documents.
-    pub fn dead_bytes(&self) -> usize {
+    pub(crate) fn dead_bytes(&self) -> usize {
         self.parts.iter().map(Part::dead_bytes).sum()
     }
 
     /// Returns the part of [`Inverted::dead_bytes`] for which merges are due.
-    pub fn wasted_bytes(&self) -> usize {
+    pub(crate) fn wasted_bytes(&self) -> usize {
         self.parts.iter().filter(|part| part.is_wasteful()).map(Part::dead_bytes).sum()
     }
 
     /// Returns the lists of a term.
-    pub fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
+    pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
         let of = move |part: &'a Part| part.entries_from(text).take_while(move |(own, _)| *own == text);
         self.parts.iter().flat_map(of).map(|(_, list)| list)
     }
 
     /// Returns a term once for each of its lists.
-    pub fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
+    pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
         let of = move |part: &'a Part| {
             part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
         };
@@ -65,7 +65,7 @@ impl Inverted {
     }
 
     /// Returns the lists of the words that have the form with this key.
-    pub fn with_form(&self, key: u64) -> impl Iterator<Item = List<'_>> {
+    pub(crate) fn with_form(&self, key: u64) -> impl Iterator<Item = List<'_>> {
         self.parts.iter().flat_map(move |part| part.segment.with_form(key).map(|number| part.entry(number).1))
     }
 
@@ -85,14 +85,14 @@ impl Inverted {
     }
 
     /// Adds the segment of one document.
-    pub fn insert(&mut self, doc: DocId, segment: Segment) {
+    pub(crate) fn insert(&mut self, doc: DocId, segment: Segment) {
         debug_assert!(!self.parts.iter().any(|part| part.live.contains(doc)));
         let weight = segment.memory_bytes();
         self.add_part(segment, DocSet::List(vec![doc]), weight, weight);
     }
 
     /// `weight` is the memory of the segment with which the document was inserted.
-    pub fn remove(&mut self, doc: DocId, weight: usize) {
+    pub(crate) fn remove(&mut self, doc: DocId, weight: usize) {
         let Some(at) = self.parts.iter().rposition(|part| part.live.contains(doc)) else { return };
         let part = &mut self.parts[at];
         part.live.edit(DocSet::memory_bytes).set(doc, false);
@@ -105,7 +105,7 @@ impl Inverted {
 
     /// Returns a merge of at most `max_bytes` that is due, without the inputs of those that run. One of several
     /// segments also has at most `join_bytes`.
-    pub fn next_merge<'m>(
+    pub(crate) fn next_merge<'m>(
         &self,
         max_bytes: usize,
         join_bytes: usize,
@@ -132,7 +132,7 @@ impl Inverted {
     }
 
     /// Replaces the inputs of a merge, which may have lost documents meanwhile. All documents are below `end`.
-    pub fn install(&mut self, merged: Merged, end: usize) {
+    pub(crate) fn install(&mut self, merged: Merged, end: usize) {
         let (mut live, mut weight, mut live_weight) = (Union::new(end), 0, 0);
         let mut count = 0;
         for input in &merged.inputs {
@@ -151,7 +151,7 @@ impl Inverted {
 }
 
 /// Returns the number of distinct terms that have a document. Beyond [`SAMPLE_LEN`] entries, it is an estimate.
-pub fn count_terms<'a>(fields: impl Iterator<Item = &'a Inverted>) -> usize {
+pub(crate) fn count_terms<'a>(fields: impl Iterator<Item = &'a Inverted>) -> usize {
     let mut parts: Vec<&Part> = fields.flat_map(|field| &field.parts).collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.segment.len()));
     let step = parts.iter().map(|part| part.segment.len()).sum::<usize>().div_ceil(SAMPLE_LEN).max(1);

@@ -12,7 +12,7 @@ const PART_BYTES: usize = 176;
 
 /// The *weight* of a document is the size of a segment with only this document.
 #[derive(Clone)]
-pub struct Part {
+pub(super) struct Part {
     pub segment: Shared<Segment>,
     pub live: Shared<DocSet>,
     /// That of all documents in the segment.
@@ -22,32 +22,35 @@ pub struct Part {
 
 impl Part {
     /// Whether the segment has lost no document.
-    pub fn is_whole(&self) -> bool {
+    pub(super) fn is_whole(&self) -> bool {
         self.live_weight == self.weight
     }
 
     /// Returns a term with its list.
     #[inline]
-    pub fn entry(&self, number: usize) -> (&[u8], List<'_>) {
+    pub(super) fn entry(&self, number: usize) -> (&[u8], List<'_>) {
         let (term, bytes) = self.segment.entry(number);
         (term.text, List::new(bytes, (!self.is_whole()).then_some(&self.live)))
     }
 
-    pub fn entries_from<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> + use<'a> {
+    pub(super) fn entries_from<'a>(
+        &'a self,
+        text: &[u8],
+    ) -> impl Iterator<Item = (&'a [u8], List<'a>)> + use<'a> {
         (self.segment.rank(text)..self.segment.len()).map(|number| self.entry(number))
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         PART_BYTES + self.segment.memory_bytes() + self.live.memory_bytes()
     }
 
     /// Returns an estimate of the memory of the removed documents.
-    pub fn dead_bytes(&self) -> usize {
+    pub(super) fn dead_bytes(&self) -> usize {
         let share = (self.weight - self.live_weight) as f64 / self.weight as f64;
         (self.segment.memory_bytes() as f64 * share) as usize
     }
 
-    pub fn is_wasteful(&self) -> bool {
+    pub(super) fn is_wasteful(&self) -> bool {
         (self.weight - self.live_weight) * WASTE_DIVISOR > self.weight
     }
 }

@@ -8,32 +8,32 @@ use std::hash::BuildHasher;
 const GUIDE_STEP: usize = 8;
 
 /// Returns a number whose order does not contradict that of the texts.
-pub fn leading_bytes(text: &[u8]) -> u64 {
+pub(crate) fn leading_bytes(text: &[u8]) -> u64 {
     text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
 }
 
 /// A word or a tag. A word has an entry for each language of its documents, because its stem depends on that.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Term<'a> {
+pub(crate) struct Term<'a> {
     pub text: &'a [u8],
     pub language: u8,
 }
 
 /// What several words have in common.
 #[derive(Hash)]
-pub enum Form<'a> {
+pub(crate) enum Form<'a> {
     Stem(&'a [u8]),
     Sound(&'a [u8]),
 }
 
 impl Form<'_> {
-    pub fn key(&self) -> u64 {
+    pub(crate) fn key(&self) -> u64 {
         foldhash::quality::FixedState::default().hash_one(self)
     }
 }
 
 #[derive(Default)]
-pub struct Segment {
+pub(crate) struct Segment {
     /// For each term: twice its length, its text and its list. A language other than 0 adds 1 to the first, and follows it.
     entries: Vec<u8>,
     offsets: Vec<u32>,
@@ -45,11 +45,11 @@ pub struct Segment {
 
 impl Segment {
     /// Returns the number of terms.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.offsets.len()
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.entries.capacity()
             + size_of_val(&*self.guides)
             + self.offsets.capacity() * size_of::<u32>()
@@ -99,13 +99,13 @@ impl Segment {
 
 /// Requires: the terms are added in their order.
 #[derive(Default)]
-pub struct SegmentWriter {
+pub(crate) struct SegmentWriter {
     segment: Segment,
     pub list: ListWriter,
 }
 
 impl SegmentWriter {
-    pub fn with_capacity(bytes: usize, terms: usize) -> SegmentWriter {
+    pub(crate) fn with_capacity(bytes: usize, terms: usize) -> SegmentWriter {
         let (entries, offsets) = (Vec::with_capacity(bytes), Vec::with_capacity(terms));
         SegmentWriter {
             segment: Segment { entries, offsets, ..Segment::default() },
@@ -122,7 +122,7 @@ impl SegmentWriter {
     }
 
     /// Adds a term with the documents in `list`. Returns its number.
-    pub fn add_term(&mut self, term: Term<'_>) -> u32 {
+    pub(crate) fn add_term(&mut self, term: Term<'_>) -> u32 {
         let (number, entries) = (self.add_entry(&[]), &mut self.segment.entries);
         write_varint(entries, 2 * term.text.len() + usize::from(term.language > 0));
         entries.extend((term.language > 0).then_some(term.language));
@@ -131,12 +131,12 @@ impl SegmentWriter {
         number
     }
 
-    pub fn add_form(&mut self, key: u64, term: u32) {
+    pub(crate) fn add_form(&mut self, key: u64, term: u32) {
         debug_assert!((term as usize) < self.segment.len());
         self.segment.forms.push(Keyed { key, id: term });
     }
 
-    pub fn finish(self) -> Segment {
+    pub(crate) fn finish(self) -> Segment {
         let mut segment = self.segment;
         debug_assert!(self.list.is_empty(), "each list belongs to a term");
         debug_assert!((0..segment.len()).map(|number| segment.entry(number).0).is_sorted_by(|a, b| a < b));

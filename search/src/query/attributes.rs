@@ -10,7 +10,7 @@ use protocol::number::parse_u64;
 
 impl Parser<'_> {
     /// Applies the attributes that follow a node, if there are any.
-    pub fn with_attributes(&mut self, node: Option<Node>) -> Parsed {
+    pub(super) fn with_attributes(&mut self, node: Option<Node>) -> Parsed {
         let (mut weight, mut is_phonetic, mut proximity) = (None, None, self.context.proximity);
         self.attributes(|parser, name, value| {
             match (keyword(name).as_str(), &node) {
@@ -47,7 +47,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    pub fn attributes(
+    pub(super) fn attributes(
         &mut self,
         mut apply: impl FnMut(&mut Self, &[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
@@ -70,12 +70,12 @@ impl Parser<'_> {
     }
 }
 
-pub fn count(name: &'static str, text: &[u8], min: usize) -> Result<usize, Error> {
+pub(super) fn count(name: &'static str, text: &[u8], min: usize) -> Result<usize, Error> {
     let count = parse_u64(text).and_then(|count| usize::try_from(count).ok());
     count.filter(|&count| count >= min).ok_or_else(|| Error::Value(name, text.into()))
 }
 
-pub fn amount(name: &'static str, text: &[u8]) -> Result<f64, Error> {
+pub(super) fn amount(name: &'static str, text: &[u8]) -> Result<f64, Error> {
     parse_double(text).filter(|&number| number >= 0.0).ok_or_else(|| Error::Value(name, text.into()))
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Named<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub fn name(&mut self) -> Result<Named<'a>, Error> {
+    pub(super) fn name(&mut self) -> Result<Named<'a>, Error> {
         self.input.skip_space();
         let start = self.input;
         self.input.expect("@")?;
@@ -27,7 +27,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the field, which must be of the kind.
-    pub fn field(&self, named: &Named<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
+    pub(super) fn field(&self, named: &Named<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
         match self.definition.field(&named.name) {
             Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
             Some(_) => Err(Error::ExpectedField(kind, named.start.at, (&named.name).into())),
@@ -44,7 +44,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    pub fn condition(&mut self) -> Parsed {
+    pub(super) fn condition(&mut self) -> Parsed {
         let named = self.name()?;
         match self.value_condition(&named)? {
             Some(_) if self.scope.is_some() && !self.context.is_dialect_1 => Err(named.start.syntax_error()),
@@ -95,7 +95,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `ismissing(@field)`.
-    pub fn missing(&mut self) -> Result<Node, Error> {
+    pub(super) fn missing(&mut self) -> Result<Node, Error> {
         let Named { start, name } = self.name()?;
         self.input.expect(")")?;
         match self.definition.field(&name) {
@@ -171,7 +171,7 @@ impl<'a> Parser<'a> {
         if tag.is_empty() { Err(self.input.syntax_error()) } else { Ok(tag) }
     }
 
-    pub fn number(&mut self) -> Result<f64, Error> {
+    pub(super) fn number(&mut self) -> Result<f64, Error> {
         self.input.skip_space();
         let start = self.input;
         let sign = if self.input.eat("-") { -1.0 } else { 1.0 };
@@ -223,14 +223,14 @@ impl<'a> Parser<'a> {
 }
 
 /// Returns the condition for two bounds, each with whether it is exclusive. Without a field, it matches nothing.
-pub fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> Node {
+pub(crate) fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> Node {
     let range = if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
     let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
     field.filter(|_| !is_empty).map_or(Node::Nothing, |field| Node::Numbers { field, range })
 }
 
 /// Like [`numbers`], for a GEO field.
-pub fn circle(
+pub(crate) fn circle(
     field: Option<usize>,
     [longitude, latitude, radius]: [f64; 3],
     unit: &[u8],

@@ -14,7 +14,7 @@ use super::parser::{Parsed, Parser, combine};
 
 impl Parser<'_> {
     /// Parses clauses up to the end of the group, or to one that begins with any of `ends`.
-    pub fn intersection(&mut self, ends: &[u8]) -> Parsed {
+    pub(super) fn intersection(&mut self, ends: &[u8]) -> Parsed {
         let mut parts = Vec::new();
         loop {
             let is_list = self.is_at_plain_word();
@@ -29,7 +29,7 @@ impl Parser<'_> {
     }
 
     /// The alternatives of a field end before the next field, because no word is in both.
-    pub fn alternatives(&mut self, are_of_field: bool) -> Parsed {
+    pub(super) fn alternatives(&mut self, are_of_field: bool) -> Parsed {
         let mut parts = Vec::new();
         loop {
             parts.extend(self.unary()?);
@@ -42,7 +42,7 @@ impl Parser<'_> {
         }
     }
 
-    pub fn plain_words(&mut self) -> Parsed {
+    pub(super) fn plain_words(&mut self) -> Parsed {
         let mut words = Vec::from_iter(self.words()?);
         while self.is_at_plain_word() {
             self.count_clause()?;
@@ -51,7 +51,7 @@ impl Parser<'_> {
         Ok(combine(words, Node::And))
     }
 
-    pub fn is_at_plain_word(&mut self) -> bool {
+    pub(super) fn is_at_plain_word(&mut self) -> bool {
         self.input.skip_separators();
         let mut ahead = self.input;
         !ahead.word().is_empty() && ahead.peek() != Some(b'*') && !{ self.input }.call("ismissing")

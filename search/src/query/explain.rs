@@ -17,7 +17,7 @@ struct Printer<'a> {
 type Printed = Result<(), Error>;
 
 impl Query {
-    pub fn explain(&self, definition: &Definition, deadline: &Deadline<'_>) -> Result<String, Error> {
+    pub(crate) fn explain(&self, definition: &Definition, deadline: &Deadline<'_>) -> Result<String, Error> {
         let mut printer = Printer { definition, query: self, deadline, depth: 0, out: String::new() };
         let Some(knn) = &self.knn else { return printer.node(&self.filter).map(|()| printer.out) };
         let nearest = format!("{{K={} nearest vectors {}}}", knn.k, printer.similarity(&knn.to));
@@ -35,7 +35,7 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
 
 impl Node {
     /// Returns the type and the term of a condition without parts, for FT.PROFILE and EXPLAINSCORE.
-    pub fn label(&self, definition: &Definition) -> (&'static str, String) {
+    pub(crate) fn label(&self, definition: &Definition) -> (&'static str, String) {
         let name = |field: &usize| format!("@{}", text(&definition.fields[*field].name));
         match self {
             Node::Words { pattern, .. } => ("TEXT", pattern.describe()),

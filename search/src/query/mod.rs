@@ -11,11 +11,11 @@ mod similarity;
 mod attributes;
 mod explain;
 
-pub use crate::definition::TextFields;
-pub use conditions::{circle, numbers};
-pub use parser::{Context, parse};
-pub use pattern::Pattern;
-pub use proximity::Proximity;
+pub(crate) use crate::definition::TextFields;
+pub(crate) use conditions::{circle, numbers};
+pub(crate) use parser::{Context, parse};
+pub(crate) use pattern::Pattern;
+pub(crate) use proximity::Proximity;
 
 use crate::error::Error;
 use crate::limits;
@@ -25,18 +25,18 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 /// Places in the schema.
-pub type FieldSet = BTreeSet<usize>;
+pub(crate) type FieldSet = BTreeSet<usize>;
 
 /// The words of some TEXT fields, or the tags of a field.
 #[derive(Clone, Copy, Debug)]
-pub enum Dictionary {
+pub(crate) enum Dictionary {
     Words(TextFields),
     Tags(usize),
 }
 
 /// `field` is a place in the schema.
 #[derive(Clone, Debug)]
-pub enum Node {
+pub(crate) enum Node {
     All,
     Nothing,
     And(Vec<Node>),
@@ -92,7 +92,7 @@ pub enum Node {
 }
 
 impl Node {
-    pub fn parts(&self) -> &[Node] {
+    pub(crate) fn parts(&self) -> &[Node] {
         match self {
             Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => parts,
             Node::Not(node) | Node::Optional(node) | Node::Weighted(node, _) => std::slice::from_ref(node),
@@ -101,7 +101,10 @@ impl Node {
     }
 
     /// Visits all nodes, each after its parts.
-    pub fn walk(&mut self, visit: &mut dyn FnMut(&mut Node) -> Result<(), Error>) -> Result<(), Error> {
+    pub(crate) fn walk(
+        &mut self,
+        visit: &mut dyn FnMut(&mut Node) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         match self {
             Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => {
                 parts.iter_mut().try_for_each(|part| part.walk(visit))?
@@ -124,7 +127,7 @@ impl Node {
     }
 
     /// Adds the fields that decide whether a document matches. The TEXT fields go to `texts`.
-    pub fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFields) {
+    pub(crate) fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFields) {
         match *self {
             Node::Tags { field, .. }
             | Node::Numbers { field, .. }
@@ -155,7 +158,7 @@ impl Node {
 
 /// What KNN and VECTOR_RANGE have in common.
 #[derive(Clone, Debug)]
-pub struct Similarity {
+pub(crate) struct Similarity {
     pub field: usize,
     pub space: Space,
     pub vector: Vector,
@@ -164,7 +167,7 @@ pub struct Similarity {
 }
 
 #[derive(Clone, Debug)]
-pub struct Knn {
+pub(crate) struct Knn {
     pub to: Similarity,
     pub k: usize,
     pub ef_runtime: Option<usize>,
@@ -173,14 +176,14 @@ pub struct Knn {
 }
 
 #[derive(Clone, Debug)]
-pub struct VectorRange {
+pub(crate) struct VectorRange {
     pub to: Similarity,
     pub radius: f64,
     pub epsilon: Option<f64>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Query {
+pub(crate) struct Query {
     pub filter: Node,
     pub knn: Option<Knn>,
     pub ranges: Vec<VectorRange>,
@@ -190,7 +193,7 @@ pub struct Query {
 
 impl Query {
     /// Adds the conditions of FILTER, GEOFILTER and INKEYS.
-    pub fn restrict(&mut self, mut conditions: Vec<Node>) {
+    pub(crate) fn restrict(&mut self, mut conditions: Vec<Node>) {
         if conditions.is_empty() {
             return;
         }
@@ -205,7 +208,7 @@ impl Query {
     }
 
     /// Returns everything that gives a hit a distance, in the order of a hit's distances. KNN is the first.
-    pub fn similarities(&self) -> impl Iterator<Item = &Similarity> {
+    pub(crate) fn similarities(&self) -> impl Iterator<Item = &Similarity> {
         self.knn.iter().map(|knn| &knn.to).chain(self.ranges.iter().map(|range| &range.to))
     }
 }

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 /// The options of a request that affect how its query is read.
 #[derive(Default)]
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub parameters: BTreeMap<&'a [u8], &'a [u8]>,
     pub is_dialect_1: bool,
     pub is_verbatim: bool,
@@ -54,7 +54,7 @@ pub(super) struct Parser<'a> {
 /// `None` stands for stop words, which are left out of the query.
 pub(super) type Parsed = Result<Option<Node>, Error>;
 
-pub fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Result<Query, Error> {
+pub(crate) fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Result<Query, Error> {
     let mut parser = Parser {
         definition,
         context,
@@ -90,7 +90,7 @@ impl<'a> Parser<'a> {
         if self.context.is_dialect_1 { self.intersection(b"") } else { self.union() }
     }
 
-    pub fn is_at_end_of_group(&mut self) -> bool {
+    pub(super) fn is_at_end_of_group(&mut self) -> bool {
         self.input.skip_separators();
         // The scanner stops at `=` only if it begins an arrow.
         matches!(self.input.peek(), None | Some(b')' | b'='))
@@ -111,7 +111,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a clause whose words are in these fields.
-    pub fn in_fields(&mut self, fields: TextFields) -> Parsed {
+    pub(super) fn in_fields(&mut self, fields: TextFields) -> Parsed {
         let outer = self.scope;
         self.scope = Some(fields & outer.unwrap_or(TextFields::MAX));
         let node = if self.context.is_dialect_1 { self.alternatives(true) } else { self.unary() };
@@ -119,7 +119,7 @@ impl<'a> Parser<'a> {
         node
     }
 
-    pub fn unary(&mut self) -> Parsed {
+    pub(super) fn unary(&mut self) -> Parsed {
         if self.depth == limits::NESTING {
             return Err(Error::Limit { what: "levels of nesting", limit: limits::NESTING });
         }
@@ -163,11 +163,11 @@ impl<'a> Parser<'a> {
     }
 
     /// Whether `*` can stand for all documents here.
-    pub fn allows_asterisk(&self) -> bool {
+    pub(super) fn allows_asterisk(&self) -> bool {
         self.scope.is_none()
     }
 
-    pub fn count_clause(&mut self) -> Result<(), Error> {
+    pub(super) fn count_clause(&mut self) -> Result<(), Error> {
         self.clauses += 1;
         if self.clauses > limits::CLAUSES {
             return Err(Error::Limit { what: "clauses in the query", limit: limits::CLAUSES });
@@ -176,7 +176,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the value of `$name`, if that comes next.
-    pub fn parameter(&mut self) -> Result<Option<&'a [u8]>, Error> {
+    pub(super) fn parameter(&mut self) -> Result<Option<&'a [u8]>, Error> {
         if !self.input.eat("$") {
             return Ok(None);
         }
@@ -187,13 +187,13 @@ impl<'a> Parser<'a> {
         self.parameter_named(name).map(Some)
     }
 
-    pub fn parameter_named(&mut self, name: &[u8]) -> Result<&'a [u8], Error> {
+    pub(super) fn parameter_named(&mut self, name: &[u8]) -> Result<&'a [u8], Error> {
         let value = *self.context.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
         self.count_copy(value).map(|()| value)
     }
 
     /// Counts bytes that are not in the text of the query.
-    pub fn count_copy(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub(super) fn count_copy(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.parameter_bytes += bytes.len();
         if self.parameter_bytes > limits::PARAMETER_BYTES {
             return Err(Error::Limit {
@@ -205,7 +205,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a parameter, a number or a name.
-    pub fn value(&mut self) -> Result<&'a [u8], Error> {
+    pub(super) fn value(&mut self) -> Result<&'a [u8], Error> {
         self.input.skip_space();
         if let Some(value) = self.parameter()? {
             return Ok(value);

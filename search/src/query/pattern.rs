@@ -5,7 +5,7 @@ use crate::limits;
 use crate::words::is_within_edits;
 
 #[derive(Clone, Debug)]
-pub enum Pattern {
+pub(crate) enum Pattern {
     Exact(Vec<u8>),
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
@@ -38,7 +38,7 @@ impl Pattern {
         if is_too_short { Pattern::TooShort(Box::new(pattern)) } else { pattern }
     }
 
-    pub fn fuzzy(word: &[u8], edits: usize) -> Result<Pattern, Error> {
+    pub(crate) fn fuzzy(word: &[u8], edits: usize) -> Result<Pattern, Error> {
         let word: Vec<char> = String::from_utf8_lossy(word).chars().take(limits::FUZZY_CHARS + 1).collect();
         if word.len() > limits::FUZZY_CHARS {
             return Err(Error::Limit { what: "characters in a fuzzy word", limit: limits::FUZZY_CHARS });
@@ -47,7 +47,7 @@ impl Pattern {
     }
 
     /// Returns the bytes with which each match begins.
-    pub fn prefix(&self) -> &[u8] {
+    pub(crate) fn prefix(&self) -> &[u8] {
         match self {
             Pattern::Exact(text) | Pattern::Prefix(text) => text,
             Pattern::Wildcard(text) => text.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default(),
@@ -55,7 +55,7 @@ impl Pattern {
         }
     }
 
-    pub fn matches(&self, term: &[u8]) -> bool {
+    pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
             Pattern::TooShort(_) => false,
             Pattern::Exact(text) => term == text,

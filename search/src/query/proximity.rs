@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 /// The default asks for nothing.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Proximity {
+pub(crate) struct Proximity {
     /// The most other words between the first and the last part.
     pub slop: Option<usize>,
     pub is_in_order: bool,
@@ -13,7 +13,7 @@ pub struct Proximity {
 
 impl Proximity {
     /// Tests the sorted positions of each part of an AND. A part without positions does not count.
-    pub fn holds(&self, parts: &[impl AsRef<[u32]>]) -> bool {
+    pub(crate) fn holds(&self, parts: &[impl AsRef<[u32]>]) -> bool {
         let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
         if parts.len() < 2 {
             return true;

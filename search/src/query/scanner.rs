@@ -4,7 +4,7 @@ use crate::error::{Error, Excerpt};
 use crate::words::is_word_byte;
 
 #[derive(Clone, Copy)]
-pub struct Scanner<'a> {
+pub(super) struct Scanner<'a> {
     text: &'a [u8],
     pub at: usize,
     /// Single quotes around words are separators.
@@ -12,24 +12,24 @@ pub struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    pub fn new(text: &'a [u8], is_dialect_1: bool) -> Scanner<'a> {
+    pub(super) fn new(text: &'a [u8], is_dialect_1: bool) -> Scanner<'a> {
         Scanner { text, at: 0, is_dialect_1 }
     }
 
-    pub fn rest(&self) -> &'a [u8] {
+    pub(super) fn rest(&self) -> &'a [u8] {
         &self.text[self.at..]
     }
 
-    pub fn peek(&self) -> Option<u8> {
+    pub(super) fn peek(&self) -> Option<u8> {
         self.rest().first().copied()
     }
 
-    pub fn follows_word(&self) -> bool {
+    pub(super) fn follows_word(&self) -> bool {
         self.text[..self.at].last().is_some_and(|&byte| is_word_byte(byte))
     }
 
     /// Reads `token` if it comes next, in any case.
-    pub fn eat(&mut self, token: &str) -> bool {
+    pub(super) fn eat(&mut self, token: &str) -> bool {
         let is_next =
             self.rest().get(..token.len()).is_some_and(|next| next.eq_ignore_ascii_case(token.as_bytes()));
         self.at += if is_next { token.len() } else { 0 };
@@ -37,13 +37,13 @@ impl<'a> Scanner<'a> {
     }
 
     /// Like [`Scanner::eat`], after white space. The white space is skipped in any case.
-    pub fn token(&mut self, token: &str) -> bool {
+    pub(super) fn token(&mut self, token: &str) -> bool {
         self.skip_space();
         self.eat(token)
     }
 
     /// Reads the name of a function and the parenthesis behind it, or nothing.
-    pub fn call(&mut self, name: &str) -> bool {
+    pub(super) fn call(&mut self, name: &str) -> bool {
         let mut ahead = *self;
         let is_next = ahead.eat(name) && ahead.token("(");
         if is_next {
@@ -52,23 +52,23 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    pub fn expect(&mut self, token: &str) -> Result<(), Error> {
+    pub(super) fn expect(&mut self, token: &str) -> Result<(), Error> {
         if self.token(token) { Ok(()) } else { Err(self.syntax_error()) }
     }
 
-    pub fn take_while(&mut self, test: impl Fn(u8) -> bool) -> &'a [u8] {
+    pub(super) fn take_while(&mut self, test: impl Fn(u8) -> bool) -> &'a [u8] {
         let rest = self.rest();
         let len = rest.iter().position(|&byte| !test(byte)).unwrap_or(rest.len());
         self.at += len;
         &rest[..len]
     }
 
-    pub fn skip_space(&mut self) {
+    pub(super) fn skip_space(&mut self) {
         self.take_while(|byte| byte <= b' ');
     }
 
     /// Skips white space, and punctuation that means nothing between words.
-    pub fn skip_separators(&mut self) {
+    pub(super) fn skip_separators(&mut self) {
         loop {
             let is_separator = match *self.rest() {
                 [] | [b'=', b'>', ..] => false,
@@ -84,7 +84,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the byte that the next two bytes stand for, if they are an escape.
-    pub fn escaped(&self) -> Option<u8> {
+    pub(super) fn escaped(&self) -> Option<u8> {
         match *self.rest() {
             [b'\\', byte, ..] if is_escapable(byte) => Some(byte),
             _ => None,
@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a word and resolves its escapes. It may be empty.
-    pub fn word(&mut self) -> Vec<u8> {
+    pub(super) fn word(&mut self) -> Vec<u8> {
         let mut word = self.take_while(is_word_byte).to_vec();
         while let Some(byte) = self.escaped() {
             self.at += 2;
@@ -103,7 +103,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads a text in single or double quotes, and returns it with its escapes.
-    pub fn quoted(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn quoted(&mut self) -> Option<&'a [u8]> {
         let (&quote @ (b'"' | b'\''), inside) = self.rest().split_first()? else { return None };
         let mut len = 0;
         while *inside.get(len)? != quote {
@@ -120,7 +120,7 @@ impl<'a> Scanner<'a> {
         if next.is_empty() { before.find(|word| !word.is_empty()).unwrap_or_default() } else { next }.into()
     }
 
-    pub fn syntax_error(&self) -> Error {
+    pub(super) fn syntax_error(&self) -> Error {
         Error::Syntax(self.at, self.near())
     }
 }
@@ -130,7 +130,7 @@ fn is_escapable(byte: u8) -> bool {
 }
 
 /// Resolves the escapes of a text.
-pub fn unescape(text: &[u8]) -> Vec<u8> {
+pub(super) fn unescape(text: &[u8]) -> Vec<u8> {
     let mut bytes = text.iter().copied().peekable();
     let mut plain = Vec::with_capacity(text.len());
     while let Some(byte) = bytes.next() {

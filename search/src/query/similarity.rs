@@ -12,7 +12,7 @@ use keyspace::thin::SharedBytes;
 
 impl<'a> Parser<'a> {
     /// Parses what follows the arrow.
-    pub fn knn(&mut self) -> Result<Knn, Error> {
+    pub(super) fn knn(&mut self) -> Result<Knn, Error> {
         self.input.expect("[")?;
         self.input.expect("KNN")?;
         let k = count("K", self.value()?, 0)?;
@@ -50,7 +50,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `@field:[VECTOR_RANGE radius $vector]`.
-    pub fn vector_range(&mut self, named: &Named<'a>) -> Result<Node, Error> {
+    pub(super) fn vector_range(&mut self, named: &Named<'a>) -> Result<Node, Error> {
         if self.ranges.len() == limits::VECTOR_RANGES {
             return Err(Error::Limit { what: "VECTOR_RANGE conditions", limit: limits::VECTOR_RANGES });
         }
@@ -79,7 +79,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Applies an attribute to the VECTOR_RANGE at a place.
-    pub fn range_option(&mut self, at: usize, name: &[u8], value: &[u8]) -> Result<(), Error> {
+    pub(super) fn range_option(&mut self, at: usize, name: &[u8], value: &[u8]) -> Result<(), Error> {
         match keyword(name).as_str() {
             "YIELD_DISTANCE_AS" => self.ranges[at].to.alias = Some(value.to_vec()),
             "EPSILON" if self.has_graph(&self.ranges[at].to) => {

@@ -7,7 +7,7 @@ use crate::limits;
 use crate::words::{self, lower_case};
 
 impl<'a> Parser<'a> {
-    pub fn words(&mut self) -> Parsed {
+    pub(super) fn words(&mut self) -> Parsed {
         let fields = self.scope.unwrap_or(TextFields::MAX) & self.context.fields.unwrap_or(TextFields::MAX);
         // Two apostrophes in words are not quotes around what is between them.
         if self.input.peek() == Some(b'\'') && self.input.follows_word() {
@@ -76,7 +76,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the text of `w'…'` or `w'$name'`, if that comes next.
-    pub fn wildcard(&mut self) -> Result<Option<&'a [u8]>, Error> {
+    pub(super) fn wildcard(&mut self) -> Result<Option<&'a [u8]>, Error> {
         let mut ahead = self.input;
         if self.context.is_dialect_1 || !ahead.eat("w") || ahead.peek() != Some(b'\'') {
             return Ok(None);

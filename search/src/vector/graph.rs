@@ -13,24 +13,24 @@ use crate::sorted::Sorted;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-pub const MAX_LEVEL: usize = 16;
+pub(super) const MAX_LEVEL: usize = 16;
 /// While a distance is computed, the vector this many places later is prefetched.
 const LOOKAHEAD: usize = 2;
 /// The number of vectors that are looked up and prefetched at once.
-pub const BATCH: usize = 32;
+pub(super) const BATCH: usize = 32;
 /// So many bytes of the first vectors are prefetched at once.
 const PREFETCH_BYTES: usize = 2048;
 
 /// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
 #[derive(Clone, Default)]
-pub struct Point {
+pub(super) struct Point {
     pub vector: Vector,
     pub docs: Postings,
 }
 
 /// The nodes of a graph.
 #[derive(Clone)]
-pub struct Points {
+pub(super) struct Points {
     pub space: Space,
     pub slab: Slab<Point>,
 }
@@ -43,7 +43,7 @@ impl Points {
 
     /// Visits the nodes with their distances. Waiting for memory takes longer than computing, so it prefetches.
     #[inline]
-    pub fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
+    pub(super) fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
         let len = self.space.vector_bytes();
         for nodes in nodes.chunks(BATCH) {
             let mut vectors = [query; BATCH];
@@ -115,7 +115,7 @@ impl Near {
 }
 
 /// What a search looks for.
-pub struct Beam<'a> {
+pub(super) struct Beam<'a> {
     pub query: &'a Vector,
     /// The number of nearest nodes to keep: EF.
     pub width: usize,
@@ -129,7 +129,7 @@ pub struct Beam<'a> {
 }
 
 #[derive(Clone)]
-pub struct Graph {
+pub(super) struct Graph {
     links: Links,
     /// The nodes by their top level, without those of level 0.
     tall: Sorted<(usize, u32)>,
@@ -140,7 +140,7 @@ pub struct Graph {
 }
 
 impl Graph {
-    pub fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
+    pub(super) fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
         Graph {
             links: Links::new(m),
             tall: Sorted::default(),
@@ -150,26 +150,26 @@ impl Graph {
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.links.memory_bytes() + self.tall.memory_bytes()
     }
 
-    pub fn node_bytes(&self) -> usize {
+    pub(super) fn node_bytes(&self) -> usize {
         self.links.node_bytes()
     }
 
     /// Allocates a node, which must happen before [`Graph::insert`]. So a vector counts for `maxmemory` while it waits.
-    pub fn reserve(&mut self, node: u32) {
+    pub(super) fn reserve(&mut self, node: u32) {
         self.links.add_node(node);
     }
 
     /// Frees a node that was reserved, but not inserted.
-    pub fn release(&mut self, node: u32) {
+    pub(super) fn release(&mut self, node: u32) {
         self.links.remove_node(node);
     }
 
     /// Returns the nodes that were found, or `None` if the budget was too small.
-    pub fn search(&self, points: &Points, beam: &Beam<'_>) -> Result<Option<Vec<u32>>, Error> {
+    pub(super) fn search(&self, points: &Points, beam: &Beam<'_>) -> Result<Option<Vec<u32>>, Error> {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
         let found = self.search_level(points, beam, &[start], 0)?;
@@ -236,7 +236,7 @@ impl Graph {
         }
     }
 
-    pub fn insert(&mut self, points: &Points, node: u32) {
+    pub(super) fn insert(&mut self, points: &Points, node: u32) {
         let m = self.links.capacity(1);
         let top_level = (0..MAX_LEVEL).take_while(|_| self.rng.usize(..m) == 0).count();
         self.raise(node, top_level);
@@ -303,7 +303,7 @@ impl Graph {
         }
     }
 
-    pub fn remove(&mut self, points: &Points, node: u32, is_node: impl Fn(u32) -> bool) {
+    pub(super) fn remove(&mut self, points: &Points, node: u32, is_node: impl Fn(u32) -> bool) {
         let top_level = self.links.top_level(node);
         for level in 0..=top_level {
             let sources = self.links.sources(node, level).to_vec();
@@ -324,7 +324,7 @@ impl Graph {
     }
 
     /// Links a node to one of the targets of a node that it has lost.
-    pub fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
+    pub(super) fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
         let own = self.links.targets(source, level);
         let mut others = targets.to_vec();
         others.retain(|other| *other != source && !own.contains(other));
@@ -336,12 +336,12 @@ impl Graph {
     }
 
     /// Returns the targets of a node on each of its levels.
-    pub fn levels(&self, node: u32) -> impl Iterator<Item = &[u32]> {
+    pub(super) fn levels(&self, node: u32) -> impl Iterator<Item = &[u32]> {
         (0..=self.links.top_level(node)).map(move |level| self.links.targets(node, level))
     }
 
     /// Inserts a node without links.
-    pub fn restore_node(&mut self, node: u32, top_level: usize) {
+    pub(super) fn restore_node(&mut self, node: u32, top_level: usize) {
         self.raise(node, top_level);
         if self.entry.is_none_or(|entry| top_level > self.links.top_level(entry)) {
             self.entry = Some(node);
@@ -349,7 +349,7 @@ impl Graph {
     }
 
     /// Adds a link if it is new and fits.
-    pub fn restore_link(&mut self, from: u32, to: u32, level: usize) {
+    pub(super) fn restore_link(&mut self, from: u32, to: u32, level: usize) {
         let targets = self.links.targets(from, level);
         if from != to && targets.len() < self.links.capacity(level) && !targets.contains(&to) {
             self.links.link(from, to, level);
@@ -357,7 +357,7 @@ impl Graph {
     }
 
     /// If no link leads to a node, adds one from one of its targets.
-    pub fn restore_way_in(&mut self, points: &Points, node: u32) {
+    pub(super) fn restore_way_in(&mut self, points: &Points, node: u32) {
         if self.links.sources(node, 0).is_empty() {
             self.keep_reachable(node, &points.sorted(node, self.links.targets(node, 0)), 0);
         }

@@ -40,7 +40,7 @@ struct Node {
 
 /// **Invariant:** `b` is among the targets of `a` if and only if `a` is among the sources of `b`, and at most once.
 #[derive(Clone)]
-pub struct Links {
+pub(super) struct Links {
     /// The maximum number of targets on an upper level. Level 0 has twice as many.
     m: usize,
     nodes: Slab<Node>,
@@ -54,61 +54,61 @@ fn base_level(m: usize) -> Level {
 }
 
 impl Links {
-    pub fn new(m: usize) -> Links {
+    pub(super) fn new(m: usize) -> Links {
         Links { m, nodes: Slab::with_heap_bytes(base_level(m).heap_bytes()), grown_bytes: 0 }
     }
 
     /// Returns a number above those of all nodes.
-    pub fn end(&self) -> usize {
+    pub(super) fn end(&self) -> usize {
         self.nodes.end()
     }
 
-    pub fn capacity(&self, level: usize) -> usize {
+    pub(super) fn capacity(&self, level: usize) -> usize {
         if level == 0 { 2 * self.m } else { self.m }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.nodes.memory_bytes() + self.grown_bytes
     }
 
     /// Returns the memory of a new node.
-    pub fn node_bytes(&self) -> usize {
+    pub(super) fn node_bytes(&self) -> usize {
         self.nodes.item_bytes()
     }
 
     /// Adds a node on level 0.
-    pub fn add_node(&mut self, node: u32) {
+    pub(super) fn add_node(&mut self, node: u32) {
         self.nodes.put(node, Node { base: base_level(self.m), upper: Box::default() });
     }
 
     /// Requires: the node is only on level 0.
-    pub fn raise_node(&mut self, node: u32, top_level: usize) {
+    pub(super) fn raise_node(&mut self, node: u32, top_level: usize) {
         self.nodes[node].upper = (0..top_level).map(|_| Level::with_capacity(self.m, 0)).collect();
         self.grown_bytes += top_level * (size_of::<Level>() + self.m * size_of::<u32>());
     }
 
     /// Requires: the node has no links.
-    pub fn remove_node(&mut self, node: u32) {
+    pub(super) fn remove_node(&mut self, node: u32) {
         let Node { base, upper } = self.nodes.remove(node).expect("the node exists");
         let lists = base.heap_bytes() + upper.iter().map(Level::heap_bytes).sum::<usize>();
         self.grown_bytes -= size_of::<Node>() + size_of_val(&*upper) + lists - self.node_bytes();
     }
 
-    pub fn top_level(&self, node: u32) -> usize {
+    pub(super) fn top_level(&self, node: u32) -> usize {
         self.nodes[node].upper.len()
     }
 
     #[inline]
-    pub fn targets(&self, node: u32, level: usize) -> &[u32] {
+    pub(super) fn targets(&self, node: u32, level: usize) -> &[u32] {
         &self.level(node, level).targets
     }
 
-    pub fn sources(&self, node: u32, level: usize) -> &[u32] {
+    pub(super) fn sources(&self, node: u32, level: usize) -> &[u32] {
         &self.level(node, level).sources
     }
 
     /// Requires: the link does not exist, and `from` has room for it.
-    pub fn link(&mut self, from: u32, to: u32, level: usize) {
+    pub(super) fn link(&mut self, from: u32, to: u32, level: usize) {
         debug_assert!(from != to && !self.targets(from, level).contains(&to));
         assert!(self.targets(from, level).len() < self.capacity(level));
         self.level_mut(from, level).targets.push(to);
@@ -120,7 +120,7 @@ impl Links {
     }
 
     /// Requires: the link exists.
-    pub fn unlink(&mut self, from: u32, to: u32, level: usize) {
+    pub(super) fn unlink(&mut self, from: u32, to: u32, level: usize) {
         let remove = |node, list: &mut Vec<u32>| {
             list.swap_remove(list.iter().position(|&held| held == node).expect("the link exists"));
         };

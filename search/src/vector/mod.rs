@@ -6,6 +6,6 @@ mod graph;
 mod saved;
 mod store;
 
-pub use saved::hash as stable_hash;
-pub use space::{Element, Metric, Space, Vector};
-pub use store::{Hnsw, Neighbor, VectorId, Vectors};
+pub(crate) use saved::hash as stable_hash;
+pub(crate) use space::{Element, Metric, Space, Vector};
+pub(crate) use store::{Hnsw, Neighbor, VectorId, Vectors};

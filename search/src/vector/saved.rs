@@ -16,7 +16,7 @@ const PART_BYTES: usize = 256 << 10;
 /// A graph is built anew if more than one of so many vectors is gone.
 const GONE_ONE_IN: usize = 4;
 
-pub fn hash(bytes: &[u8]) -> u64 {
+pub(crate) fn hash(bytes: &[u8]) -> u64 {
     XxHash3_64::oneshot(bytes)
 }
 
@@ -25,7 +25,7 @@ fn head(name: u64) -> Vec<u8> {
 }
 
 /// Returns the parts of a graph.
-pub fn save<'a>(
+pub(super) fn save<'a>(
     name: u64,
     graph: &'a Graph,
     points: &'a Points,
@@ -81,7 +81,7 @@ fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &Points) -> Option<HashMap<
 }
 
 /// Gives a graph without links the saved ones, and returns it with its nodes. `None` if it is damaged or too old.
-pub fn restore(
+pub(super) fn restore(
     name: u64,
     parts: &[Vec<u8>],
     mut graph: Graph,

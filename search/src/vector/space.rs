@@ -9,7 +9,7 @@ use std::ops::Range;
 const ORDINARY_SQUARES: Range<f64> = 1e-30..1e30;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Element {
+pub(crate) enum Element {
     Float32,
     Float64,
     Float16,
@@ -19,7 +19,7 @@ pub enum Element {
 }
 
 impl Element {
-    pub const ALL: [Element; 6] = [
+    pub(crate) const ALL: [Element; 6] = [
         Element::Float32,
         Element::Float64,
         Element::Float16,
@@ -28,7 +28,7 @@ impl Element {
         Element::UInt8,
     ];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Element::Float32 => "FLOAT32",
             Element::Float64 => "FLOAT64",
@@ -49,7 +49,7 @@ impl Element {
     }
 
     /// Appends the nearest value of this type.
-    pub fn append(self, number: f64, out: &mut Vec<u8>) {
+    pub(crate) fn append(self, number: f64, out: &mut Vec<u8>) {
         match self {
             Element::Float32 => out.extend((number as f32).to_le_bytes()),
             Element::Float64 => out.extend(number.to_le_bytes()),
@@ -98,7 +98,7 @@ impl Element {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Metric {
+pub(crate) enum Metric {
     /// The square of the Euclidean distance.
     L2,
     /// One minus the inner product.
@@ -108,9 +108,9 @@ pub enum Metric {
 }
 
 impl Metric {
-    pub const ALL: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
+    pub(crate) const ALL: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Metric::L2 => "L2",
             Metric::InnerProduct => "IP",
@@ -121,7 +121,7 @@ impl Metric {
 
 /// Bytes that fit a [`Space`].
 #[derive(Clone, Debug)]
-pub struct Vector {
+pub(crate) struct Vector {
     pub bytes: SharedBytes,
     /// The inner product with itself. The bytes are shared with a hash, so they cannot be normalized.
     square: f64,
@@ -134,19 +134,19 @@ impl Default for Vector {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Space {
+pub(crate) struct Space {
     pub element: Element,
     pub dimensions: usize,
     pub metric: Metric,
 }
 
 impl Space {
-    pub fn vector_bytes(&self) -> usize {
+    pub(crate) fn vector_bytes(&self) -> usize {
         self.dimensions * self.element.size()
     }
 
     /// Returns `None` if the length is wrong, or a component is not finite.
-    pub fn vector(&self, bytes: SharedBytes) -> Option<Vector> {
+    pub(crate) fn vector(&self, bytes: SharedBytes) -> Option<Vector> {
         if bytes.len() != self.vector_bytes() || !self.element.are_finite(&bytes) {
             return None;
         }
@@ -161,7 +161,7 @@ impl Space {
     ///
     /// Meanwhile it prefetches `later` piece by piece. A whole vector is more than a processor can request at once.
     #[inline]
-    pub fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
+    pub(crate) fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {
             Metric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes, later),
             Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes, later),

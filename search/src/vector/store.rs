@@ -14,14 +14,14 @@ use roaring::RoaringBitmap;
 use std::hash::BuildHasher;
 
 /// The number of a distinct vector in its field.
-pub type VectorId = u32;
+pub(crate) type VectorId = u32;
 
 /// The width of the search that finds the way into a range.
 const RANGE_WIDTH: usize = 64;
 
 /// The parameters of an HNSW field.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Hnsw {
+pub(crate) struct Hnsw {
     pub m: usize,
     pub ef_construction: usize,
     pub ef_runtime: usize,
@@ -36,13 +36,13 @@ impl Default for Hnsw {
 }
 
 #[derive(Clone, Copy)]
-pub struct Neighbor {
+pub(crate) struct Neighbor {
     pub doc: DocId,
     pub distance: f64,
 }
 
 #[derive(Clone)]
-pub struct Vectors {
+pub(crate) struct Vectors {
     points: Points,
     graph: Option<(Graph, Hnsw)>,
     /// The vectors that are not in the graph yet. Each search measures them all.
@@ -59,7 +59,7 @@ pub struct Vectors {
 }
 
 impl Vectors {
-    pub fn new(space: Space, hnsw: Option<Hnsw>, seed: u64) -> Vectors {
+    pub(crate) fn new(space: Space, hnsw: Option<Hnsw>, seed: u64) -> Vectors {
         Vectors {
             points: Points { space, slab: Slab::default() },
             graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
@@ -72,24 +72,24 @@ impl Vectors {
         }
     }
 
-    pub fn space(&self) -> Space {
+    pub(crate) fn space(&self) -> Space {
         self.points.space
     }
 
-    pub fn bytes(&self, id: VectorId) -> &[u8] {
+    pub(crate) fn bytes(&self, id: VectorId) -> &[u8] {
         &self.points.slab[id].vector.bytes
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let graph = self.graph.as_ref().map_or(0, |(graph, _)| graph.memory_bytes());
         self.points.slab.memory_bytes() + graph + self.by_hash.memory_bytes() + self.owned_bytes
     }
 
-    pub fn shared_bytes(&self) -> usize {
+    pub(crate) fn shared_bytes(&self) -> usize {
         self.shared * self.points.space.vector_bytes()
     }
 
-    pub fn unlinked(&self) -> usize {
+    pub(crate) fn unlinked(&self) -> usize {
         self.unlinked.len() as usize
     }
 
@@ -97,12 +97,12 @@ impl Vectors {
         self.graph.as_ref().map_or(0, |(graph, _)| graph.node_bytes())
     }
 
-    pub fn orphan_bytes(&self) -> usize {
+    pub(crate) fn orphan_bytes(&self) -> usize {
         self.orphans.len() as usize * (self.points.space.vector_bytes() + self.node_bytes())
     }
 
     /// Removes one orphan from the graph, or else adds one vector. Returns false if there is nothing to do.
-    pub fn update_graph(&mut self) -> bool {
+    pub(crate) fn update_graph(&mut self) -> bool {
         let Some((graph, _)) = &mut self.graph else { return false };
         if let Some(id) = self.orphans.min() {
             graph.remove(&self.points, id, |other| !self.unlinked.contains(other));
@@ -115,7 +115,7 @@ impl Vectors {
     }
 
     /// Returns the parts of the graph for a snapshot.
-    pub fn save(&self, name: u64) -> impl Iterator<Item = Vec<u8>> {
+    pub(crate) fn save(&self, name: u64) -> impl Iterator<Item = Vec<u8>> {
         self.graph.iter().flat_map(move |(graph, _)| saved::save(name, graph, &self.points, &self.unlinked))
     }
 
@@ -124,7 +124,7 @@ impl Vectors {
     }
 
     /// Does the slow part of restoring a saved graph. The result gives it to a later state of these vectors.
-    pub fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
+    pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
         let ((mut graph, mut linked), earlier) =
             (saved::restore(name, parts, graph, &self.points)?, self.points.clone());
@@ -151,7 +151,7 @@ impl Vectors {
     }
 
     /// Gives a document a vector. The graph changes only if it has no equal vector, not even as an orphan.
-    pub fn put(&mut self, doc: DocId, vector: Vector) -> VectorId {
+    pub(crate) fn put(&mut self, doc: DocId, vector: Vector) -> VectorId {
         let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
         let key = self.hash(&vector);
         let equal = self
@@ -181,7 +181,7 @@ impl Vectors {
         id
     }
 
-    pub fn remove(&mut self, doc: DocId, id: VectorId) {
+    pub(crate) fn remove(&mut self, doc: DocId, id: VectorId) {
         let docs = &mut self.points.slab[id].docs;
         self.owned_bytes -= docs.remove(doc);
         if !docs.is_empty() {
@@ -211,7 +211,7 @@ impl Vectors {
     /// measure them all. `None` if that is always cheaper.
     ///
     /// Without a filter, a search measures about `cost` vectors. If `c` of `n` are candidates, it measures `cost · n / c`.
-    pub fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
+    pub(crate) fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
         let (_, hnsw) = self.graph.as_ref()?;
         let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);
         let cost = width.saturating_add(16).saturating_mul(hnsw.m);
@@ -220,7 +220,7 @@ impl Vectors {
     }
 
     /// Searches the graph for at least `width` accepted documents. Returns `None` if it does not find them within the budget.
-    pub fn approximate(
+    pub(crate) fn approximate(
         &self,
         query: &Vector,
         width: usize,
@@ -245,7 +245,7 @@ impl Vectors {
     }
 
     /// Returns the documents whose distance is at most `radius`.
-    pub fn within(
+    pub(crate) fn within(
         &self,
         query: &Vector,
         radius: f64,
@@ -269,12 +269,12 @@ impl Vectors {
         Ok(neighbors)
     }
 
-    pub fn all(&self) -> Vec<VectorId> {
+    pub(crate) fn all(&self) -> Vec<VectorId> {
         self.points.slab.iter().map(|(id, _)| id).collect()
     }
 
     /// Visits the documents of each of the vectors, with its distance.
-    pub fn measure(
+    pub(crate) fn measure(
         &self,
         query: &Vector,
         ids: &[VectorId],

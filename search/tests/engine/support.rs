@@ -7,20 +7,20 @@ use protocol::{Decoder, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub fn words(text: &str) -> Vec<&[u8]> {
+pub(crate) fn words(text: &str) -> Vec<&[u8]> {
     text.split_whitespace().map(str::as_bytes).collect()
 }
 
-pub fn blob(vector: &[f32]) -> Vec<u8> {
+pub(crate) fn blob(vector: &[f32]) -> Vec<u8> {
     vector.iter().flat_map(|component| component.to_le_bytes()).collect()
 }
 
-pub fn keys_of(hits: &Hits) -> Vec<String> {
+pub(crate) fn keys_of(hits: &Hits) -> Vec<String> {
     hits.hits.iter().map(|hit| String::from_utf8_lossy(hit.key()).into_owned()).collect()
 }
 
 /// Returns a reply as one line.
-pub fn show(mut bytes: &[u8]) -> String {
+pub(crate) fn show(mut bytes: &[u8]) -> String {
     fn line(value: &Value) -> String {
         let join = |items: &[Value]| items.iter().map(line).collect::<Vec<_>>().join(" ");
         match value {
@@ -38,13 +38,13 @@ pub fn show(mut bytes: &[u8]) -> String {
     line(&value)
 }
 
-pub enum Stored {
+pub(crate) enum Stored {
     Hash(HashValue),
     Json(json::Value),
 }
 
 impl Stored {
-    pub fn source(&self) -> Source<'_> {
+    pub(crate) fn source(&self) -> Source<'_> {
         match self {
             Stored::Hash(hash) => Source::Hash { hash, now_ms: 1000 },
             Stored::Json(value) => Source::Json(value),
@@ -52,20 +52,20 @@ impl Stored {
     }
 }
 
-pub struct Shard {
+pub(crate) struct Shard {
     pub definition: Arc<Definition>,
     pub index: Index,
     pub keys: BTreeMap<Vec<u8>, Stored>,
 }
 
 impl Shard {
-    pub fn new(arguments: &str) -> Shard {
+    pub(crate) fn new(arguments: &str) -> Shard {
         let definition =
             Arc::new(Definition::parse(&words(&format!("idx {arguments}"))).expect("a definition"));
         Shard { index: Index::new(definition.clone(), 1), definition, keys: BTreeMap::new() }
     }
 
-    pub fn put(&mut self, key: &str, stored: Stored) {
+    pub(crate) fn put(&mut self, key: &str, stored: Stored) {
         self.index.put(key.as_bytes(), Document::extract(&self.definition, stored.source()));
         // Some vectors are searched and removed before they are in their graph.
         if self.index.unlinked_vectors() > 8 {
@@ -74,54 +74,54 @@ impl Shard {
         self.keys.insert(key.into(), stored);
     }
 
-    pub fn hash<V: AsRef<[u8]>>(&mut self, key: &str, fields: &[(&str, V)]) {
+    pub(crate) fn hash<V: AsRef<[u8]>>(&mut self, key: &str, fields: &[(&str, V)]) {
         let mut hash = HashValue::new();
         hash.set_all(fields, &Limits::default());
         self.put(key, Stored::Hash(hash));
     }
 
-    pub fn json(&mut self, key: &str, text: &str) {
+    pub(crate) fn json(&mut self, key: &str, text: &str) {
         self.put(key, Stored::Json(json::Value::parse(text.as_bytes()).expect("JSON")));
     }
 
-    pub fn remove(&mut self, key: &str) {
+    pub(crate) fn remove(&mut self, key: &str) {
         self.index.remove(key.as_bytes());
         self.keys.remove(key.as_bytes());
         self.index.merge();
     }
 
     /// The dialect is 2 unless the options name another. `$v` is the vector.
-    pub fn request(&self, query: &str, options: &str, vector: &[u8]) -> Result<Request, Error> {
+    pub(crate) fn request(&self, query: &str, options: &str, vector: &[u8]) -> Result<Request, Error> {
         let arguments = [&[query.as_bytes()], &words("DIALECT 2 PARAMS 2 v")[..], &[vector], &words(options)];
         Request::parse(&self.definition, &arguments.concat())
     }
 
-    pub fn search(&self, request: &Request) -> Hits {
+    pub(crate) fn search(&self, request: &Request) -> Hits {
         let stored = |key: &[u8]| Some(Document::extract(&self.definition, self.keys.get(key)?.source()));
         self.index.search(request, None, &stored, &|| false).expect("hits")
     }
 
-    pub fn page(&self, query: &str, options: &str, vector: &[u8]) -> Hits {
+    pub(crate) fn page(&self, query: &str, options: &str, vector: &[u8]) -> Hits {
         let request = self.request(query, options, vector).unwrap_or_else(|error| panic!("{query}: {error}"));
         request.page(vec![self.search(&request)])
     }
 
     /// Returns the keys in their order, with spaces between them.
-    pub fn find(&self, query: &str, options: &str) -> String {
+    pub(crate) fn find(&self, query: &str, options: &str) -> String {
         keys_of(&self.page(query, options, b"")).join(" ")
     }
 
-    pub fn explain(&self, query: &str, options: &str) -> String {
+    pub(crate) fn explain(&self, query: &str, options: &str) -> String {
         self.request(query, options, b"")
             .and_then(|request| request.explain(&self.definition, &|| false))
             .expect(query)
     }
 
-    pub fn error(&self, query: &str, options: &str) -> String {
+    pub(crate) fn error(&self, query: &str, options: &str) -> String {
         self.request(query, options, &blob(&[0.0; 2])).expect_err(query).to_string()
     }
 
-    pub fn reply(&self, query: &str, options: &str, vector: &[u8], resp3: bool) -> String {
+    pub(crate) fn reply(&self, query: &str, options: &str, vector: &[u8], resp3: bool) -> String {
         let request = self.request(query, options, vector).expect("a request");
         let mut page = request.page(vec![self.search(&request)]);
         for hit in page.hits.iter_mut().filter(|_| request.wants_content()) {

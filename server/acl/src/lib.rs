@@ -9,7 +9,7 @@
 //! of this flag. Rules change with exclusive access, and then the flags of all sessions are updated
 //! ([`apply_to_sessions`]). Commands of blocked clients are run by other threads, which check the rules
 //! themselves.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod absent;
 mod check;

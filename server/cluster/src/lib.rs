@@ -10,7 +10,7 @@
 //!
 //! **Invariant:** the bus thread never waits for the gate. A slow command delays the decisions of the state
 //! machine on this node, but not its messages to other nodes.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod conf_file;
 mod facts;

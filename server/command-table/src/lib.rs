@@ -1,6 +1,6 @@
 //! The definition of commands: names, arity, flags, keys and documentation. The handlers are in the crate
 //! `commands`.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 /// Defines a set of flags as a constant: `flags!(WRITE | FAST)`, `acl!(STRING)`, `key!(RO | ACCESS)`.
 #[macro_export]

@@ -6,20 +6,20 @@ pub(crate) mod expiry;
 pub(crate) mod help;
 pub(crate) mod portable;
 pub(crate) mod room;
-pub mod row;
+pub(crate) mod row;
 pub(crate) mod type_commands;
 
 /// Names that every family imports.
-pub mod prelude {
-    pub use super::row;
-    pub use crate::exec::Cx;
-    pub use crate::exec::handlers::{CommandSpec, HandlerResult};
-    pub use command_table::Tip;
-    pub use command_table::{DatabaseSpec, KeySpec};
-    pub use config::{Classes, Identity};
-    pub use keyspace::{Entry, NewValue, Object, Type, ValueRef};
-    pub use protocol::{Args, ErrorKind, ReplyError};
-    pub use session::SessionFlags;
+pub(crate) mod prelude {
+    pub(crate) use super::row;
+    pub(crate) use crate::exec::Cx;
+    pub(crate) use crate::exec::handlers::{CommandSpec, HandlerResult};
+    pub(crate) use command_table::Tip;
+    pub(crate) use command_table::{DatabaseSpec, KeySpec};
+    pub(crate) use config::{Classes, Identity};
+    pub(crate) use keyspace::{Entry, NewValue, Object, Type, ValueRef};
+    pub(crate) use protocol::{Args, ErrorKind, ReplyError};
+    pub(crate) use session::SessionFlags;
 }
 
 use crate::common::prelude::*;
@@ -32,20 +32,20 @@ use protocol::{Module, Reply, Resp, glob};
 
 /// Replies with an element of a collection as a bulk string.
 #[inline]
-pub fn element(reply: &mut Reply<'_>, element: Element<'_>) {
+pub(crate) fn element(reply: &mut Reply<'_>, element: Element<'_>) {
     reply.bulk(element.text(&mut itoa::Buffer::new()));
 }
 
 /// Replies with the score of a sorted set's member.
 #[inline]
-pub fn score(reply: &mut Reply<'_>, score: f64) {
+pub(crate) fn score(reply: &mut Reply<'_>, score: f64) {
     let mut text = Vec::with_capacity(24);
     append_double(&mut text, score);
     reply.double_text(&text);
 }
 
 /// Reads an integer from `min` to `max`. The error names both bounds.
-pub fn bounded(args: &mut Args<'_>, min: i64, max: i64) -> Result<i64, ReplyError> {
+pub(crate) fn bounded(args: &mut Args<'_>, min: i64, max: i64) -> Result<i64, ReplyError> {
     let n = args.i64()?;
     if (min..=max).contains(&n) {
         return Ok(n);
@@ -55,25 +55,25 @@ pub fn bounded(args: &mut Args<'_>, min: i64, max: i64) -> Result<i64, ReplyErro
 
 /// Reads how many random elements to return. If negative, an element may be returned several times.
 /// `i64::MIN` is refused, because it has no absolute value.
-pub fn draws(args: &mut Args<'_>) -> Result<i64, ReplyError> {
+pub(crate) fn draws(args: &mut Args<'_>) -> Result<i64, ReplyError> {
     bounded(args, -i64::MAX, i64::MAX)
 }
 
 /// Reads a number of elements, 0 or more. Anything else gives the same error.
-pub fn positive(args: &mut Args<'_>) -> Result<usize, ReplyError> {
+pub(crate) fn positive(args: &mut Args<'_>) -> Result<usize, ReplyError> {
     args.i64_in(0..=i64::MAX, ReplyError::MUST_BE_POSITIVE).map(|n| n as usize)
 }
 
 /// Reads an integer of at least `min`. Anything else gives `error`.
-pub fn at_least(args: &mut Args<'_>, min: i64, error: &'static str) -> Result<i64, ReplyError> {
+pub(crate) fn at_least(args: &mut Args<'_>, min: i64, error: &'static str) -> Result<i64, ReplyError> {
     args.i64_in(min..=i64::MAX, ReplyError::fixed(error))
 }
 
-pub const NUMKEYS: &str = "ERR numkeys should be greater than 0";
-pub const COUNT: &str = "ERR count should be greater than 0";
+pub(crate) const NUMKEYS: &str = "ERR numkeys should be greater than 0";
+pub(crate) const COUNT: &str = "ERR count should be greater than 0";
 
 /// Reads `numkeys key [key …]` of LMPOP and ZMPOP. At least one more argument must follow.
-pub fn keys_to_pop<'a>(args: &mut Args<'a>) -> Result<Vec<&'a [u8]>, ReplyError> {
+pub(crate) fn keys_to_pop<'a>(args: &mut Args<'a>) -> Result<Vec<&'a [u8]>, ReplyError> {
     let numkeys = at_least(args, 1, NUMKEYS)?;
     if numkeys >= args.left() as i64 {
         return Err(ReplyError::SYNTAX);
@@ -82,7 +82,7 @@ pub fn keys_to_pop<'a>(args: &mut Args<'a>) -> Result<Vec<&'a [u8]>, ReplyError>
 }
 
 /// Reads `[COUNT n]`, the last arguments of LMPOP and ZMPOP. The default is 1.
-pub fn count_to_pop(args: &mut Args<'_>) -> Result<usize, ReplyError> {
+pub(crate) fn count_to_pop(args: &mut Args<'_>) -> Result<usize, ReplyError> {
     let mut count = None;
     while !args.is_empty() {
         if count.is_some() || !args.flag("COUNT") || args.is_empty() {
@@ -94,7 +94,7 @@ pub fn count_to_pop(args: &mut Args<'_>) -> Result<usize, ReplyError> {
 }
 
 /// Reads `nummembers member …`, which follow the word MEMBERS.
-pub fn counted_members<'a>(args: &mut Args<'a>) -> Result<protocol::Argv<'a>, ReplyError> {
+pub(crate) fn counted_members<'a>(args: &mut Args<'a>) -> Result<protocol::Argv<'a>, ReplyError> {
     let count = at_least(args, 1, "ERR Number of members must be a positive integer")?;
     args.take(count as usize)
         .ok_or(ReplyError::fixed("ERR The `nummembers` parameter must match the number of arguments"))
@@ -102,7 +102,7 @@ pub fn counted_members<'a>(args: &mut Args<'a>) -> Result<protocol::Argv<'a>, Re
 
 /// Returns when a blocking command with this timeout gives up, by [`clock::steady_ms`]; `None` for a timeout
 /// of 0, which never ends.
-pub fn deadline_ms(seconds: &[u8], now_ms: i64) -> Result<Option<i64>, ReplyError> {
+pub(crate) fn deadline_ms(seconds: &[u8], now_ms: i64) -> Result<Option<i64>, ReplyError> {
     let seconds = parse_double(seconds).ok_or(ReplyError::TIMEOUT_NOT_FLOAT)?;
     let timeout_ms = seconds * 1000.0;
     if timeout_ms > i64::MAX as f64 {
@@ -112,7 +112,7 @@ pub fn deadline_ms(seconds: &[u8], now_ms: i64) -> Result<Option<i64>, ReplyErro
 }
 
 /// As [`deadline_ms`], for a timeout in milliseconds.
-pub fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, ReplyError> {
+pub(crate) fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, ReplyError> {
     match timeout_ms {
         ..0 => Err(ReplyError::TIMEOUT_NEGATIVE),
         0 => Ok(None),
@@ -124,7 +124,7 @@ pub fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, ReplyError>
 }
 
 /// The options of HRANDFIELD and ZRANDMEMBER.
-pub struct Draw {
+pub(crate) struct Draw {
     pub count: i64,
     /// WITHVALUES or WITHSCORES.
     pub pairs: bool,
@@ -133,7 +133,7 @@ pub struct Draw {
 impl Draw {
     /// Reads the options; `word` is WITHVALUES or WITHSCORES. Returns `None` if there is no count: the reply
     /// is then a single element, not an array.
-    pub fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<Draw>, ReplyError> {
+    pub(crate) fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<Draw>, ReplyError> {
         if args.is_empty() {
             return Ok(None);
         }
@@ -147,12 +147,12 @@ impl Draw {
     }
 
     /// Writes the array header for `len` elements. In RESP2 a pair is two elements of that array.
-    pub fn head(&self, reply: &mut Reply<'_>, len: usize) {
+    pub(crate) fn head(&self, reply: &mut Reply<'_>, len: usize) {
         reply.array(if self.pairs && reply.resp == Resp::V2 { 2 * len } else { len });
     }
 
     /// Writes the array header of one pair, which only RESP3 has.
-    pub fn pair(&self, reply: &mut Reply<'_>) {
+    pub(crate) fn pair(&self, reply: &mut Reply<'_>) {
         if self.pairs && reply.resp == Resp::V3 {
             reply.array(2);
         }
@@ -160,7 +160,11 @@ impl Draw {
 }
 
 /// Lets `write` reply with `count` random elements, some at a time, because a client may ask for more than a reply can have.
-pub fn random_rounds(reply: &mut Reply<'_>, count: usize, mut write: impl FnMut(&mut Reply<'_>, usize)) {
+pub(crate) fn random_rounds(
+    reply: &mut Reply<'_>,
+    count: usize,
+    mut write: impl FnMut(&mut Reply<'_>, usize),
+) {
     const ROUND: usize = 1024;
     let mut left = count;
     while left > 0 && reply.room_for(left.saturating_mul(b"$0\r\n\r\n".len())).is_some() {
@@ -170,13 +174,13 @@ pub fn random_rounds(reply: &mut Reply<'_>, count: usize, mut write: impl FnMut(
 }
 
 /// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
-pub fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
+pub(crate) fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
     let scope = database_scope(&cx.server.config, cx.session);
     restricted_user(cx.session)?.rules().readable_patterns(&acl::Call::new(cx.command, args.argv(), scope))
 }
 
 /// Reads the cursor of a SCAN command. Accepts what C's `strtoul` accepts, except leading white space.
-pub fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
+pub(crate) fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
     let text = args.bytes()?;
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -196,7 +200,7 @@ pub fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
 
 /// The kind of elements that a SCAN command iterates over. It determines the available options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ScanTarget {
+pub(crate) enum ScanTarget {
     Keys,
     /// The fields of a hash.
     Fields,
@@ -207,7 +211,7 @@ pub enum ScanTarget {
 }
 
 /// The options of SCAN, HSCAN, SSCAN and ZSCAN.
-pub struct ScanOptions<'a> {
+pub(crate) struct ScanOptions<'a> {
     pub count: usize,
     pub pattern: Option<&'a [u8]>,
     /// SCAN's TYPE.
@@ -217,7 +221,7 @@ pub struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    pub fn parse(
+    pub(crate) fn parse(
         args: &mut Args<'a>,
         scanned: ScanTarget,
         identity: Identity,
@@ -256,7 +260,7 @@ impl<'a> ScanOptions<'a> {
         Ok(options)
     }
 
-    pub fn admits(&self, name: &[u8]) -> bool {
+    pub(crate) fn admits(&self, name: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
     }
 }
@@ -273,7 +277,7 @@ fn type_name<'a>(args: &mut Args<'a>, identity: Identity) -> Result<&'a [u8], Re
 }
 
 /// The elements that one call of HSCAN, SSCAN or ZSCAN has found.
-pub struct Scanned<'a> {
+pub(crate) struct Scanned<'a> {
     options: &'a ScanOptions<'a>,
     visited: usize,
     items: usize,
@@ -283,7 +287,7 @@ pub struct Scanned<'a> {
 impl Scanned<'_> {
     /// Adds a field or member if it matches the pattern. Returns whether its value or score must follow.
     #[inline]
-    pub fn offer(&mut self, name: Element<'_>) -> bool {
+    pub(crate) fn offer(&mut self, name: Element<'_>) -> bool {
         self.visited += 1;
         let matches = self.options.admits(name.text(&mut itoa::Buffer::new()));
         if matches {
@@ -292,14 +296,14 @@ impl Scanned<'_> {
         matches && !self.options.only_names
     }
 
-    pub fn push(&mut self, item: Element<'_>) {
+    pub(crate) fn push(&mut self, item: Element<'_>) {
         element(&mut Reply::new(&mut self.encoded, Resp::V2), item);
         self.items += 1;
     }
 }
 
 /// Replies to HSCAN, SSCAN or ZSCAN. `visit` offers the elements at a cursor, and returns the next cursor.
-pub fn reply_scan(
+pub(crate) fn reply_scan(
     reply: &mut Reply<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
@@ -318,7 +322,7 @@ pub fn reply_scan(
 
 /// Writes the reply of a SCAN command: the next cursor, and an array of the `items` replies encoded in
 /// `found`.
-pub fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u8]) {
+pub(crate) fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u8]) {
     reply.array(2);
     reply.bulk(cursor.to_string().as_bytes());
     reply.array(items);
@@ -326,12 +330,12 @@ pub fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u
 }
 
 /// Replies to HSCAN, SSCAN or ZSCAN of a key that does not exist.
-pub fn reply_empty_scan(reply: &mut Reply<'_>) {
+pub(crate) fn reply_empty_scan(reply: &mut Reply<'_>) {
     reply_cursor(reply, 0, 0, b"");
 }
 
 /// Parses an integer of 32 bits.
-pub fn int(text: &[u8]) -> Result<i32, ReplyError> {
+pub(crate) fn int(text: &[u8]) -> Result<i32, ReplyError> {
     let n = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
     i32::try_from(n).map_err(|_| {
         let text = format!("ERR value is out of range, value must between {} and {}", i32::MIN, i32::MAX);
@@ -340,14 +344,19 @@ pub fn int(text: &[u8]) -> Result<i32, ReplyError> {
 }
 
 /// Parses the index of a database.
-pub fn database(text: &[u8], databases: usize) -> Result<usize, ReplyError> {
+pub(crate) fn database(text: &[u8], databases: usize) -> Result<usize, ReplyError> {
     let index = usize::try_from(int(text)?).ok();
     index.filter(|&index| index < databases).ok_or(ReplyError::DB_OUT_OF_RANGE)
 }
 
 /// Ends a STORE command: stores the collection at `key`, or deletes the key if the collection is empty.
 /// Replies with the number of elements.
-pub fn store_result<T: type_commands::TypeCommands>(cx: &mut Cx<'_>, key: &[u8], value: T, event: &str) {
+pub(crate) fn store_result<T: type_commands::TypeCommands>(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    value: T,
+    event: &str,
+) {
     let class = T::EVENTS;
     let object = value.into_object();
     let len = object.len();
@@ -361,7 +370,7 @@ pub fn store_result<T: type_commands::TypeCommands>(cx: &mut Cx<'_>, key: &[u8],
 }
 
 /// Deletes `key` and publishes the event `del`. Returns whether the key existed.
-pub fn delete(cx: &mut Cx<'_>, key: &[u8]) -> bool {
+pub(crate) fn delete(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     match cx.keys.remove(key) {
         Some(entry) => {
             store::lazyfree::drop_entry(entry);
@@ -373,7 +382,7 @@ pub fn delete(cx: &mut Cx<'_>, key: &[u8]) -> bool {
 }
 
 /// Replies with the modules, for MODULE LIST and HELLO. A Sentinel has none.
-pub fn reply_modules(cx: &mut Cx<'_>) {
+pub(crate) fn reply_modules(cx: &mut Cx<'_>) {
     let modules = if cx.server.sentinel.is_some() { &[] } else { &Module::ALL[..] };
     let reply = &mut cx.reply;
     reply.array(modules.len());

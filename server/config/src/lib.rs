@@ -8,7 +8,7 @@
 //!
 //! A batch of commands loads the `Settings` once. CONFIG SET creates new `Values`, converts them, and
 //! replaces both or neither.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod container;
 mod switches;

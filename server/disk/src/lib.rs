@@ -1,5 +1,5 @@
 //! Snapshots, RDB files and the AOF.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod write_back;
 mod dialect;

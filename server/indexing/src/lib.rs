@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The two kinds of threads are apart, so that nodes which ask each other cannot use up the threads that answer.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod error;
 mod memory_limit;

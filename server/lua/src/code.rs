@@ -9,13 +9,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// The number of list items that one [`Op::SetList`] stores.
-pub const LIST_BATCH: usize = 50;
+pub(crate) const LIST_BATCH: usize = 50;
 
 /// An operation. `R[n]` is a register, `K[n]` a constant, and `U[n]` an upvalue. `B` and `C` are registers or
 /// constants, as the instruction's flags say. A jump adds `x` to the position of the next instruction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-pub enum Op {
+pub(crate) enum Op {
     /// `R[a] = R[b]`
     Move,
     /// `R[a] = K[x]`
@@ -103,7 +103,7 @@ pub enum Op {
 
 impl Op {
     /// Returns the operation of which this is a faster form.
-    pub fn general(self) -> Op {
+    pub(crate) fn general(self) -> Op {
         match self {
             Op::GetField => Op::GetTable,
             Op::SetField => Op::SetTable,
@@ -120,13 +120,13 @@ impl Op {
     }
 
     /// Whether the operation decides about the jump that follows it.
-    pub fn is_test(self) -> bool {
+    pub(crate) fn is_test(self) -> bool {
         matches!(self.general(), Op::Equal | Op::Less | Op::LessEqual | Op::Test | Op::TestSet | Op::ForIn)
     }
 
     /// Computes an arithmetic operation.
     #[inline]
-    pub fn compute(self, left: f64, right: f64) -> f64 {
+    pub(crate) fn compute(self, left: f64, right: f64) -> f64 {
         match self {
             Op::Add => left + right,
             Op::Sub => left - right,
@@ -141,7 +141,7 @@ impl Op {
 
 /// Rounds down. For positive numbers this avoids a call, which x86-64 needs without SSE 4.1.
 #[inline]
-pub fn floor(number: f64) -> f64 {
+pub(crate) fn floor(number: f64) -> f64 {
     /// From here on, all numbers are integers.
     const WHOLE: f64 = (1u64 << 52) as f64;
     if number > 0.0 && number < WHOLE {
@@ -154,14 +154,14 @@ pub fn floor(number: f64) -> f64 {
 
 /// A register or a constant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Operand {
+pub(crate) enum Operand {
     Register(u8),
     Constant(u8),
 }
 
 #[derive(Clone, Copy, Debug)]
 #[repr(C, align(8))]
-pub struct Instruction {
+pub(crate) struct Instruction {
     pub op: Op,
     pub a: u8,
     pub b: u8,
@@ -171,15 +171,15 @@ pub struct Instruction {
 }
 
 impl Instruction {
-    pub fn new(op: Op, a: u8, b: u8, c: u8) -> Instruction {
+    pub(crate) fn new(op: Op, a: u8, b: u8, c: u8) -> Instruction {
         Instruction { op, a, b, c, rest: 0 }
     }
 
-    pub fn with_x(op: Op, a: u8, x: i32) -> Instruction {
+    pub(crate) fn with_x(op: Op, a: u8, x: i32) -> Instruction {
         Instruction { op, a, b: 0, c: 0, rest: x << 2 }
     }
 
-    pub fn with_operands(op: Op, a: u8, b: Operand, c: Operand) -> Instruction {
+    pub(crate) fn with_operands(op: Op, a: u8, b: Operand, c: Operand) -> Instruction {
         let split = |operand| match operand {
             Operand::Register(index) => (index, 0),
             Operand::Constant(index) => (index, 1),
@@ -189,28 +189,28 @@ impl Instruction {
     }
 
     #[inline]
-    pub fn x(self) -> i32 {
+    pub(crate) fn x(self) -> i32 {
         self.rest >> 2
     }
 
-    pub fn set_x(&mut self, x: i32) {
+    pub(crate) fn set_x(&mut self, x: i32) {
         self.rest = x << 2 | self.rest & 3;
     }
 
     #[inline]
-    pub fn operand_b(self) -> Operand {
+    pub(crate) fn operand_b(self) -> Operand {
         if self.rest & 1 == 0 { Operand::Register(self.b) } else { Operand::Constant(self.b) }
     }
 
     #[inline]
-    pub fn operand_c(self) -> Operand {
+    pub(crate) fn operand_c(self) -> Operand {
         if self.rest & 2 == 0 { Operand::Register(self.c) } else { Operand::Constant(self.c) }
     }
 }
 
 /// Rounds a size up to a number with four significant bits, and packs it into a byte. The rounding shows in the
 /// order of `pairs` and in the length of a table with holes.
-pub fn pack_size(mut size: usize) -> u8 {
+pub(crate) fn pack_size(mut size: usize) -> u8 {
     let mut exponent = 1;
     while size >= 16 {
         size = size.div_ceil(2);
@@ -220,13 +220,13 @@ pub fn pack_size(mut size: usize) -> u8 {
 }
 
 #[inline]
-pub fn unpack_size(packed: u8) -> usize {
+pub(crate) fn unpack_size(packed: u8) -> usize {
     if packed < 8 { packed.into() } else { (usize::from(packed & 7) + 8) << ((packed >> 3) - 1) }
 }
 
 /// A local variable, and the instructions during which it exists.
 #[derive(Clone, Copy)]
-pub struct Local {
+pub(crate) struct Local {
     pub name: Str,
     pub start: u32,
     pub end: u32,
@@ -234,20 +234,20 @@ pub struct Local {
 
 /// Where a new closure gets an upvalue from, in the function that creates it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     Register(u8),
     Upvalue(u8),
 }
 
 #[derive(Clone, Copy)]
-pub struct Capture {
+pub(crate) struct Capture {
     pub name: Str,
     pub origin: Origin,
 }
 
 /// What a function does with extra arguments.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Varargs {
+pub(crate) enum Varargs {
     Dropped,
     /// They are available as `...`.
     Dots,
@@ -256,7 +256,7 @@ pub enum Varargs {
 }
 
 /// A compiled function.
-pub struct Prototype {
+pub(crate) struct Prototype {
     pub code: Buffer<Instruction>,
     /// The line of each instruction.
     pub lines: Buffer<u32>,
@@ -281,7 +281,7 @@ pub struct Prototype {
 
 impl Prototype {
     /// Returns the variables that exist at an instruction, in the order of their registers.
-    pub fn locals_at(&self, pc: usize) -> impl Iterator<Item = &Local> {
+    pub(crate) fn locals_at(&self, pc: usize) -> impl Iterator<Item = &Local> {
         let started = self.locals.iter().take_while(move |local| local.start as usize <= pc);
         started.filter(move |local| pc < local.end as usize)
     }

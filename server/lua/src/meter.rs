@@ -29,7 +29,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    pub fn new() -> Meter {
+    pub(crate) fn new() -> Meter {
         Meter {
             steps_left: Cell::new(STEPS_PER_POLL),
             used_bytes: Cell::new(0),
@@ -42,37 +42,37 @@ impl Meter {
 
     /// Counts steps without polling. Returns whether a poll is due.
     #[inline]
-    pub fn spend(&self, steps: usize) -> bool {
+    pub(crate) fn spend(&self, steps: usize) -> bool {
         let left = self.steps_left.get().wrapping_sub_unsigned(steps);
         self.steps_left.set(left);
         left < 0
     }
 
     #[inline]
-    pub fn is_poll_due(&self) -> bool {
+    pub(crate) fn is_poll_due(&self) -> bool {
         self.steps_left.get() < 0
     }
 
     /// Counts steps, and polls the host if that is due.
     #[inline]
-    pub fn charge(&self, steps: usize) -> Result<()> {
+    pub(crate) fn charge(&self, steps: usize) -> Result<()> {
         if self.spend(steps) { self.poll() } else { Ok(()) }
     }
 
     #[cold]
-    pub fn poll(&self) -> Result<()> {
+    pub(crate) fn poll(&self) -> Result<()> {
         self.steps_left.set(STEPS_PER_POLL);
         self.poll.borrow_mut().as_mut().map_or(Ok(()), |poll| poll(self.used_bytes()))
     }
 
     #[inline]
-    pub fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         self.used_bytes.get()
     }
 
     /// Counts memory that is about to be allocated, unless it exceeds the limit.
     #[inline]
-    pub fn reserve(&self, bytes: usize) -> Result<()> {
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
         let used = self.used_bytes.get().saturating_add(bytes);
         if used > self.limit_bytes.get() {
             // The collector may find garbage for the next attempt.
@@ -84,18 +84,18 @@ impl Meter {
     }
 
     #[inline]
-    pub fn release(&self, bytes: usize) {
+    pub(crate) fn release(&self, bytes: usize) {
         self.used_bytes.set(self.used_bytes.get() - bytes);
     }
 
     /// Brings the next collection nearer, for an object that is put into memory that is counted already.
     #[inline]
-    pub fn hasten_collection(&self, bytes: usize) {
+    pub(crate) fn hasten_collection(&self, bytes: usize) {
         self.threshold_bytes.set(self.threshold_bytes.get().saturating_sub(bytes));
     }
 
     /// Puts the next collection off until half of the memory is used.
-    pub fn stop_collector(&self) {
+    pub(crate) fn stop_collector(&self) {
         self.restart_collector();
         let threshold = self.threshold_bytes.get();
         self.suspended_threshold.set(Some(threshold));
@@ -103,21 +103,21 @@ impl Meter {
     }
 
     #[inline]
-    pub fn restart_collector(&self) {
+    pub(crate) fn restart_collector(&self) {
         if let Some(threshold) = self.suspended_threshold.take() {
             self.threshold_bytes.set(threshold);
         }
     }
 
     #[inline]
-    pub fn is_collection_due(&self) -> bool {
+    pub(crate) fn is_collection_due(&self) -> bool {
         self.used_bytes.get() > self.threshold_bytes.get()
     }
 
     /// Returns a vector of `len` elements, which begins with `start` and continues with `filler`. The caller
     /// releases its memory.
     #[inline]
-    pub fn vector<T: Copy>(&self, start: &[T], len: usize, filler: T) -> Result<Vec<T>> {
+    pub(crate) fn vector<T: Copy>(&self, start: &[T], len: usize, filler: T) -> Result<Vec<T>> {
         let bytes = len.saturating_mul(size_of::<T>());
         self.reserve(bytes)?;
         if len > PIECE {
@@ -161,11 +161,11 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    pub fn new(meter: &Rc<Meter>) -> Reservation {
+    pub(crate) fn new(meter: &Rc<Meter>) -> Reservation {
         Reservation { meter: meter.clone(), bytes: 0 }
     }
 
-    pub fn grow(&mut self, bytes: usize) -> Result<()> {
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<()> {
         self.meter.reserve(bytes)?;
         self.bytes += bytes;
         Ok(())

@@ -36,7 +36,7 @@ const PATTERN_MAX_BYTES: usize = 1 << 20;
 
 /// Why a search failed.
 #[derive(Debug, PartialEq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The pattern is invalid.
     Pattern(&'static str),
     /// The host or the memory limit has ended the search.
@@ -51,7 +51,7 @@ impl From<Error> for Failure {
 
 /// The part of the subject that a pair of parentheses in the pattern has matched.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Capture {
+pub(crate) enum Capture {
     /// The closing parenthesis has not been reached.
     Open {
         start: usize,
@@ -82,18 +82,18 @@ enum Backtrack {
 }
 
 /// The memory of a search. The next search uses it again, which saves allocations.
-pub struct Workspace {
+pub(crate) struct Workspace {
     captures: Vec<Capture>,
     backtracks: Buffer<Backtrack>,
 }
 
 impl Workspace {
-    pub fn new(meter: &Rc<Meter>) -> Workspace {
+    pub(crate) fn new(meter: &Rc<Meter>) -> Workspace {
         Workspace { captures: Vec::new(), backtracks: Buffer::new(meter) }
     }
 
     /// Frees the memory that an unusual pattern has needed.
-    pub fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         if self.backtracks.capacity() > 1024 {
             self.backtracks.truncate(0);
             self.backtracks.shrink();
@@ -101,13 +101,13 @@ impl Workspace {
     }
 
     /// Returns the captures of the last match.
-    pub fn captures(&self) -> &[Capture] {
+    pub(crate) fn captures(&self) -> &[Capture] {
         &self.captures
     }
 }
 
 #[derive(Clone, Copy)]
-pub struct Pattern<'a> {
+pub(crate) struct Pattern<'a> {
     /// The pattern without the anchor. It ends at the first NUL, as in Lua 5.1.
     items: &'a [u8],
     /// Whether it matches only where a search begins.
@@ -116,7 +116,7 @@ pub struct Pattern<'a> {
 
 impl<'a> Pattern<'a> {
     /// For `gmatch`, `^` at the beginning is no anchor.
-    pub fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, Failure> {
+    pub(crate) fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, Failure> {
         let text = &text[..find_byte(meter, 0, text)?.unwrap_or(text.len())];
         match text {
             _ if text.len() > PATTERN_MAX_BYTES => Err(Failure::Pattern("pattern too complex")),
@@ -126,7 +126,7 @@ impl<'a> Pattern<'a> {
     }
 
     /// Returns the first match that begins at `from` or later.
-    pub fn find(
+    pub(crate) fn find(
         self,
         subject: &[u8],
         from: usize,
@@ -485,7 +485,7 @@ fn is_in_class(byte: u8, class: u8) -> bool {
 }
 
 /// Whether a pattern has no special characters. As in Lua 5.1, only the part before the first NUL counts.
-pub fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
+pub(crate) fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
     let special =
         |byte: &&u8| matches!(byte, 0 | b'^' | b'$' | b'*' | b'+' | b'?' | b'.' | b'(' | b'[' | b'%' | b'-');
     for piece in pattern.chunks(PIECE) {
@@ -499,7 +499,7 @@ pub fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
 
 /// Returns the first offset of a byte in a text.
 #[inline]
-pub fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option<usize>, Error> {
+pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option<usize>, Error> {
     // For short texts, a simple search is faster.
     if text.len() < BYTES_PER_STEP {
         return meter.charge(2).map(|()| text.iter().position(|&byte| byte == wanted));
@@ -515,7 +515,7 @@ pub fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option<usize>
 }
 
 /// Returns the first offset of `wanted` in a text.
-pub fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Option<usize>, Error> {
+pub(crate) fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Option<usize>, Error> {
     if let [byte] = *wanted {
         return find_byte(meter, byte, text);
     }

@@ -23,7 +23,7 @@ pub enum View {
     Null,
 }
 
-pub const TYPE_NAMES: [&str; 8] =
+pub(crate) const TYPE_NAMES: [&str; 8] =
     ["nil", "boolean", "number", "string", "table", "function", "thread", "userdata"];
 
 const FIRST_TAG: u32 = 0xFFFF_0000;

@@ -2,7 +2,7 @@
 //! bus decides who owns the slots. `docs/internals/slot-migration.md` describes both.
 //!
 //! Each migration is a [`Job`] with a thread of its own, so no IO thread encodes, applies or deletes its keys.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod gains;
 mod job;

@@ -1,5 +1,5 @@
 //! Connects the parts of a node, and watches what no single part can see.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod stall;
 mod in_sync;

@@ -1,5 +1,5 @@
 //! What a node asks of the operating system: time, memory, sockets, certificates, the log file, and its own end.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 /// Prints a line to standard output. Ignores errors.
 #[macro_export]

@@ -1,7 +1,7 @@
 //! How a node calls another server: the source address, TLS, the login, timeouts and limits.
 //!
 //! The cluster bus and Sentinel serve many connections with one thread, so they use only [`Source`].
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod source;
 mod wait;

@@ -15,7 +15,7 @@
 //!
 //! After the start, only [`Replication::follow`] and [`Replication::promote`] change the role. Both need exclusive access, so no
 //! command runs meanwhile. Their callers are REPLICAOF, FAILOVER with its PSYNC, and the cluster, for the decisions of its bus.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup_pause;
 mod balancer;

@@ -11,7 +11,7 @@
 //!
 //! **Invariant:** only `lua/` depends on Lua. The rest of the server uses the interpreter through
 //! [`engine::with`], and the interpreter uses the server through [`engine::Host`].
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod cache;
 pub mod engine;

@@ -196,20 +196,20 @@ fn name_of<T: PartialEq>(value: T, names: &[(T, &'static str)]) -> &'static str 
 pub(crate) struct Fields<'a>(pub &'a str);
 
 impl<'a> Fields<'a> {
-    pub fn text(self, name: &str) -> Option<&'a str> {
+    pub(crate) fn text(self, name: &str) -> Option<&'a str> {
         self.0.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
     }
 
-    pub fn number<T: FromStr>(self, name: &str) -> Option<T> {
+    pub(crate) fn number<T: FromStr>(self, name: &str) -> Option<T> {
         self.text(name)?.parse().ok()
     }
 
-    pub fn flag(self, name: &str) -> bool {
+    pub(crate) fn flag(self, name: &str) -> bool {
         self.text(name) == Some("1")
     }
 
     /// Returns 0 if the field is missing. The result can be added to any time.
-    pub fn duration_ms(self, name: &str) -> i64 {
+    pub(crate) fn duration_ms(self, name: &str) -> i64 {
         self.number::<i64>(name).unwrap_or_default().clamp(0, i32::MAX.into())
     }
 

@@ -6,7 +6,7 @@
 //! - a thread with [`Exclusive`] access, while all IO threads stand still.
 //!
 //! Every other thread posts [`Mail`]. Only the [`Feed`] of a replica and the [flag of WATCH](Session::watch_flag) are shared.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
 mod reader;

@@ -1,5 +1,5 @@
 //! Statistics. Each thread has its own counters, so that threads share no cache lines. INFO adds them up.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod commandlog;
 mod expiry;

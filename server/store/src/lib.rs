@@ -7,7 +7,7 @@
 //! | the role | replication, and the start of the process: [`History::set_replica`] needs exclusive access |
 //! | `maxmemory` | `Config`, with exclusive access: for CONFIG SET, and for the memory monitor if it is a percentage. This crate only reads it |
 //! | the limits that follow from the container | the memory monitor, which passes each plan of the [`memory_policy`] to [`MemoryLimits::set`] |
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod throttle;
 mod budget;

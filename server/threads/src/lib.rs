@@ -1,7 +1,7 @@
 //! How the threads of a node wait for each other: the gate, mailboxes and ordered locks.
 //!
 //! `tests/models` tests these files with loom.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod sync;
 mod bell;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 /// The maximum number of certificates in a chain, and of those that are read of a peer.
-pub const LENGTH_MAX: usize = 16;
+pub(crate) const LENGTH_MAX: usize = 16;
 
 /// The reason for refusing one certificate of a chain.
 #[derive(Debug, Error)]

@@ -14,7 +14,7 @@ const SHA1_3DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549
 const PBES2: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.13");
 
 #[derive(Debug, Error)]
-pub enum DecryptError {
+pub(crate) enum DecryptError {
     #[error("the password is wrong or missing")]
     Password,
     #[error("it is encrypted with a cipher that is not supported. Convert it with 'openssl pkcs8 -topk8'")]
@@ -30,7 +30,7 @@ impl From<der::Error> for DecryptError {
 }
 
 /// Decrypts the section `ENCRYPTED PRIVATE KEY`.
-pub fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
+pub(crate) fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let (algorithm, data) = AnyRef::from_der(der)?.sequence(|fields| {
         der::Result::Ok((AlgorithmIdentifierRef::decode(fields)?, <&OctetStringRef>::decode(fields)?))
     })?;
@@ -52,7 +52,7 @@ pub fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
 }
 
 /// Decrypts a key in the format before PKCS #8. `info` is the value of its header, such as `AES-256-CBC,6A0F…`.
-pub fn traditional(data: &[u8], info: &str, password: &str) -> Result<Vec<u8>, DecryptError> {
+pub(crate) fn traditional(data: &[u8], info: &str, password: &str) -> Result<Vec<u8>, DecryptError> {
     let (cipher, iv) = info.split_once(',').ok_or(DecryptError::Cipher)?;
     let byte = |at| u8::from_str_radix(iv.get(at..at + 2)?, 16).ok();
     let iv: Vec<u8> =

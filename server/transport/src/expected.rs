@@ -14,7 +14,7 @@ pub enum ServerCheck {
 }
 
 #[derive(Clone, Debug)]
-pub enum ExpectedName {
+pub(crate) enum ExpectedName {
     /// `tls-expected-peer-name`. A name that begins with a dot stands for all names that end with it.
     OneOf(Vec<String>),
     /// The host to which the connection was opened.
@@ -23,7 +23,7 @@ pub enum ExpectedName {
 
 impl ExpectedName {
     /// `dialed` is `None` for an incoming connection.
-    pub fn is_in(&self, certificate: &X509Certificate<'_>, dialed: Option<&ServerName<'_>>) -> bool {
+    pub(crate) fn is_in(&self, certificate: &X509Certificate<'_>, dialed: Option<&ServerName<'_>>) -> bool {
         let Ok(extension) = certificate.subject_alternative_name() else { return false };
         let names = extension.map_or(&[][..], |extension| &extension.value.general_names[..]);
         let host = |name: &GeneralName<'_>| match name {

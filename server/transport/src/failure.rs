@@ -9,7 +9,7 @@ use std::io;
 #[error("{}", describe(.0))]
 pub struct Failure(pub Error);
 
-pub fn fault(error: Error) -> io::Error {
+pub(crate) fn fault(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, Failure(error))
 }
 
@@ -18,7 +18,7 @@ pub fn explained(error: io::Error) -> io::Error {
     error.downcast().map_or_else(|other| other, fault)
 }
 
-pub fn describe(error: &Error) -> String {
+pub(crate) fn describe(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(reason) => format!("certificate verify failed: {}", of_certificate(reason)),
         Error::NoCertificatesPresented => "peer did not return a certificate".into(),

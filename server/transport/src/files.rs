@@ -19,7 +19,7 @@ fn sections(
 }
 
 /// Reads all certificates in a file. There is at least one.
-pub fn certificates(directive: &'static str, path: &str) -> Result<Vec<Certificate>, TlsError> {
+pub(crate) fn certificates(directive: &'static str, path: &str) -> Result<Vec<Certificate>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
     let is_certificate =
         |label: &str| ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"].contains(&label);
@@ -33,7 +33,11 @@ pub fn certificates(directive: &'static str, path: &str) -> Result<Vec<Certifica
 
 /// Reads the certificates of a folder that was prepared with `openssl rehash`. As with OpenSSL, only files with such names
 /// count, and what cannot be read does not prevent the start. It is added to `skipped`.
-pub fn certificates_in(directive: &'static str, path: &str, skipped: &mut Vec<TlsError>) -> Vec<Certificate> {
+pub(crate) fn certificates_in(
+    directive: &'static str,
+    path: &str,
+    skipped: &mut Vec<TlsError>,
+) -> Vec<Certificate> {
     let files =
         hashed_files(path).map_err(|error| error.to_string()).and_then(|files| match files.is_empty() {
             true => Err("no file has the name of a hash. Run 'openssl rehash' on it".into()),
@@ -56,7 +60,7 @@ fn hashed_files(folder: &str) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Reads the certificates that this system trusts.
-pub fn system_certificates() -> Vec<Certificate> {
+pub(crate) fn system_certificates() -> Vec<Certificate> {
     rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der)).collect()
 }
 
@@ -71,7 +75,7 @@ fn is_hash_name(name: &str) -> bool {
 }
 
 /// Reads the first private key in a file, which may be encrypted with a password.
-pub fn private_key(
+pub(crate) fn private_key(
     directive: &'static str,
     path: &str,
     password: &str,

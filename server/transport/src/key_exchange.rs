@@ -8,18 +8,18 @@ use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
 /// With P-384, rustls would insist on it, which takes another round trip and three times as long.
-pub static OF_SERVER: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
+pub(crate) static OF_SERVER: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
 /// In TLS 1.2, a server uses its certificate only if the client offers the certificate's curve here.
-pub static OF_CLIENT: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
+pub(crate) static OF_CLIENT: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
 
 /// OpenSSL's names for the groups of [`OF_CLIENT`].
 const NAMES: [&[&str]; 4] =
     [&["x25519"], &["p-256", "prime256v1", "secp256r1"], &["p-384", "secp384r1"], &["p-521", "secp521r1"]];
 
-pub type Groups = Vec<&'static dyn SupportedKxGroup>;
+pub(crate) type Groups = Vec<&'static dyn SupportedKxGroup>;
 
 /// Parses `tls-groups`, a list of OpenSSL. Also returns the names that are not supported, unless they have a `?`.
-pub fn parse(list: &str) -> (Groups, Vec<&str>) {
+pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
     let (mut chosen, mut unsupported) = (Vec::new(), Vec::new());
     for item in list.split([':', '/']).map(str::trim) {
         let name = item.trim_start_matches(['?', '*', '-']).to_ascii_lowercase();

@@ -6,7 +6,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 /// Parses `tls-protocols`. Without a value, these are TLS 1.2 and 1.3. Returns the reason if a protocol is unknown or not
 /// supported.
-pub fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+pub(crate) fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     const NAMES: &str = "Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
     let mut versions = Vec::new();
     for word in text.split([' ', ',']).filter(|word| !word.is_empty()) {
@@ -85,7 +85,7 @@ fn words(text: &str) -> Vec<String> {
 }
 
 /// Returns the bits of security that `@SECLEVEL` in a cipher list demands. Levels below 2 count as 2.
-pub fn least_strength(text: &str) -> usize {
+pub(crate) fn least_strength(text: &str) -> usize {
     match words(text).iter().rev().find_map(|word| word.strip_prefix("@SECLEVEL=")) {
         Some("3") => 128,
         Some("4") => 192,
@@ -96,7 +96,7 @@ pub fn least_strength(text: &str) -> usize {
 
 /// Parses `tls-ciphers`, a cipher list of OpenSSL: `!X` removes suites for good, `-X` until they are added again, and `+X` moves
 /// them to the end. Suites that this server does not have are ignored.
-pub fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
+pub(crate) fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
     let text = if text.is_empty() { "DEFAULT" } else { text };
     let mut chosen: Vec<usize> = Vec::new();
     let mut banned: Vec<usize> = Vec::new();
@@ -136,7 +136,7 @@ pub fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
 
 /// Parses `tls-ciphersuites`, the names of suites of TLS 1.3. Suites that this server does not have are ignored. If none is
 /// left, the error is the first name.
-pub fn ciphersuites(text: &str) -> Result<Vec<SupportedCipherSuite>, String> {
+pub(crate) fn ciphersuites(text: &str) -> Result<Vec<SupportedCipherSuite>, String> {
     let names = if text.is_empty() {
         "TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_128_GCM_SHA256"
     } else {

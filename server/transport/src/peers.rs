@@ -71,7 +71,7 @@ impl CertificateSummary {
 
 /// Verifies the certificates of the other side with the trusted certificates.
 #[derive(Debug)]
-pub struct PeerVerifier {
+pub(crate) struct PeerVerifier {
     /// `None` accepts every certificate whose private key the other side has.
     pub trusted: Option<Arc<Trusted>>,
     /// Whether a client must have a certificate.

@@ -4,7 +4,7 @@ use base64ct::{Base64, Encoding};
 use thiserror::Error;
 
 /// The data between a line `-----BEGIN label-----` and a line `-----END label-----`.
-pub struct Section {
+pub(crate) struct Section {
     pub label: String,
     /// The value of the header `DEK-Info`: how a key in the format before PKCS #8 is encrypted.
     pub encryption: Option<String>,
@@ -12,7 +12,7 @@ pub struct Section {
 }
 
 #[derive(Debug, Error)]
-pub enum PemError {
+pub(crate) enum PemError {
     #[error("the section {0} has no END line")]
     NoEnd(String),
     #[error("the section {0} is not valid Base64")]
@@ -22,7 +22,7 @@ pub enum PemError {
 }
 
 /// Returns the sections whose labels are wanted.
-pub fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Section>, PemError> {
+pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Section>, PemError> {
     let text = String::from_utf8_lossy(file);
     // Files that were joined can have several byte order marks.
     let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim_end());

@@ -19,7 +19,7 @@ enum Claim {
 
 /// One of the two extensions.
 #[derive(Debug)]
-pub struct Resources {
+pub(crate) struct Resources {
     /// By family. `None` if the extension is not in the canonical form, which matters only if the peer has it, too.
     claims: Option<BTreeMap<Vec<u8>, Claim>>,
     /// The families that are checked if this is the extension of the peer.
@@ -28,13 +28,13 @@ pub struct Resources {
 
 impl Resources {
     /// Requires: the value has the syntax `ADDRESS_BLOCKS`.
-    pub fn of_addresses(value: &Any<'_>) -> Resources {
+    pub(crate) fn of_addresses(value: &Any<'_>) -> Resources {
         let claims = address_claims(value);
         Resources { families: claims.iter().flat_map(BTreeMap::keys).cloned().collect(), claims }
     }
 
     /// Requires: the value has the syntax `AS_NUMBERS`. Its two fields are the families.
-    pub fn of_numbers(value: &Any<'_>) -> Resources {
+    pub(crate) fn of_numbers(value: &Any<'_>) -> Resources {
         let claim = |field: &Any<'_>| {
             Some((vec![field.tag().0 as u8], Claim::of(elements(field.data)?.first()?, number_range)?))
         };
@@ -43,7 +43,7 @@ impl Resources {
     }
 
     /// Whether each certificate of a chain claims only what its issuer has. The peer's is the first.
-    pub fn are_nested(chain: &[Option<&Resources>]) -> bool {
+    pub(crate) fn are_nested(chain: &[Option<&Resources>]) -> bool {
         let Some(Some(peer)) = chain.first() else { return true };
         chain.iter().flatten().all(|resources| resources.claims.is_some())
             && peer.families.iter().all(|family| is_family_nested(chain, family))

@@ -8,13 +8,13 @@ use std::sync::Arc;
 /// Creates and reads tickets. A ticket contains the whole session, encrypted with a key that only this server has, so that
 /// sessions need no memory here. New certificates come with a new key.
 #[derive(Debug)]
-pub struct Tickets {
+pub(crate) struct Tickets {
     ticketer: Arc<dyn ProducesTickets>,
     lifetime_seconds: u32,
 }
 
 impl Tickets {
-    pub fn new(lifetime_seconds: u64) -> Result<Tickets, rustls::Error> {
+    pub(crate) fn new(lifetime_seconds: u64) -> Result<Tickets, rustls::Error> {
         /// What OpenSSL takes for 0.
         const DEFAULT_SECONDS: u32 = 2 * 60 * 60;
         let lifetime_seconds = match lifetime_seconds {

@@ -131,7 +131,7 @@ impl Algorithm {
 }
 
 /// Returns an object identifier in the form `1.2.3`. The time for this grows with the square of its length.
-pub fn dotted(oid: &Oid<'_>) -> String {
+pub(crate) fn dotted(oid: &Oid<'_>) -> String {
     if oid.as_bytes().len() <= 64 { oid.to_id_string() } else { "(too long)".to_owned() }
 }
 
@@ -154,7 +154,7 @@ fn name_of(oid: &Oid<'_>) -> String {
 }
 
 /// A way to sign a handshake.
-pub struct Scheme {
+pub(crate) struct Scheme {
     pub name: SignatureScheme,
     algorithm: Algorithm,
     /// TLS 1.2 allows any curve.
@@ -162,11 +162,11 @@ pub struct Scheme {
 }
 
 /// The schemes `rsa_pss_pss_sha256`, `…384` and `…512`, for which rustls has no names.
-pub const RSA_PSS_PSS: [SignatureScheme; 3] =
+pub(crate) const RSA_PSS_PSS: [SignatureScheme; 3] =
     [SignatureScheme::Unknown(0x0809), SignatureScheme::Unknown(0x080a), SignatureScheme::Unknown(0x080b)];
 
 /// The schemes that are offered to peers, the preferred one first.
-pub const SCHEMES: [Scheme; 13] = {
+pub(crate) const SCHEMES: [Scheme; 13] = {
     use SignatureScheme as Name;
     const fn scheme(name: Name, algorithm: Algorithm, key: KeyType) -> Scheme {
         Scheme { name, algorithm, key }
@@ -192,15 +192,15 @@ pub const SCHEMES: [Scheme; 13] = {
 };
 
 impl Scheme {
-    pub fn named(name: SignatureScheme) -> Option<&'static Scheme> {
+    pub(crate) fn named(name: SignatureScheme) -> Option<&'static Scheme> {
         SCHEMES.iter().find(|scheme| scheme.name == name)
     }
 
-    pub fn is_allowed_in_tls13(&self, key: &PublicKey) -> bool {
+    pub(crate) fn is_allowed_in_tls13(&self, key: &PublicKey) -> bool {
         self.key == key.kind && !matches!(self.algorithm, Algorithm::RsaPkcs1(_))
     }
 
-    pub fn verifies(&self, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
         key.verifies(self.algorithm, message, signature)
     }
 }

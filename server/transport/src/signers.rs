@@ -13,7 +13,7 @@ use sha2::Sha256;
 use std::sync::Arc;
 
 /// Returns `None` if the key is damaged, or of a type that is not supported.
-pub fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
+pub(crate) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
     any_supported_type(der).ok().or_else(|| Some(Arc::new(SharedKey(Arc::new(Key::parse(der)?)))))
 }
 

@@ -8,7 +8,7 @@ use x509_parser::prelude::{GeneralName, GeneralSubtree, NameConstraints, X509Nam
 /// The name of a subject or issuer. As in OpenSSL, names that differ in case, in white space or in the encoding of their
 /// strings are equal.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DistinguishedName(Vec<Vec<Attribute>>);
+pub(crate) struct DistinguishedName(Vec<Vec<Attribute>>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Attribute {
@@ -18,7 +18,7 @@ struct Attribute {
 }
 
 impl DistinguishedName {
-    pub fn of(name: &X509Name<'_>) -> DistinguishedName {
+    pub(crate) fn of(name: &X509Name<'_>) -> DistinguishedName {
         let canonical =
             |text: String| text.to_ascii_lowercase().split_ascii_whitespace().collect::<Vec<_>>().join(" ");
         let mut parts = Vec::new();
@@ -36,13 +36,13 @@ impl DistinguishedName {
         DistinguishedName(parts)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 /// Decodes any of the string types of ASN.1.
-pub fn text_of(value: &Any<'_>) -> Option<String> {
+pub(crate) fn text_of(value: &Any<'_>) -> Option<String> {
     let of_width = |width: usize| {
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
         value.data.chunks(width).map(|bytes| char::from_u32(number(bytes))).collect()
@@ -60,7 +60,7 @@ pub fn text_of(value: &Any<'_>) -> Option<String> {
 
 /// A name of the owner of a certificate, or a constraint for such names.
 #[derive(Clone, Debug)]
-pub enum Name {
+pub(crate) enum Name {
     Email(String),
     Host(String),
     Directory(DistinguishedName),
@@ -80,7 +80,7 @@ pub enum Name {
 const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
 
 impl Name {
-    pub fn of(name: &GeneralName<'_>) -> Name {
+    pub(crate) fn of(name: &GeneralName<'_>) -> Name {
         match name {
             GeneralName::RFC822Name(email) => Name::Email((*email).to_owned()),
             GeneralName::DNSName(host) => Name::Host((*host).to_owned()),
@@ -164,7 +164,7 @@ fn is_at(host: &str, base: &str) -> bool {
 }
 
 /// Whether a common name counts as a host name: it must have several labels.
-pub fn is_host_name(name: &str) -> bool {
+pub(crate) fn is_host_name(name: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty()
             && label.trim_matches('-') == label
@@ -175,7 +175,7 @@ pub fn is_host_name(name: &str) -> bool {
 
 /// The names that the certificates below an authority may have.
 #[derive(Default, Debug)]
-pub struct Constraints {
+pub(crate) struct Constraints {
     permitted: Vec<Name>,
     excluded: Vec<Name>,
     /// The constraints with a minimum or a maximum. As in OpenSSL, they allow no name of their kind.
@@ -184,7 +184,7 @@ pub struct Constraints {
 
 impl Constraints {
     /// `value` is the same extension, with the fields that `x509-parser` skips.
-    pub fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> Constraints {
+    pub(crate) fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> Constraints {
         let names = |trees: &Option<Vec<GeneralSubtree<'_>>>| {
             trees.iter().flatten().map(|tree| Name::of(&tree.base)).collect()
         };
@@ -207,7 +207,7 @@ impl Constraints {
         }
     }
 
-    pub fn allow(&self, name: &Name) -> bool {
+    pub(crate) fn allow(&self, name: &Name) -> bool {
         let results = |constraints: &[Name]| -> Option<Vec<bool>> {
             constraints
                 .iter()

@@ -5,7 +5,7 @@ use Syntax::*;
 use x509_parser::asn1_rs::{Any, Class, FromBer, Tag};
 
 /// A type of ASN.1. The depth of a check is that of the type, whatever the input is.
-pub enum Syntax {
+pub(crate) enum Syntax {
     Anything,
     /// Any content, with one of these universal tags.
     Tagged(&'static [u32]),
@@ -41,22 +41,22 @@ const NAME: Syntax = Choice(&[
     Implicit(7, &OctetString),
     Implicit(8, &Oid),
 ]);
-pub const NAMES: Syntax = SequenceOf(&NAME);
+pub(crate) const NAMES: Syntax = SequenceOf(&NAME);
 
-pub const AUTHORITY_KEY_ID: Syntax = Sequence(&[
+pub(crate) const AUTHORITY_KEY_ID: Syntax = Sequence(&[
     Optional(&Implicit(0, &OctetString)),
     Optional(&Implicit(1, &NAMES)),
     Optional(&Implicit(2, &Integer)),
 ]);
-pub const BASIC_CONSTRAINTS: Syntax = Sequence(&[Optional(&Boolean), Optional(&Integer)]);
-pub const PURPOSES: Syntax = SequenceOf(&Oid);
+pub(crate) const BASIC_CONSTRAINTS: Syntax = Sequence(&[Optional(&Boolean), Optional(&Integer)]);
+pub(crate) const PURPOSES: Syntax = SequenceOf(&Oid);
 
 const SUBTREES: Syntax =
     SequenceOf(&Sequence(&[NAME, Optional(&Implicit(0, &Integer)), Optional(&Implicit(1, &Integer))]));
-pub const NAME_CONSTRAINTS: Syntax =
+pub(crate) const NAME_CONSTRAINTS: Syntax =
     Sequence(&[Optional(&Implicit(0, &SUBTREES)), Optional(&Implicit(1, &SUBTREES))]);
 
-pub const DISTRIBUTION_POINTS: Syntax = SequenceOf(&Sequence(&[
+pub(crate) const DISTRIBUTION_POINTS: Syntax = SequenceOf(&Sequence(&[
     Optional(&Explicit(0, &Choice(&[Implicit(0, &NAMES), Implicit(1, &NAME_PART)]))),
     Optional(&Implicit(1, &BitString)),
     Optional(&Implicit(2, &NAMES)),
@@ -64,15 +64,15 @@ pub const DISTRIBUTION_POINTS: Syntax = SequenceOf(&Sequence(&[
 
 const ADDRESSES: Syntax =
     Choice(&[Null, SequenceOf(&Choice(&[BitString, Sequence(&[BitString, BitString])]))]);
-pub const ADDRESS_BLOCKS: Syntax = SequenceOf(&Sequence(&[OctetString, ADDRESSES]));
+pub(crate) const ADDRESS_BLOCKS: Syntax = SequenceOf(&Sequence(&[OctetString, ADDRESSES]));
 
 const NUMBERS: Syntax = Choice(&[Null, SequenceOf(&Choice(&[Integer, Sequence(&[Integer, Integer])]))]);
-pub const AS_NUMBERS: Syntax =
+pub(crate) const AS_NUMBERS: Syntax =
     Sequence(&[Optional(&Explicit(0, &NUMBERS)), Optional(&Explicit(1, &NUMBERS))]);
 
 impl Syntax {
     /// Returns the value with which the bytes begin, if it has this syntax.
-    pub fn parse<'a>(&self, bytes: &'a [u8]) -> Option<Any<'a>> {
+    pub(crate) fn parse<'a>(&self, bytes: &'a [u8]) -> Option<Any<'a>> {
         Any::from_ber(bytes).ok().map(|(_, value)| value).filter(|value| self.allows(value))
     }
 
@@ -135,7 +135,7 @@ fn are_fields(values: &[Any<'_>], fields: &[Syntax]) -> bool {
 }
 
 /// Splits the content of a sequence or a set.
-pub fn elements(mut bytes: &[u8]) -> Option<Vec<Any<'_>>> {
+pub(crate) fn elements(mut bytes: &[u8]) -> Option<Vec<Any<'_>>> {
     let mut elements = Vec::new();
     while !bytes.is_empty() {
         let (rest, element) = Any::from_ber(bytes).ok()?;

@@ -39,7 +39,7 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// What all connections share.
-pub struct Shared {
+pub(crate) struct Shared {
     pub server: Arc<Server>,
     pub router: Router,
     pub peers: Mutex<Peers<AbortHandle>>,
@@ -65,7 +65,7 @@ struct Connection<'a> {
 }
 
 /// Serves a connection until it ends.
-pub async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: SocketAddr) -> io::Result<()> {
+pub(crate) async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: SocketAddr) -> io::Result<()> {
     let local = stream.local_addr()?;
     let connection =
         |protection| Connection { shared, id, peer, local, protection, deadline: Deadline::default() };

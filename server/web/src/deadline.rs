@@ -6,16 +6,16 @@ use tokio::sync::Notify;
 /// A deadline that can be postponed. hyper limits only the time for reading the headers, so a client that does not read
 /// its response could keep the connection forever.
 #[derive(Default)]
-pub struct Deadline(Notify);
+pub(crate) struct Deadline(Notify);
 
 impl Deadline {
     /// Starts the time again.
-    pub fn renew(&self) {
+    pub(crate) fn renew(&self) {
         self.0.notify_one();
     }
 
     /// Returns when `limit` has passed without a renewal.
-    pub async fn expired(&self, limit: Duration) {
+    pub(crate) async fn expired(&self, limit: Duration) {
         while tokio::time::timeout(limit, self.0.notified()).await.is_ok() {}
     }
 }

@@ -8,13 +8,13 @@ use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue, VARY};
 use std::io::{self, Write};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     Plain,
     Gzip,
 }
 
 impl Encoding {
-    pub fn accepted_by(request: &Request) -> Encoding {
+    pub(crate) fn accepted_by(request: &Request) -> Encoding {
         let headers = request.headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
         Encoding::choose(&headers.collect::<Vec<_>>().join(","))
     }
@@ -32,7 +32,7 @@ impl Encoding {
     }
 
     /// Creates a response with the status 200.
-    pub fn respond(self, content_type: &'static str, body: Vec<u8>) -> Response {
+    pub(crate) fn respond(self, content_type: &'static str, body: Vec<u8>) -> Response {
         let compressed = (self == Encoding::Gzip).then(|| compress(&body).ok()).flatten();
         let is_compressed = compressed.is_some();
         let mut response = respond(StatusCode::OK, content_type, compressed.unwrap_or(body));

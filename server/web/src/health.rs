@@ -71,7 +71,7 @@ impl From<Refusal> for Obstacle {
 }
 
 /// Answers `/healthz`. It fails only if a restart could help, or if Redis would have exited.
-pub fn healthz(server: &Server) -> Response {
+pub(crate) fn healthz(server: &Server) -> Response {
     // SCRIPT KILL can end a slow script, and a restart would lose what is being saved.
     let is_excused = server.data.busy().is_any()
         || server.data.loading().get() != Loading::No
@@ -81,7 +81,7 @@ pub fn healthz(server: &Server) -> Response {
 }
 
 /// Answers `/readyz`. With `?exclude=cluster`, the state of the cluster does not count.
-pub fn readyz(server: &Server, request: &Request) -> Response {
+pub(crate) fn readyz(server: &Server, request: &Request) -> Response {
     match request.uri.query() {
         None | Some("") => {
             verdict(check_node(server).and_then(|()| check_cluster(server.cluster.as_deref())))
@@ -93,12 +93,12 @@ pub fn readyz(server: &Server, request: &Request) -> Response {
 
 /// Answers `/primary`. A balancer closes all connections when it fails. So what only delays a master that keeps its role does
 /// not count: CLIENT PAUSE, a backup, a slow script. Nor does a full memory, which clients must be able to free.
-pub fn primary(server: &Server) -> Response {
+pub(crate) fn primary(server: &Server) -> Response {
     verdict(check_primary(server).map(|()| server.replication.note_balancer()))
 }
 
 /// Answers `/replica`: the node is a replica, and ready.
-pub fn replica(server: &Server) -> Response {
+pub(crate) fn replica(server: &Server) -> Response {
     if !server.replication.is_replica() {
         return verdict(Err(Obstacle::NoReplica));
     }

@@ -7,7 +7,7 @@ use hyper::http::uri::Authority;
 
 /// Why a request does not name one host.
 #[derive(Debug, thiserror::Error)]
-pub enum BadHost {
+pub(crate) enum BadHost {
     #[error("A request of HTTP/1.1 needs the header Host.")]
     Missing,
     #[error("The request has more than one header Host.")]
@@ -18,7 +18,7 @@ pub enum BadHost {
 
 /// Checks the header Host (RFC 9112, 3.2). It may be empty, and HTTP/1.0 may omit it, as the probes of HAProxy do. If the
 /// request line has a whole URL, its host replaces the header.
-pub fn normalize(head: &mut Parts) -> Result<(), BadHost> {
+pub(crate) fn normalize(head: &mut Parts) -> Result<(), BadHost> {
     let is_valid = |host: &HeaderValue| host.is_empty() || host.to_str().ok().and_then(host_name).is_some();
     match head.headers.get_all(HOST).iter().collect::<Vec<_>>()[..] {
         [] if head.version != Version::HTTP_10 => return Err(BadHost::Missing),
@@ -34,14 +34,14 @@ pub fn normalize(head: &mut Parts) -> Result<(), BadHost> {
 }
 
 /// Returns the host of `HOST[:PORT]` in lower case, without brackets and without a final dot.
-pub fn host_name(authority: &str) -> Option<String> {
+pub(crate) fn host_name(authority: &str) -> Option<String> {
     let authority = authority.parse::<Authority>().ok().filter(|_| !authority.contains('@'))?;
     let name = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
     (!name.is_empty()).then(|| name.to_ascii_lowercase())
 }
 
 /// Whether `http-dashboard-hosts` contains a name. `*.example.com` stands for all names below `example.com`.
-pub fn is_listed(name: &str, listed: &[String]) -> bool {
+pub(crate) fn is_listed(name: &str, listed: &[String]) -> bool {
     listed.iter().any(|entry| entry.strip_prefix('*').map_or(name == entry, |suffix| name.ends_with(suffix)))
 }
 

@@ -18,7 +18,7 @@ const BURST_MS: i64 = 500;
 const WAIT_MAX_MS: i64 = 1000;
 
 /// The open connections. `H` is a handle that can close one.
-pub struct Peers<H> {
+pub(crate) struct Peers<H> {
     connections: HashMap<u64, Connection<H>>,
     /// For each address with recent requests, the time at which they all have had their interval.
     busy_until_ms: HashMap<IpAddr, i64>,
@@ -32,12 +32,12 @@ struct Connection<H> {
 }
 
 impl<H> Peers<H> {
-    pub fn new() -> Peers<H> {
+    pub(crate) fn new() -> Peers<H> {
         Peers { connections: HashMap::new(), busy_until_ms: HashMap::new() }
     }
 
     /// Adds a connection. Returns the one that must be closed to make room, if any.
-    pub fn open(&mut self, id: u64, address: IpAddr, handle: H, now_ms: i64) -> Option<H> {
+    pub(crate) fn open(&mut self, id: u64, address: IpAddr, handle: H, now_ms: i64) -> Option<H> {
         let evicted = if self.connections.len() >= CONNECTIONS_MAX { self.evict() } else { None };
         self.connections.insert(id, Connection { network: network(address), active_ms: now_ms, handle });
         self.busy_until_ms.retain(|_, until_ms| *until_ms > now_ms);
@@ -45,7 +45,7 @@ impl<H> Peers<H> {
     }
 
     /// Removes the connection that is needed least.
-    pub fn evict(&mut self) -> Option<H> {
+    pub(crate) fn evict(&mut self) -> Option<H> {
         let mut counts = HashMap::<IpAddr, usize>::new();
         self.connections.values().for_each(|open| *counts.entry(open.network).or_default() += 1);
         let ranks =
@@ -54,16 +54,16 @@ impl<H> Peers<H> {
         self.close(id)
     }
 
-    pub fn close(&mut self, id: u64) -> Option<H> {
+    pub(crate) fn close(&mut self, id: u64) -> Option<H> {
         self.connections.remove(&id).map(|open| open.handle)
     }
 
-    pub fn close_all(&mut self) -> Vec<H> {
+    pub(crate) fn close_all(&mut self) -> Vec<H> {
         self.connections.drain().map(|(_, open)| open.handle).collect()
     }
 
     /// Counts a request. Returns how long it must wait, or `None` if it must be refused.
-    pub fn request(&mut self, id: u64, now_ms: i64) -> Option<Duration> {
+    pub(crate) fn request(&mut self, id: u64, now_ms: i64) -> Option<Duration> {
         let connection = self.connections.get_mut(&id)?;
         connection.active_ms = now_ms;
         let until_ms = self.busy_until_ms.entry(connection.network).or_default();

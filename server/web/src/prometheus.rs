@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};
 
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Clients can create users, databases, replicas and monitored masters. Of each list, only this many have metrics.
 const ELEMENTS_MAX: usize = 500;
@@ -16,7 +16,7 @@ const ELEMENTS_MAX: usize = 500;
 const LABEL_BYTES_MAX: usize = 256;
 
 /// Returns the metrics of a group of figures.
-pub fn text_of(figures: &impl Group) -> String {
+pub(crate) fn text_of(figures: &impl Group) -> String {
     let mut metrics = Metrics::default();
     figures.show(&mut metrics);
     let help = "Users, databases, replicas or masters that have no metrics, because there are too many.";

@@ -9,18 +9,18 @@ use node::Server;
 use std::sync::Arc;
 
 /// The handlers, with their state.
-pub struct Router {
+pub(crate) struct Router {
     server: Arc<Server>,
     dashboard: Arc<Dashboard>,
 }
 
 impl Router {
     /// Requires: the caller runs in the runtime of the `http` thread.
-    pub fn new(server: Arc<Server>) -> Router {
+    pub(crate) fn new(server: Arc<Server>) -> Router {
         Router { dashboard: Dashboard::start(server.clone()), server }
     }
 
-    pub async fn answer(&self, request: Request) -> Response {
+    pub(crate) async fn answer(&self, request: Request) -> Response {
         let server = &self.server;
         match request.path() {
             path if is_probe(path) && !request.only_reads() => wrong_method(),
@@ -38,7 +38,7 @@ impl Router {
 }
 
 /// Whether a path is that of a health probe. Probes need neither TLS nor a certificate, and never wait for their turn.
-pub fn is_probe(path: &str) -> bool {
+pub(crate) fn is_probe(path: &str) -> bool {
     matches!(path, "/healthz" | "/readyz" | "/primary" | "/replica")
 }
 

@@ -1,7 +1,7 @@
 //! The order of all writes. Replicas and the AOF read this one log, each at its own offset.
 //!
 //! `tests/models` tests these files with loom.
-#![warn(unreachable_pub, clippy::print_stdout, clippy::print_stderr)]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod lanes;
 mod log;

@@ -12,7 +12,7 @@
 
 // The library of this crate contains the server, whose allocator would replace the one that counts here.
 #[path = "../src/values.rs"]
-mod values;
+pub mod values;
 
 use balas_tests::mutate::{Mutator, corpus, corpus_folder, with_footer};
 use balas_tests::server::{Kind, Server};

@@ -49,7 +49,7 @@ impl Contents {
 }
 
 /// Succeeds if each replica has received everything from its master, and has the same keys and values.
-pub fn compare_replicas(run: &Run) -> io::Result<()> {
+pub(crate) fn compare_replicas(run: &Run) -> io::Result<()> {
     let servers = &run.servers;
     let infos: Vec<Info> =
         servers.all().map(|node| servers.info(node, "replication")).collect::<Result<_, _>>()?;
@@ -76,7 +76,7 @@ pub fn compare_replicas(run: &Run) -> io::Result<()> {
 }
 
 /// Checks the logs, and that files and resources are as they should be. `at_start` has the resources of each server.
-pub fn check(run: &Run, at_start: &[Resources]) {
+pub(crate) fn check(run: &Run, at_start: &[Resources]) {
     check_logs(run);
     for node in run.servers.all() {
         wait_for(&format!("server {node} keeps resources"), || {
@@ -128,7 +128,7 @@ fn expect_zeros(info: &Info, fields: &[&str]) -> io::Result<()> {
 
 /// What a server without clients uses.
 #[derive(Debug)]
-pub struct Resources {
+pub(crate) struct Resources {
     /// Sockets and files, except the AOF and the connections that the server shows.
     open_files: i64,
     /// Without the replication backlog.
@@ -137,7 +137,7 @@ pub struct Resources {
 
 impl Resources {
     /// Fails if the server still knows a client.
-    pub fn read(run: &Run, node: usize) -> io::Result<Resources> {
+    pub(crate) fn read(run: &Run, node: usize) -> io::Result<Resources> {
         let mut client = run.servers.connect(node)?;
         let connections = count_connections(run, &mut client)?;
         let info = Info::from(call(&mut client, &["INFO", "clients", "memory", "persistence", "stats"])?);

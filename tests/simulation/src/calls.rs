@@ -32,8 +32,8 @@ mod time;
 mod threads;
 mod process;
 
-pub use process::end_process;
-pub use threads::start_in;
+pub(crate) use process::end_process;
+pub(crate) use threads::start_in;
 
 use crate::kernel::{self, CLIENTS, FIRST_FD, Kernel, ProcessId, call, current, wait};
 use libc::c_int;

@@ -14,9 +14,9 @@ mod registers;
 mod transactions;
 mod values;
 
-pub use new_keys::TAGS;
-pub use promotion::check_promotion;
-pub use values::end_expiry;
+pub(crate) use new_keys::TAGS;
+pub(crate) use promotion::check_promotion;
+pub(crate) use values::end_expiry;
 
 use crate::plan::{Kind, Promise, Work};
 use crate::run::{Actor, Run};
@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// What the clients have seen.
 #[derive(Default)]
-pub struct Clients {
+pub(crate) struct Clients {
     queues: queues::Queues,
     pub cluster_lists: cluster_lists::Lists,
     registers: registers::Registers,
@@ -36,7 +36,7 @@ pub struct Clients {
 
 impl Clients {
     /// Runs a client until the time is over.
-    pub fn run(&self, work: Work, mut actor: Actor) {
+    pub(crate) fn run(&self, work: Work, mut actor: Actor) {
         let actor = &mut actor;
         while actor.next_step() {
             actor.connections += 1;
@@ -69,7 +69,7 @@ impl Clients {
     /// Compares what the clients have seen with each other, and with the servers. Closes their last connections.
     ///
     /// Requires: the servers are at rest.
-    pub fn check(self, run: &Run) {
+    pub(crate) fn check(self, run: &Run) {
         match run.plan.kind {
             Kind::Group => self.queues.check(run),
             Kind::Cluster => self.cluster_lists.check(run),

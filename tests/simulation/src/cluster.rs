@@ -16,7 +16,7 @@ use std::time::Duration;
 const SLOTS: usize = 16384;
 
 /// Forms a cluster, runs the plan, and waits until all servers agree.
-pub fn run(run: &Run) -> Clients {
+pub(crate) fn run(run: &Run) -> Clients {
     form(run);
     let administrator = Administrator::default();
     let end = report::elapsed() + Duration::from_millis(run.plan.duration_ms);
@@ -105,7 +105,7 @@ fn allowed_overlap(run: &Run) -> Duration {
 }
 
 /// Makes a cluster of new servers.
-pub fn form(run: &Run) {
+pub(crate) fn form(run: &Run) {
     let servers = &run.servers;
     let mut ids = Vec::new();
     for node in servers.all() {
@@ -136,7 +136,7 @@ pub fn form(run: &Run) {
 }
 
 /// Succeeds if the cluster is up for all servers, and they agree who serves which slots.
-pub fn compare_views(servers: &Servers) -> io::Result<()> {
+pub(crate) fn compare_views(servers: &Servers) -> io::Result<()> {
     let mut views = Views::default();
     for node in servers.all() {
         let mut client = servers.connect(node)?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How often a client tries another server before it gives up.
 const ATTEMPTS: usize = 8;
 
-pub struct ClusterClient<'a> {
+pub(crate) struct ClusterClient<'a> {
     servers: &'a Servers,
     rng: Rng,
     connections: BTreeMap<usize, Client>,
@@ -24,7 +24,7 @@ pub struct ClusterClient<'a> {
 }
 
 /// The last attempt to run commands.
-pub struct Answer {
+pub(crate) struct Answer {
     /// One for each command. Commands whose reply is an error have not run.
     pub replies: Vec<Value>,
     pub node: usize,
@@ -39,17 +39,17 @@ enum Redirect {
 }
 
 impl ClusterClient<'_> {
-    pub fn new(servers: &Servers, rng: Rng) -> ClusterClient<'_> {
+    pub(crate) fn new(servers: &Servers, rng: Rng) -> ClusterClient<'_> {
         ClusterClient { servers, rng, connections: BTreeMap::new(), owners: BTreeMap::new(), timeout: None }
     }
 
     /// Runs a command with one key.
-    pub fn call(&mut self, key: &str, words: &[&str]) -> io::Result<Value> {
+    pub(crate) fn call(&mut self, key: &str, words: &[&str]) -> io::Result<Value> {
         Ok(self.run(key, &[words])?.replies.remove(0))
     }
 
     /// Runs a command with one key, or a transaction. Follows MOVED and ASK. After an error, the commands may have run.
-    pub fn run(&mut self, key: &str, commands: &[&[&str]]) -> io::Result<Answer> {
+    pub(crate) fn run(&mut self, key: &str, commands: &[&[&str]]) -> io::Result<Answer> {
         // Another server may know of a new master first.
         if self.rng.u32(0..4) == 0 {
             self.owners.remove(key);

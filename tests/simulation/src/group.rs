@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Runs the plan, and waits until all servers are equal.
-pub fn run(run: &Run) -> Clients {
+pub(crate) fn run(run: &Run) -> Clients {
     for node in run.servers.all().skip(1) {
         follow(run, node, if run.plan.is_chain { node - 1 } else { 0 });
     }

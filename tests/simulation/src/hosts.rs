@@ -1,14 +1,14 @@
 //! The machines on which servers run: simulated ones, or network namespaces with real processes.
 
-pub mod namespace;
-pub mod simulated;
+pub(crate) mod namespace;
+pub(crate) mod simulated;
 
 use crate::kernel::{Defect, Filter, ProcessState};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 /// A machine with one server.
-pub trait Host: Send + Sync {
+pub(crate) trait Host: Send + Sync {
     /// Starts the server in a new process.
     fn start(&self, args: &[String]);
 
@@ -42,6 +42,6 @@ pub trait Host: Send + Sync {
 }
 
 /// The address of the host with this number.
-pub fn ip(node: usize) -> Ipv4Addr {
+pub(crate) fn ip(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, 10 + node as u8)
 }

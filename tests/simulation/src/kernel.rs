@@ -9,8 +9,8 @@ mod poll;
 mod sockets;
 mod threads;
 
-pub use sockets::Address;
-pub use threads::{
+pub(crate) use sockets::Address;
+pub(crate) use threads::{
     NewThread, ThreadId, Wait, add_thread, begin, call, current, exit_thread, freeze_thread, now, wait,
     yield_now,
 };
@@ -25,20 +25,20 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::net::Ipv4Addr;
 use threads::Thread;
 
-pub type ProcessId = usize;
-pub type ObjectId = usize;
+pub(crate) type ProcessId = usize;
+pub(crate) type ObjectId = usize;
 type Result<T> = std::result::Result<T, Errno>;
 
 /// The process of the simulated clients.
-pub const CLIENTS: ProcessId = 0;
+pub(crate) const CLIENTS: ProcessId = 0;
 /// File descriptors below this number belong to the real kernel.
-pub const FIRST_FD: i32 = 10_000;
-pub const MS: u64 = 1_000_000;
-pub const SECOND: u64 = 1000 * MS;
+pub(crate) const FIRST_FD: i32 = 10_000;
+pub(crate) const MS: u64 = 1_000_000;
+pub(crate) const SECOND: u64 = 1000 * MS;
 
 /// What differs between seeds, besides the faults.
 #[derive(Clone, Copy, Debug)]
-pub struct Tuning {
+pub(crate) struct Tuning {
     /// One in this many calls interrupts its thread.
     pub calls_per_interruption: u32,
     /// Now and then, a thread gets no processor for up to this time.
@@ -55,7 +55,7 @@ pub struct Tuning {
 
 /// What a firewall does with packets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Filter {
+pub(crate) enum Filter {
     Drop,
     /// The sender gets a TCP reset.
     Reject,
@@ -63,7 +63,7 @@ pub enum Filter {
 
 /// Which system calls fail or hang.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Defect {
+pub(crate) enum Defect {
     /// Writes to files store a part of their bytes, or fail.
     FullDisk,
     /// `fsync` fails. Later ones succeed, but do not store what this one has lost, as in Linux.
@@ -74,7 +74,7 @@ pub enum Defect {
     NoDescriptors,
 }
 
-pub struct Process {
+pub(crate) struct Process {
     pub ip: Ipv4Addr,
     pub state: ProcessState,
     /// How far its wall clock is wrong.
@@ -91,13 +91,13 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn open_files(&self) -> usize {
+    pub(crate) fn open_files(&self) -> usize {
         self.fds.iter().flatten().collect::<BTreeSet<_>>().len() + self.files.len()
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProcessState {
+pub(crate) enum ProcessState {
     Running,
     Exited(i32),
     Killed,
@@ -139,7 +139,7 @@ enum Event {
     Look,
 }
 
-pub struct Kernel {
+pub(crate) struct Kernel {
     pub now_ns: u64,
     pub rng: fastrand::Rng,
     pub tuning: Tuning,
@@ -165,7 +165,7 @@ pub struct Kernel {
 }
 
 impl Kernel {
-    pub fn new(seed: u64, tuning: Tuning) -> Kernel {
+    pub(crate) fn new(seed: u64, tuning: Tuning) -> Kernel {
         Kernel {
             now_ns: 0,
             rng: fastrand::Rng::with_seed(seed),
@@ -186,7 +186,7 @@ impl Kernel {
         }
     }
 
-    pub fn add_process(&mut self, ip: Ipv4Addr) -> ProcessId {
+    pub(crate) fn add_process(&mut self, ip: Ipv4Addr) -> ProcessId {
         self.processes.push(Process {
             ip,
             state: ProcessState::Running,
@@ -201,7 +201,7 @@ impl Kernel {
     }
 
     /// Ends a process: its threads never run again, and its sockets are closed.
-    pub fn end_process(&mut self, process: ProcessId, state: ProcessState) {
+    pub(crate) fn end_process(&mut self, process: ProcessId, state: ProcessState) {
         self.processes[process].state = state;
         self.alive.retain(|&thread| self.threads[thread].process != process);
         for fd in 0..self.processes[process].fds.len() {
@@ -210,28 +210,28 @@ impl Kernel {
     }
 
     /// Stops a process for some time, as SIGSTOP and SIGCONT do.
-    pub fn pause_process(&mut self, process: ProcessId, duration_ns: u64) {
+    pub(crate) fn pause_process(&mut self, process: ProcessId, duration_ns: u64) {
         let until = self.now_ns + duration_ns;
         self.processes[process].stopped_until_ns = until;
         self.schedule(until, Event::Look);
     }
 
     /// The newest process of a host.
-    pub fn process_of(&self, ip: Ipv4Addr) -> Option<ProcessId> {
+    pub(crate) fn process_of(&self, ip: Ipv4Addr) -> Option<ProcessId> {
         self.processes.iter().rposition(|process| process.ip == ip)
     }
 
-    pub fn add_defect(&mut self, process: ProcessId, defect: Defect, duration_ns: u64) {
+    pub(crate) fn add_defect(&mut self, process: ProcessId, defect: Defect, duration_ns: u64) {
         self.processes[process].defects.insert(defect, self.now_ns + duration_ns);
     }
 
     /// Returns the first time from now on at which the process does not have a defect.
-    pub fn end_of_defect(&self, process: ProcessId, defect: Defect) -> u64 {
+    pub(crate) fn end_of_defect(&self, process: ProcessId, defect: Defect) -> u64 {
         self.processes[process].defects.get(&defect).map_or(self.now_ns, |&end| end.max(self.now_ns))
     }
 
     /// Returns the error of a defect if the process has it now.
-    pub fn check_defect(&self, process: ProcessId, defect: Defect) -> Result<()> {
+    pub(crate) fn check_defect(&self, process: ProcessId, defect: Defect) -> Result<()> {
         if self.end_of_defect(process, defect) == self.now_ns {
             return Ok(());
         }
@@ -242,12 +242,12 @@ impl Kernel {
         })
     }
 
-    pub fn add_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
+    pub(crate) fn add_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
         self.filters.push((from, to, filter));
     }
 
     /// Removes a rule of a firewall. Lost packets are sent again.
-    pub fn remove_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
+    pub(crate) fn remove_filter(&mut self, from: Ipv4Addr, to: Ipv4Addr, filter: Filter) {
         let rule = self.filters.iter().position(|&rule| rule == (from, to, filter));
         self.filters.remove(rule.expect("it was added"));
         let expects =
@@ -315,13 +315,13 @@ impl Kernel {
         Ok(self.objects.get_mut(&id).expect("a file descriptor refers to it"))
     }
 
-    pub fn duplicate(&mut self, process: ProcessId, fd: i32) -> Result<i32> {
+    pub(crate) fn duplicate(&mut self, process: ProcessId, fd: i32) -> Result<i32> {
         let id = self.id(process, fd)?;
         self.check_defect(process, Defect::NoDescriptors)?;
         Ok(self.open(id))
     }
 
-    pub fn close(&mut self, process: ProcessId, fd: i32) -> Result<()> {
+    pub(crate) fn close(&mut self, process: ProcessId, fd: i32) -> Result<()> {
         let id = self.id(process, fd)?;
         self.processes[process].fds[(fd - FIRST_FD) as usize] = None;
         let entry = self.objects.get_mut(&id).expect("a file descriptor refers to it");
@@ -350,16 +350,22 @@ impl Kernel {
         Ok(())
     }
 
-    pub fn is_nonblocking(&mut self, process: ProcessId, fd: i32) -> Result<bool> {
+    pub(crate) fn is_nonblocking(&mut self, process: ProcessId, fd: i32) -> Result<bool> {
         Ok(self.entry(process, fd)?.nonblocking)
     }
 
-    pub fn set_nonblocking(&mut self, process: ProcessId, fd: i32, yes: bool) -> Result<()> {
+    pub(crate) fn set_nonblocking(&mut self, process: ProcessId, fd: i32, yes: bool) -> Result<()> {
         self.entry(process, fd)?.nonblocking = yes;
         Ok(())
     }
 
-    pub fn set_timeout(&mut self, process: ProcessId, fd: i32, receive: bool, timeout_ns: u64) -> Result<()> {
+    pub(crate) fn set_timeout(
+        &mut self,
+        process: ProcessId,
+        fd: i32,
+        receive: bool,
+        timeout_ns: u64,
+    ) -> Result<()> {
         let entry = self.entry(process, fd)?;
         let timeout = if receive { &mut entry.receive_timeout_ns } else { &mut entry.send_timeout_ns };
         *timeout = (timeout_ns > 0).then_some(timeout_ns);
@@ -367,7 +373,7 @@ impl Kernel {
     }
 
     /// When a blocking call on this file descriptor has to give up.
-    pub fn deadline(&mut self, process: ProcessId, fd: i32, receive: bool) -> Result<Option<u64>> {
+    pub(crate) fn deadline(&mut self, process: ProcessId, fd: i32, receive: bool) -> Result<Option<u64>> {
         let now = self.now_ns;
         let entry = self.entry(process, fd)?;
         let timeout = if receive { entry.receive_timeout_ns } else { entry.send_timeout_ns };

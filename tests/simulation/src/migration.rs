@@ -7,7 +7,7 @@ use crate::servers::{Servers, fail};
 use std::io;
 
 /// Moves the slot of a key to the shard of a server. All servers are told, and only its owner must obey.
-pub fn start(servers: &Servers, key: &str, to: usize) {
+pub(crate) fn start(servers: &Servers, key: &str, to: usize) {
     let (Ok(slot), Ok(target)) = (slot_of(servers, to, key), master_of(servers, to)) else { return };
     let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &slot, &slot, "NODE", &target[0]];
     std::thread::scope(|scope| {
@@ -18,7 +18,7 @@ pub fn start(servers: &Servers, key: &str, to: usize) {
 }
 
 /// Succeeds if no migration runs, and no server has keys in the slots of another shard.
-pub fn check_ended(Run { servers, plan, .. }: &Run) -> io::Result<()> {
+pub(crate) fn check_ended(Run { servers, plan, .. }: &Run) -> io::Result<()> {
     if !TAGS.iter().any(|tag| plan.migrates(tag)) {
         return Ok(());
     }

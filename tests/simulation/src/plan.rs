@@ -2,10 +2,10 @@
 
 mod faults;
 mod restarts;
-pub mod synchronous;
+pub(crate) mod synchronous;
 
-pub use faults::{Cause, Fault};
-pub use restarts::{Address, Lost, partner};
+pub(crate) use faults::{Cause, Fault};
+pub(crate) use restarts::{Address, Lost, partner};
 
 use crate::kernel::{Defect, Filter, MS, Tuning};
 use fastrand::Rng;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// What a run checks besides the rules that always hold. Each promise excludes some faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Promise {
+pub(crate) enum Promise {
     /// Any write can get lost.
     Nothing,
     /// The masters stay the same and use `appendfsync always`. They keep all writes that they have acknowledged.
@@ -34,7 +34,7 @@ pub enum Promise {
 
 /// What a client does. `clients/` has the details.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Work {
+pub(crate) enum Work {
     Push,
     /// Pushes the elements for `Pop` in a cluster.
     Enqueue,
@@ -76,7 +76,7 @@ impl Work {
 
 /// A fault with the time at which it happens.
 #[derive(Clone, Debug)]
-pub struct Timed {
+pub(crate) struct Timed {
     pub at_ms: u64,
     pub fault: Fault,
 }
@@ -98,16 +98,16 @@ impl Timed {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A master with replicas, or a single server
     Group,
     Cluster,
 }
 
 /// The directives of a server.
-pub type Settings = std::collections::BTreeMap<&'static str, &'static str>;
+pub(crate) type Settings = std::collections::BTreeMap<&'static str, &'static str>;
 
-pub struct Plan {
+pub(crate) struct Plan {
     pub seed: u64,
     pub kind: Kind,
     pub tuning: Tuning,
@@ -125,13 +125,13 @@ pub struct Plan {
 }
 
 /// The starts of servers in one run, at most.
-pub const MAX_STARTS: usize = 10;
+pub(crate) const MAX_STARTS: usize = 10;
 /// The masters of a cluster at the start. The other servers are replicas.
-pub const MASTERS: usize = 3;
+pub(crate) const MASTERS: usize = 3;
 const MAX_GROUP: usize = 4;
 
 impl Plan {
-    pub fn new(seed: u64) -> Plan {
+    pub(crate) fn new(seed: u64) -> Plan {
         use Promise::*;
         // This uses no random number, so that the other seeds keep their plans.
         if seed % 7 == 1 {
@@ -201,7 +201,7 @@ impl Plan {
     }
 
     /// Whether the slot of this key may move atomically.
-    pub fn migrates(&self, key: &str) -> bool {
+    pub(crate) fn migrates(&self, key: &str) -> bool {
         self.faults
             .iter()
             .any(|timed| matches!(timed.fault, Fault::Migrate { key: tag, .. } if key.starts_with(tag)))
@@ -254,23 +254,23 @@ impl Plan {
     }
 
     /// Makes the loss of an acknowledged write an error, and leaves out what deletes keys on purpose.
-    pub fn count_losses(&mut self) {
+    pub(crate) fn count_losses(&mut self) {
         self.counts_losses = true;
         self.clients.retain(|&work| work != Work::RandomCommands);
         self.faults.retain(|timed| !timed.evicts_any_keys());
     }
 
     /// Turns synchronous replication off, and keeps the promise.
-    pub fn make_asynchronous(&mut self) {
+    pub(crate) fn make_asynchronous(&mut self) {
         self.servers.iter_mut().for_each(|server| server.extend([("replication-mode", "async")]));
     }
 
-    pub fn is_synchronous(&self) -> bool {
+    pub(crate) fn is_synchronous(&self) -> bool {
         self.servers[0].get("replication-mode") == Some(&"sync")
     }
 
     /// Leaves out what only a simulation can do, and allows for the delays of a real machine.
-    pub fn adapt_to_real_processes(&mut self) {
+    pub(crate) fn adapt_to_real_processes(&mut self) {
         self.faults.retain(|timed| !matches!(timed.fault, Fault::Clock { .. } | Fault::Defect { .. }));
         for timed in &mut self.faults {
             if let Fault::Return { address, .. } = &mut timed.fault {
@@ -283,30 +283,30 @@ impl Plan {
     }
 
     /// Whether the loss of an acknowledged write is an error.
-    pub fn keeps_all_writes(&self) -> bool {
+    pub(crate) fn keeps_all_writes(&self) -> bool {
         self.counts_losses
             || matches!(self.promise, Promise::Acknowledged | Promise::NoDelays | Promise::Synchronous)
     }
 
     /// Whether FLUSHALL or eviction can delete the keys of all clients.
-    pub fn deletes_any_keys(&self) -> bool {
+    pub(crate) fn deletes_any_keys(&self) -> bool {
         self.clients.contains(&Work::RandomCommands) || self.faults.iter().any(Timed::evicts_any_keys)
     }
 
-    pub fn has_one_io_thread(&self, node: usize) -> bool {
+    pub(crate) fn has_one_io_thread(&self, node: usize) -> bool {
         self.servers[node]["io-threads"] == "1"
             && self.faults.iter().all(|timed| timed.io_threads_of(node).is_none())
     }
 
     /// The most IO threads that a server starts in addition to its first ones. A simulated one has one core for `auto`.
-    pub fn further_io_threads(&self, node: usize) -> u64 {
+    pub(crate) fn further_io_threads(&self, node: usize) -> u64 {
         let count = |value: &str| value.parse::<u64>().unwrap_or(1);
         let most = self.faults.iter().filter_map(|timed| timed.io_threads_of(node)).map(count).max();
         most.unwrap_or(0).saturating_sub(count(self.servers[node]["io-threads"]))
     }
 
     /// The longest wait for a reply that network, disks and all faults together can explain.
-    pub fn longest_delay(&self) -> Duration {
+    pub(crate) fn longest_delay(&self) -> Duration {
         if self.promise == Promise::Synchronous {
             // One round, with a manual failover or a shutdown that waits in vain, and the repair of an AOF.
             return Duration::from_secs(25);
@@ -322,7 +322,7 @@ impl Plan {
     }
 
     /// The longest time for a write to a synchronous shard without faults.
-    pub fn longest_commit(&self) -> Duration {
+    pub(crate) fn longest_commit(&self) -> Duration {
         let Tuning { latency_ns, sync_ns, longest_stall_ns, .. } = self.tuning;
         Duration::from_nanos(10 * MS + 8 * latency_ns.1 + 4 * sync_ns.1 + 4 * longest_stall_ns)
     }
@@ -406,7 +406,7 @@ fn settings(rng: &mut Rng, kind: Kind, promise: Promise) -> Settings {
     ])
 }
 
-pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.usize(0..choices.len())]
 }
 

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Returns the address of a function of the C library that [`crate::calls`] replaces.
-pub fn original(name: &std::ffi::CStr) -> *mut c_void {
+pub(crate) fn original(name: &std::ffi::CStr) -> *mut c_void {
     // SAFETY: the name ends with a zero byte.
     let found = unsafe { libc::dlsym(libc::RTLD_NEXT, name.as_ptr()) };
     assert!(!found.is_null(), "the C library has no {name:?}");
@@ -20,7 +20,7 @@ pub fn original(name: &std::ffi::CStr) -> *mut c_void {
 type Syscall = unsafe extern "C" fn(c_long, ...) -> c_long;
 
 /// The real `syscall`.
-pub fn syscall() -> Syscall {
+pub(crate) fn syscall() -> Syscall {
     static FOUND: OnceLock<Syscall> = OnceLock::new();
     // SAFETY: this is the type of `syscall`.
     *FOUND.get_or_init(|| unsafe { std::mem::transmute::<*mut c_void, Syscall>(original(c"syscall")) })
@@ -28,10 +28,10 @@ pub fn syscall() -> Syscall {
 
 /// Lets one thread wait for another one.
 #[derive(Default)]
-pub struct Semaphore(AtomicU32);
+pub(crate) struct Semaphore(AtomicU32);
 
 impl Semaphore {
-    pub fn post(&self) {
+    pub(crate) fn post(&self) {
         self.0.store(1, Ordering::Release);
         // SAFETY: the address is valid, and the kernel does not keep it.
         unsafe {
@@ -39,7 +39,7 @@ impl Semaphore {
         };
     }
 
-    pub fn wait(&self) {
+    pub(crate) fn wait(&self) {
         while self.0.swap(0, Ordering::Acquire) == 0 {
             let no_timeout = std::ptr::null::<libc::timespec>();
             let operation = libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG;
@@ -50,16 +50,16 @@ impl Semaphore {
 }
 
 /// A thread as the real kernel knows it.
-pub struct RealThread(i32);
+pub(crate) struct RealThread(i32);
 
 impl RealThread {
-    pub fn current() -> RealThread {
+    pub(crate) fn current() -> RealThread {
         // SAFETY: no pointers are involved.
         RealThread(unsafe { syscall()(libc::SYS_gettid) } as i32)
     }
 
     /// Waits until the thread does not exist any more.
-    pub fn wait_for_end(self) {
+    pub(crate) fn wait_for_end(self) {
         // SAFETY: no pointers are involved. Signal 0 only asks whether the thread exists.
         unsafe {
             let process = syscall()(libc::SYS_getpid);
@@ -72,11 +72,11 @@ impl RealThread {
 
 /// A loaded copy of the server.
 #[derive(Clone, Copy)]
-pub struct Library(extern "C" fn(*const *const c_char, usize) -> i32);
+pub(crate) struct Library(extern "C" fn(*const *const c_char, usize) -> i32);
 
 impl Library {
     /// Loads a library. Copies with different file names have static variables of their own.
-    pub fn load(path: &Path) -> Result<Library, String> {
+    pub(crate) fn load(path: &Path) -> Result<Library, String> {
         let path = CString::new(path.as_os_str().as_encoded_bytes()).map_err(|error| error.to_string())?;
         // SAFETY: the library is ours. Its initialization only stores the arguments of this process.
         let library = unsafe { libc::dlopen(path.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
@@ -96,7 +96,7 @@ impl Library {
     }
 
     /// Runs a server until it ends.
-    pub fn serve(self, args: &[String]) -> i32 {
+    pub(crate) fn serve(self, args: &[String]) -> i32 {
         let texts: Vec<CString> =
             args.iter().map(|arg| CString::new(arg.as_str()).expect("no zero bytes in arguments")).collect();
         let pointers: Vec<*const c_char> = texts.iter().map(|text| text.as_ptr()).collect();
@@ -105,19 +105,19 @@ impl Library {
 }
 
 /// Gives the calling thread, and the threads that it starts, a working folder of their own.
-pub fn separate_folder() {
+pub(crate) fn separate_folder() {
     unshare(CloneFlags::CLONE_FS).expect("unshare");
 }
 
 /// Ends the process at once, without the handlers of `exit`.
-pub fn exit_now(code: c_int) -> ! {
+pub(crate) fn exit_now(code: c_int) -> ! {
     // SAFETY: no pointers are involved.
     unsafe { syscall()(libc::SYS_exit_group, code) };
     unreachable!("the process has ended")
 }
 
 /// Starts a copy of this process. Returns its ID, or `None` in the copy.
-pub fn fork() -> std::io::Result<Option<i32>> {
+pub(crate) fn fork() -> std::io::Result<Option<i32>> {
     // SAFETY: this process has a single thread.
     match unsafe { libc::fork() } {
         -1 => Err(std::io::Error::last_os_error()),
@@ -127,7 +127,7 @@ pub fn fork() -> std::io::Result<Option<i32>> {
 }
 
 /// Keeps this process on one processor. Its threads take turns, and this makes a turn begin sooner.
-pub fn stay_on_processor(number: usize) {
+pub(crate) fn stay_on_processor(number: usize) {
     let mut set = CpuSet::new();
     // A failure costs only speed.
     let _ = set.set(number).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));

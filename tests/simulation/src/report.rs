@@ -7,15 +7,15 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The exit codes of a run.
-pub const PASSED: i32 = 0;
+pub(crate) const PASSED: i32 = 0;
 const FAILED: i32 = 1;
 
 /// The host of all clients.
-pub const CLIENTS_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
+pub(crate) const CLIENTS_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 
 /// What a run prints.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Detail {
+pub(crate) enum Detail {
     Nothing,
     /// Which rule was broken
     Failure,
@@ -28,43 +28,43 @@ static RUN: OnceLock<(Instant, Detail)> = OnceLock::new();
 static HISTORY: Mutex<Vec<(Duration, Ipv4Addr, String)>> = Mutex::new(Vec::new());
 
 /// Locks a mutex. None can be poisoned, because a panic ends the run.
-pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Starts the clock of the run.
-pub fn begin(detail: Detail) {
+pub(crate) fn begin(detail: Detail) {
     assert!(RUN.set((Instant::now(), detail)).is_ok(), "a process has one run");
 }
 
 /// The time since the run began. In a simulation, it is virtual.
-pub fn elapsed() -> Duration {
+pub(crate) fn elapsed() -> Duration {
     RUN.get().expect("the run has begun").0.elapsed()
 }
 
 /// Adds the output of a host to the history.
-pub fn record(at: Duration, host: Ipv4Addr, text: &str) {
+pub(crate) fn record(at: Duration, host: Ipv4Addr, text: &str) {
     lock(&HISTORY).push((at, host, text.to_owned()));
 }
 
 /// Adds a remark of the clients to the history.
-pub fn note(text: &str) {
+pub(crate) fn note(text: &str) {
     record(elapsed(), CLIENTS_IP, text);
 }
 
 /// Returns the first output of a server that contains a text.
-pub fn find_in_logs(text: &str) -> Option<String> {
+pub(crate) fn find_in_logs(text: &str) -> Option<String> {
     let history = lock(&HISTORY);
     let found = history.iter().find(|(_, host, line)| *host != CLIENTS_IP && line.contains(text));
     found.map(|(_, host, line)| format!("{host}: {}", line.trim_end()))
 }
 
 /// Ends the run because a rule was broken.
-pub fn violation(text: &str) -> ! {
+pub(crate) fn violation(text: &str) -> ! {
     finish(Some(text))
 }
 
-pub fn pass() -> ! {
+pub(crate) fn pass() -> ! {
     finish(None)
 }
 

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 /// Only one slot moves at a time. `redis-cli` begins nothing while another slot is on its way.
 #[derive(Default)]
-pub struct Administrator {
+pub(crate) struct Administrator {
     /// The slots that were moved, and may still be on their way, each with one of its keys.
     moved: Mutex<BTreeMap<String, String>>,
 }
@@ -35,7 +35,7 @@ const KEYS_AT_ONCE: &str = "2";
 
 impl Administrator {
     /// Moves the slot of a key to one of the masters.
-    pub fn move_slot(&self, servers: &Servers, key: &str, to: usize) -> Result<(), String> {
+    pub(crate) fn move_slot(&self, servers: &Servers, key: &str, to: usize) -> Result<(), String> {
         let mut moved = lock(&self.moved);
         for slot in moved.keys() {
             complete(servers, slot)?;
@@ -56,13 +56,13 @@ impl Administrator {
     }
 
     /// Completes all moves that were interrupted.
-    pub fn complete_all(&self, servers: &Servers) -> Result<(), String> {
+    pub(crate) fn complete_all(&self, servers: &Servers) -> Result<(), String> {
         let moved = lock(&self.moved);
         moved.keys().try_for_each(|slot| complete(servers, slot))
     }
 
     /// Whether a move of this key's slot has begun. The key's name starts with that of [`Administrator::move_slot`].
-    pub fn has_moved(&self, key: &str) -> bool {
+    pub(crate) fn has_moved(&self, key: &str) -> bool {
         lock(&self.moved).values().any(|moved| key.starts_with(moved))
     }
 }
@@ -135,11 +135,11 @@ fn survey(servers: &Servers, slot: &str) -> Result<Vec<Master>, String> {
 
 /// What the servers say about all masters, with the numbers of the servers that agree.
 #[derive(Default)]
-pub struct Views(BTreeMap<Vec<String>, Vec<usize>>);
+pub(crate) struct Views(BTreeMap<Vec<String>, Vec<usize>>);
 
 impl Views {
     /// Adds a server's reply to CLUSTER NODES.
-    pub fn add(&mut self, node: usize, reply: &str) {
+    pub(crate) fn add(&mut self, node: usize, reply: &str) {
         let lines = reply.lines().map(|line| line.split(' ').collect::<Vec<_>>());
         let masters = lines.filter(|words| words.len() > 8).map(|words| {
             // Only the server itself shows slots in square brackets: those on their way.
@@ -152,7 +152,7 @@ impl Views {
     }
 
     /// Returns the masters if all servers agree: their IDs, epochs and slots.
-    pub fn agreed(self) -> Result<Vec<String>, String> {
+    pub(crate) fn agreed(self) -> Result<Vec<String>, String> {
         if self.0.len() > 1 {
             return Err(format!("the servers disagree about the slots: {:?}", self.0));
         }
@@ -161,7 +161,7 @@ impl Views {
 }
 
 /// Whether a slot is in a range such as `0-5460` or `7000`.
-pub fn contains(range: &str, slot: &str) -> bool {
+pub(crate) fn contains(range: &str, slot: &str) -> bool {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
     let number = |text: &str| text.parse::<u16>().ok();
     number(slot)

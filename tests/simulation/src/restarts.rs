@@ -28,7 +28,7 @@ const LONGEST_WRITE: Duration = Duration::from_millis(500);
 /// The pause between two writes of a client.
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub fn run(run: &Run) {
+pub(crate) fn run(run: &Run) {
     form(run);
     let confirmed: [Mutex<Vec<String>>; MASTERS] = Default::default();
     for (number, faults) in run.plan.faults.chunk_by(|one, next| one.at_ms == next.at_ms).enumerate() {

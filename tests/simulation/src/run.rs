@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-pub struct Run<'p> {
+pub(crate) struct Run<'p> {
     pub plan: &'p Plan,
     pub servers: Servers,
     /// The master of a group, as far as the administrator knows.
@@ -22,47 +22,47 @@ pub struct Run<'p> {
 }
 
 impl Run<'_> {
-    pub fn new(plan: &Plan, servers: Servers) -> Run<'_> {
+    pub(crate) fn new(plan: &Plan, servers: Servers) -> Run<'_> {
         Run { plan, servers, master: AtomicUsize::new(0), last_losses: Mutex::default() }
     }
 
-    pub fn master(&self) -> usize {
+    pub(crate) fn master(&self) -> usize {
         self.master.load(Ordering::Relaxed)
     }
 
-    pub fn set_master(&self, node: usize) {
+    pub(crate) fn set_master(&self, node: usize) {
         self.master.store(node, Ordering::Relaxed);
     }
 
     /// Records that a server may have lost the writes that it has acknowledged so far.
-    pub fn allow_loss(&self, node: usize) {
+    pub(crate) fn allow_loss(&self, node: usize) {
         let now = report::elapsed();
         lock(&self.last_losses).insert(node, now);
     }
 
     /// Whether a server has been the master of its group from a time until now.
-    pub fn is_master_since(&self, node: usize, time: Duration) -> bool {
+    pub(crate) fn is_master_since(&self, node: usize, time: Duration) -> bool {
         node == self.master() && lock(&self.last_losses).get(&node).is_none_or(|&loss| loss < time)
     }
 
     /// Returns the name of a key. A command can use several of these. In a cluster, they are in a slot that does not
     /// move, and whose master has a replica.
-    pub fn key(&self, name: &str, number: usize) -> String {
+    pub(crate) fn key(&self, name: &str, number: usize) -> String {
         self.tagged(&format!("{name}:{number}"))
     }
 
     /// Like [`Run::key`], for a name without a number.
-    pub fn tagged(&self, name: &str) -> String {
+    pub(crate) fn tagged(&self, name: &str) -> String {
         let tag = if self.plan.kind == Kind::Cluster { "{f}" } else { "" };
         format!("{tag}{name}")
     }
 
     /// Connects to the master of the keys of [`Run::key`].
-    pub fn connect_to_master(&self) -> io::Result<Client> {
+    pub(crate) fn connect_to_master(&self) -> io::Result<Client> {
         self.connect_to_master_of(&self.key("any", 0))
     }
 
-    pub fn connect_to_master_of(&self, key: &str) -> io::Result<Client> {
+    pub(crate) fn connect_to_master_of(&self, key: &str) -> io::Result<Client> {
         if self.plan.kind == Kind::Group {
             return self.servers.connect(self.master());
         }
@@ -75,7 +75,7 @@ impl Run<'_> {
 }
 
 /// One client. It uses one connection after the other until the time of the run is over.
-pub struct Actor<'r> {
+pub(crate) struct Actor<'r> {
     pub run: &'r Run<'r>,
     pub rng: Rng,
     pub number: usize,
@@ -86,7 +86,7 @@ pub struct Actor<'r> {
 
 impl<'r> Actor<'r> {
     /// In a synchronous cluster, some clients give up early. So they use an old and a new master at the same time.
-    pub fn cluster_client(&mut self) -> ClusterClient<'r> {
+    pub(crate) fn cluster_client(&mut self) -> ClusterClient<'r> {
         let mut client = ClusterClient::new(&self.run.servers, self.rng.fork());
         if self.run.plan.promise == Promise::Synchronous {
             client.timeout = pick(&mut self.rng, &[Some(300), Some(300), None]).map(Duration::from_millis);
@@ -94,35 +94,35 @@ impl<'r> Actor<'r> {
         client
     }
 
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         report::elapsed() >= self.end
     }
 
     /// Waits before the next step. Returns whether there is one.
-    pub fn next_step(&mut self) -> bool {
+    pub(crate) fn next_step(&mut self) -> bool {
         self.sleep_up_to(Duration::from_micros(self.run.plan.pause_us));
         !self.is_over()
     }
 
-    pub fn sleep_up_to(&mut self, longest: Duration) {
+    pub(crate) fn sleep_up_to(&mut self, longest: Duration) {
         std::thread::sleep(longest.mul_f32(self.rng.f32()));
     }
 
-    pub fn one_in(&mut self, count: u32) -> bool {
+    pub(crate) fn one_in(&mut self, count: u32) -> bool {
         self.rng.u32(0..count) == 0
     }
 
     /// Returns one of `count` keys.
-    pub fn key(&mut self, name: &str, count: usize) -> String {
+    pub(crate) fn key(&mut self, name: &str, count: usize) -> String {
         self.run.key(name, self.rng.usize(0..count))
     }
 
-    pub fn any_server(&mut self) -> usize {
+    pub(crate) fn any_server(&mut self) -> usize {
         self.rng.usize(self.run.servers.all())
     }
 
     /// Connects to a master or a replica, to read from it.
-    pub fn connect_to_any(&mut self) -> io::Result<Client> {
+    pub(crate) fn connect_to_any(&mut self) -> io::Result<Client> {
         let mut client = self.run.servers.connect(self.any_server())?;
         if self.run.plan.kind == Kind::Cluster {
             call(&mut client, &["READONLY"])?;
@@ -131,13 +131,13 @@ impl<'r> Actor<'r> {
     }
 
     /// Returns a text that no other step sends: `client.connection.step`.
-    pub fn label(&self, step: usize) -> String {
+    pub(crate) fn label(&self, step: usize) -> String {
         format!("{}.{}.{step}", self.number, self.connections)
     }
 }
 
 /// Checks that no [label](Actor::label) is there twice, and that those of each connection are in their order.
-pub fn check_order(place: &str, labels: &[String]) {
+pub(crate) fn check_order(place: &str, labels: &[String]) {
     let mut last = BTreeMap::new();
     for label in labels {
         let (connection, step) = label.rsplit_once('.').expect("a label");

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// Starts the clients and the faults of the plan. Returns what the clients have seen when all have ended, and all servers
 /// reply again.
-pub fn run(run: &Run, disturb: impl Fn(&Fault) + Sync) -> Clients {
+pub(crate) fn run(run: &Run, disturb: impl Fn(&Fault) + Sync) -> Clients {
     let clients = Clients::default();
     run_round(run, &clients, 0, &run.plan.faults, disturb);
     clients
 }
 
 /// Like [`run`], for one of several rounds. The times of `faults` count from the beginning of round 0.
-pub fn run_round(
+pub(crate) fn run_round(
     run: &Run,
     clients: &Clients,
     round: u64,

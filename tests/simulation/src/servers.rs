@@ -38,13 +38,17 @@ struct Server {
     restart: Mutex<()>,
 }
 
-pub struct Servers {
+pub(crate) struct Servers {
     servers: Vec<Server>,
 }
 
 impl Servers {
     /// Starts all servers, and waits until they reply. `new_host` gets the number and the folder of each.
-    pub fn start(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn Host>) -> Servers {
+    pub(crate) fn start(
+        plan: &Plan,
+        folder: &Path,
+        new_host: impl Fn(usize, &Path) -> Box<dyn Host>,
+    ) -> Servers {
         let start = |(node, settings): (usize, &Settings)| {
             let folder = folder.join(node.to_string());
             std::fs::create_dir_all(&folder).expect("a folder for temporary files");
@@ -62,30 +66,30 @@ impl Servers {
     }
 
     /// The numbers of the servers.
-    pub fn all(&self) -> Range<usize> {
+    pub(crate) fn all(&self) -> Range<usize> {
         0..self.servers.len()
     }
 
-    pub fn host(&self, node: usize) -> &dyn Host {
+    pub(crate) fn host(&self, node: usize) -> &dyn Host {
         &*self.servers[node].host
     }
 
-    pub fn address(&self, node: usize) -> SocketAddrV4 {
+    pub(crate) fn address(&self, node: usize) -> SocketAddrV4 {
         SocketAddrV4::new(*lock(&self.servers[node].ip), PORT)
     }
 
     /// Sets the address at which a server that has ended starts again.
-    pub fn set_ip(&self, node: usize, ip: Ipv4Addr) {
+    pub(crate) fn set_ip(&self, node: usize, ip: Ipv4Addr) {
         *lock(&self.servers[node].ip) = ip;
         self.host(node).set_ip(ip);
     }
 
-    pub fn connect(&self, node: usize) -> io::Result<Client> {
+    pub(crate) fn connect(&self, node: usize) -> io::Result<Client> {
         Client::connect_to(self.address(node))
     }
 
     /// Connects as soon as the server has loaded its data, and its disk works.
-    pub fn connect_when_ready(&self, node: usize) -> Client {
+    pub(crate) fn connect_when_ready(&self, node: usize) -> Client {
         wait_for(&format!("server {node} does not reply to PING"), || {
             self.check_running(node);
             let mut client = self.connect(node)?;
@@ -95,7 +99,7 @@ impl Servers {
 
     /// Connects, and keeps the server busy. The next command runs in one batch with all that others send meanwhile. The
     /// first reply is that to DEBUG SLEEP.
-    pub fn connect_during_batch(&self, node: usize) -> io::Result<Client> {
+    pub(crate) fn connect_during_batch(&self, node: usize) -> io::Result<Client> {
         let mut client = self.connect(node)?;
         client.try_send(&["DEBUG", "SLEEP", "0.01"])?;
         sleep(Duration::from_millis(5));
@@ -110,25 +114,25 @@ impl Servers {
     }
 
     /// Runs a command on a new connection.
-    pub fn call(&self, node: usize, words: &[&str]) -> io::Result<Value> {
+    pub(crate) fn call(&self, node: usize, words: &[&str]) -> io::Result<Value> {
         let reply = self.connect(node).and_then(|mut client| call(&mut client, words));
         reply.map_err(|error| io::Error::other(format!("server {node}: {words:?}: {error}")))
     }
 
     /// Runs a command, and adds its reply or error to the history.
-    pub fn tell(&self, node: usize, words: &[&str]) {
+    pub(crate) fn tell(&self, node: usize, words: &[&str]) {
         match self.call(node, words) {
             Ok(reply) => note(&format!("server {node}: {words:?}: {reply}")),
             Err(error) => note(&error.to_string()),
         }
     }
 
-    pub fn info(&self, node: usize, section: &str) -> io::Result<Info> {
+    pub(crate) fn info(&self, node: usize, section: &str) -> io::Result<Info> {
         self.call(node, &["INFO", section]).map(Info::from)
     }
 
     /// Causes a fault, and repairs it.
-    pub fn disturb(&self, fault: &Fault) {
+    pub(crate) fn disturb(&self, fault: &Fault) {
         let time = Duration::from_millis;
         match *fault {
             Fault::Promote { .. }
@@ -179,7 +183,7 @@ impl Servers {
     }
 
     /// Ends a server and starts it again. `more_args` is called just before the start.
-    pub fn restart(
+    pub(crate) fn restart(
         &self,
         node: usize,
         cause: Cause,
@@ -192,7 +196,7 @@ impl Servers {
         self.start_again(node, &more_args());
     }
 
-    pub fn stop(&self, node: usize, cause: Cause) {
+    pub(crate) fn stop(&self, node: usize, cause: Cause) {
         self.check_running(node);
         if cause == Cause::Shutdown {
             self.tell(node, &["SHUTDOWN", "SAVE"]);
@@ -204,12 +208,12 @@ impl Servers {
         }
     }
 
-    pub fn start_again(&self, node: usize, more_args: &[String]) {
+    pub(crate) fn start_again(&self, node: usize, more_args: &[String]) {
         self.host(node).start(&[&self.servers[node].args, more_args].concat());
     }
 
     /// Removes files of a server that has ended.
-    pub fn remove_files(&self, node: usize, lost: Lost) {
+    pub(crate) fn remove_files(&self, node: usize, lost: Lost) {
         let entries = std::fs::read_dir(&self.servers[node].folder).expect("the folder of the server");
         let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         paths.retain(|path| match lost {
@@ -256,26 +260,26 @@ impl Servers {
 }
 
 /// Runs a command. An error reply is returned as an error.
-pub fn call<T: AsRef<[u8]>>(client: &mut Client, words: &[T]) -> io::Result<Value> {
+pub(crate) fn call<T: AsRef<[u8]>>(client: &mut Client, words: &[T]) -> io::Result<Value> {
     accepted(client.try_call(words)?)
 }
 
 /// Turns an error reply into an error.
-pub fn accepted(reply: Value) -> io::Result<Value> {
+pub(crate) fn accepted(reply: Value) -> io::Result<Value> {
     if reply.is_error() { fail(reply) } else { Ok(reply) }
 }
 
 /// Turns UNCOMMITTED into an error. As after the loss of a connection, the command may have run.
-pub fn determinate(reply: Value) -> io::Result<Value> {
+pub(crate) fn determinate(reply: Value) -> io::Result<Value> {
     if reply.is_error() && reply.to_string().starts_with("-UNCOMMITTED") { fail(reply) } else { Ok(reply) }
 }
 
-pub fn fail<T>(reason: impl Display) -> io::Result<T> {
+pub(crate) fn fail<T>(reason: impl Display) -> io::Result<T> {
     Err(io::Error::other(reason.to_string()))
 }
 
 /// The reply to INFO or CLUSTER INFO.
-pub struct Info(String);
+pub(crate) struct Info(String);
 
 impl From<Value> for Info {
     fn from(reply: Value) -> Info {
@@ -285,11 +289,11 @@ impl From<Value> for Info {
 
 impl Info {
     /// The value of a field; empty if it is missing.
-    pub fn text(&self, field: &str) -> &str {
+    pub(crate) fn text(&self, field: &str) -> &str {
         self.0.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).unwrap_or_default()
     }
 
-    pub fn number(&self, field: &str) -> u64 {
+    pub(crate) fn number(&self, field: &str) -> u64 {
         self.text(field).parse().unwrap_or_else(|_| panic!("{field} is no number in {}", self.0))
     }
 }
@@ -298,7 +302,7 @@ impl Info {
 const LONGEST_WAIT: Duration = Duration::from_secs(90);
 
 /// Waits until `attempt` succeeds. Its last error is the reason of a violation.
-pub fn wait_for<T, E: Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
+pub(crate) fn wait_for<T, E: Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
     let began = report::elapsed();
     loop {
         let last = match attempt() {

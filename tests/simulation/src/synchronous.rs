@@ -15,7 +15,7 @@ use crate::servers::{Servers, call, fail, wait_for};
 use std::io;
 use std::time::Duration;
 
-pub fn run(run: &Run) -> Clients {
+pub(crate) fn run(run: &Run) -> Clients {
     form(run);
     wait_until_healthy(run);
     let (clients, round_ms) = (Clients::default(), run.plan.duration_ms);

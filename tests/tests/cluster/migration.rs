@@ -7,26 +7,26 @@ use balas_tests::wait::{SOON, now, wait_until};
 use std::io::Write;
 use std::net::TcpListener;
 
-pub fn start_moving(source: &Server, target: &Server) {
+pub(super) fn start_moving(source: &Server, target: &Server) {
     source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "99", "NODE", &target.id()]);
 }
 
 /// Returns a field of the newest migration of a node.
-pub fn newest(node: &Server, field: &str) -> String {
+pub(super) fn newest(node: &Server, field: &str) -> String {
     let jobs = node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]);
     let words = jobs.items().first().map(|job| job.texts()).unwrap_or_default();
     words.chunks(2).find(|pair| pair[0] == field).map_or(String::new(), |pair| pair[1].clone())
 }
 
 #[track_caller]
-pub fn assert_ends(node: &Server, state: &str) {
+pub(super) fn assert_ends(node: &Server, state: &str) {
     wait_until("the migration has ended", SOON, || {
         ["success", "failed", "cancelled"].contains(&&*newest(node, "state"))
     });
     assert_eq!(newest(node, "state"), state, "{}", newest(node, "message"));
 }
 
-pub fn keys_of_slot_0(node: &Server) -> i64 {
+pub(super) fn keys_of_slot_0(node: &Server) -> i64 {
     node.call(&["CLUSTER", "COUNTKEYSINSLOT", "0"]).as_i64().unwrap_or(-1)
 }
 

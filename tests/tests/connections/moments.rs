@@ -13,7 +13,7 @@ const SLOW: &str = "redis.log(redis.LOG_WARNING, 'slow for ' .. ARGV[1])
     return time[1] * 1000 + math.floor(time[2] / 1000)";
 
 /// Returns two clients that different threads of a server with two threads serve.
-pub fn on_both_threads(server: &Server) -> [Client; 2] {
+pub(super) fn on_both_threads(server: &Server) -> [Client; 2] {
     [server.accepted_client(), server.accepted_client()]
 }
 

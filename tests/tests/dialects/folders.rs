@@ -13,7 +13,7 @@ fn header(server: &Server) -> String {
     String::from_utf8_lossy(&fs::read(server.folder.join("dump.rdb")).unwrap()[..9]).into_owned()
 }
 
-pub fn rewrite_aof(server: &Server) {
+pub(super) fn rewrite_aof(server: &Server) {
     let rewrites = server.info_number("aof_rewrites");
     run(server, &["BGREWRITEAOF"]);
     wait_until("the AOF is rewritten", SOON, || {
@@ -29,7 +29,7 @@ pub(super) fn check(server: &Server, tool: &str, file: &str) -> (bool, String) {
 }
 
 /// Starts Balas in the folder of a stopped server, and asserts that it ends with an error. Returns its log.
-pub fn fail_to_start(server: &mut Server) -> String {
+pub(super) fn fail_to_start(server: &mut Server) -> String {
     let (kind, before) = (server.kind, server.log().len());
     server.kind = Kind::Balas;
     server.launch();

@@ -6,14 +6,14 @@ use balas_tests::server::{Kind, Server};
 use std::collections::BTreeMap;
 
 /// The stock servers that have fields that expire.
-pub const NEWER: [Kind; 3] = [Kind::Redis74, Kind::Redis8, Kind::Valkey9];
+pub(super) const NEWER: [Kind; 3] = [Kind::Redis74, Kind::Redis8, Kind::Valkey9];
 /// A time long after the test.
-pub const LATER: &str = "4102444800000";
-pub const LIBRARY: &str = "#!lua name=sample\nredis.register_function('one', function() return 1 end)";
+pub(super) const LATER: &str = "4102444800000";
+pub(super) const LIBRARY: &str = "#!lua name=sample\nredis.register_function('one', function() return 1 end)";
 
 /// Runs commands that must not fail.
 #[track_caller]
-pub fn run(server: &Server, lines: &[&str]) {
+pub(super) fn run(server: &Server, lines: &[&str]) {
     let mut client = server.client();
     for line in lines {
         let reply = client.call_line(&line.replace("LATER", LATER));
@@ -22,7 +22,7 @@ pub fn run(server: &Server, lines: &[&str]) {
 }
 
 /// Writes `count` groups of keys of all common types, with consumer groups. `call` gets the key first.
-pub fn fill_common(count: usize, mut call: impl FnMut(&str, &[&str]) -> Value) {
+pub(super) fn fill_common(count: usize, mut call: impl FnMut(&str, &[&str]) -> Value) {
     fill("sample", count, &mut call);
     let lines = [
         "XADD KEY 1-1 a 1",
@@ -36,7 +36,7 @@ pub fn fill_common(count: usize, mut call: impl FnMut(&str, &[&str]) -> Value) {
 }
 
 /// Writes `count` hashes with fields that expire.
-pub fn fill_timed(count: usize, call: impl FnMut(&str, &[&str]) -> Value) {
+pub(super) fn fill_timed(count: usize, call: impl FnMut(&str, &[&str]) -> Value) {
     let lines = [
         "HSET KEY a 1 b 2 c 3",
         "HPEXPIREAT KEY LATER FIELDS 1 a",
@@ -55,7 +55,7 @@ fn for_each_key(name: &str, count: usize, lines: &[&str], mut call: impl FnMut(&
 }
 
 /// Writes all of the sample to a server that is not a cluster node.
-pub fn fill_all(server: &Server) {
+pub(super) fn fill_all(server: &Server) {
     let mut client = server.client();
     fill_common(1, |_, argv| client.call(argv));
     fill_timed(1, |_, argv| client.call(argv));
@@ -64,14 +64,14 @@ pub fn fill_all(server: &Server) {
 
 /// What a server has stored, in a form that is the same in all of them.
 #[derive(Default)]
-pub struct Contents {
+pub(super) struct Contents {
     pub keys: Dataset,
     /// The expiry of fields, the consumer groups, and the names of the libraries.
     details: BTreeMap<String, Vec<String>>,
 }
 
 impl Contents {
-    pub fn of(server: &Server) -> Contents {
+    pub(super) fn of(server: &Server) -> Contents {
         let mut client = server.client();
         let keys = dataset(&mut client);
         let mut details = BTreeMap::new();
@@ -89,21 +89,21 @@ impl Contents {
     }
 
     /// Adds the contents of another shard.
-    pub fn join(mut self, other: Contents) -> Contents {
+    pub(super) fn join(mut self, other: Contents) -> Contents {
         self.keys.extend(other.keys);
         self.details.extend(other.details);
         self
     }
 
     /// Removes the keys that begin with `prefix`.
-    pub fn without(mut self, prefix: &str) -> Contents {
+    pub(super) fn without(mut self, prefix: &str) -> Contents {
         self.keys.retain(|key, _| !key.starts_with(prefix));
         self.details.retain(|key, _| !key.starts_with(prefix));
         self
     }
 
     #[track_caller]
-    pub fn assert_same(&self, what: &str, found: &Contents) {
+    pub(super) fn assert_same(&self, what: &str, found: &Contents) {
         assert_same(what, &self.keys, &found.keys);
         for (key, expected) in &self.details {
             assert_eq!(found.details.get(key), Some(expected), "{what}: {key}");
@@ -138,7 +138,7 @@ fn groups(client: &mut Client, key: &str) -> Vec<String> {
 
 /// Waits until a replica is in sync, and asserts that it has the same contents as its master.
 #[track_caller]
-pub fn assert_follows(master: &Server, replica: &Server) {
+pub(super) fn assert_follows(master: &Server, replica: &Server) {
     replica.wait_until_in_sync(master);
     let what = format!("{:?} and its replica {:?}", master.kind, replica.kind);
     Contents::of(master).assert_same(&what, &Contents::of(replica));

@@ -9,7 +9,7 @@ const LATER: &str = "5000000000000";
 
 /// Runs the lines, in which `T` is a time far in the future. Each is followed by its reply, with items separated by blanks.
 #[track_caller]
-pub fn expect(client: &mut Client, script: &[(&str, &str)]) {
+pub(super) fn expect(client: &mut Client, script: &[(&str, &str)]) {
     for (line, expected) in script {
         let line = line.replace(" T ", &format!(" {LATER} "));
         let reply = client.call_line(&line).to_string().replace('\n', " ").replace(LATER, "T");

@@ -5,6 +5,6 @@ mod defragmentation;
 mod eviction;
 mod loading;
 mod unused;
-pub mod usage;
+pub(crate) mod usage;
 mod snapshots;
 mod tables;

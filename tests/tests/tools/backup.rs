@@ -13,33 +13,33 @@ use balas_tests::wait::{SOON, wait_until};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub const LIBRARY: &str =
+pub(super) const LIBRARY: &str =
     "#!lua name=greetings\nredis.register_function('hello', function() return 'hi' end)";
 
 /// One key for each of three shards, in their order.
 const ORDERED: [&str; 3] = ["order:{b}", "order:{c}", "order:{a}"];
 
 /// A process that does not outlive its test.
-pub struct Tool(Option<Child>);
+pub(super) struct Tool(Option<Child>);
 
 impl Tool {
-    pub fn start(line: &str) -> Tool {
+    pub(super) fn start(line: &str) -> Tool {
         Tool::spawn(command(Kind::Balas, line))
     }
 
-    pub fn spawn(mut command: Command) -> Tool {
+    pub(super) fn spawn(mut command: Command) -> Tool {
         Tool(Some(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
     }
 
-    pub fn signal(&self, name: &str) {
+    pub(super) fn signal(&self, name: &str) {
         balas_tests::process::signal(self.0.as_ref().unwrap().id(), name);
     }
 
-    pub fn has_ended(&mut self) -> bool {
+    pub(super) fn has_ended(&mut self) -> bool {
         self.0.as_mut().unwrap().try_wait().unwrap().is_some()
     }
 
-    pub fn finish(mut self) -> (Option<i32>, String) {
+    pub(super) fn finish(mut self) -> (Option<i32>, String) {
         text(self.0.take().unwrap().wait_with_output().unwrap())
     }
 }
@@ -52,13 +52,13 @@ impl Drop for Tool {
     }
 }
 
-pub fn formed(kind: Kind, masters: usize) -> Cluster {
+pub(super) fn formed(kind: Kind, masters: usize) -> Cluster {
     let cluster = Cluster::start(&vec![kind; masters], &[]);
     cluster.form(masters);
     cluster
 }
 
-pub fn fill_cluster(cluster: &Cluster, count: usize) -> Dataset {
+pub(super) fn fill_cluster(cluster: &Cluster, count: usize) -> Dataset {
     let mut router = Router::new(cluster.ports());
     fill("data", count, |key, argv| router.call(key, argv));
     cluster_dataset(cluster)

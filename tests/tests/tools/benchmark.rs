@@ -11,14 +11,14 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Child, Command, Stdio};
 
 /// A running benchmark. It is killed when dropped.
-pub struct Run {
+pub(super) struct Run {
     process: Child,
     folder: TempFolder,
 }
 
 /// The exit code and the output of a benchmark.
 #[derive(Debug)]
-pub struct Ended {
+pub(super) struct Ended {
     pub code: Option<i32>,
     pub out: String,
     pub errors: String,
@@ -26,7 +26,7 @@ pub struct Ended {
 
 impl Run {
     /// Starts `balas benchmark`. Blanks separate the arguments in `line`.
-    pub fn start(port: u16, line: &str) -> Run {
+    pub(super) fn start(port: u16, line: &str) -> Run {
         Run::of(ours(), port, line, b"")
     }
 
@@ -39,22 +39,22 @@ impl Run {
         Run { process: program.spawn().unwrap(), folder }
     }
 
-    pub fn out(&self) -> String {
+    pub(super) fn out(&self) -> String {
         fs::read_to_string(self.folder.join("out")).unwrap()
     }
 
-    pub fn errors(&self) -> String {
+    pub(super) fn errors(&self) -> String {
         fs::read_to_string(self.folder.join("errors")).unwrap()
     }
 
-    pub fn end(mut self) -> Ended {
+    pub(super) fn end(mut self) -> Ended {
         wait_until("the end of the benchmark", SOON, || self.process.try_wait().unwrap().is_some());
         Ended { code: self.process.wait().unwrap().code(), out: self.out(), errors: self.errors() }
     }
 
     /// Returns the standard output of a run that must succeed.
     #[track_caller]
-    pub fn succeeds(self) -> String {
+    pub(super) fn succeeds(self) -> String {
         let ended = self.end();
         assert_eq!(ended.code, Some(0), "{ended:?}");
         ended.out
@@ -62,7 +62,7 @@ impl Run {
 
     /// Checks that the run fails with one line that begins with `expected`.
     #[track_caller]
-    pub fn fails_with(self, expected: &str) {
+    pub(super) fn fails_with(self, expected: &str) {
         let Ended { code, errors, .. } = self.end();
         assert!(
             code == Some(1) && errors.starts_with(expected) && errors.lines().count() == 1,
@@ -84,12 +84,12 @@ fn ours() -> Command {
     command
 }
 
-pub fn stock(port: u16, line: &str) -> Run {
+pub(super) fn stock(port: u16, line: &str) -> Run {
     Run::of(tool("redis-benchmark"), port, line, b"")
 }
 
 /// Returns the lines that stay on a terminal. Measured numbers become `#`, and equal lines in a row become one.
-pub fn layout(out: &str) -> Vec<String> {
+pub(super) fn layout(out: &str) -> Vec<String> {
     let is_number =
         |word: &str| word.trim_start_matches("p50=").trim_end_matches(['%', ')']).parse::<f64>().is_ok();
     let mask = |line: &str| {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 
 /// Returns the commands that the help lists.
-pub fn subcommands() -> BTreeSet<String> {
+pub(super) fn subcommands() -> BTreeSet<String> {
     let (_, help) = balas("help");
     let lines = help.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
     lines.map(|(name, _)| name.to_owned()).filter(|name| name.starts_with(char::is_alphabetic)).collect()

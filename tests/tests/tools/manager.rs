@@ -12,18 +12,18 @@ use std::process::{Command, Stdio};
 /// Keys with this hash tag are in slot 0.
 const SLOT_0: &str = "{3560}";
 
-pub fn command(kind: Kind, line: &str) -> Command {
+pub(super) fn command(kind: Kind, line: &str) -> Command {
     let mut command = Command::new(if kind == Kind::Balas { kind.program() } else { kind.tool("cli") });
     command.args(line.split(' ')).env_remove("TERM").env_remove("REDISCLI_AUTH").stdin(Stdio::null());
     command
 }
 
-pub fn balas(line: &str) -> (Option<i32>, String) {
+pub(super) fn balas(line: &str) -> (Option<i32>, String) {
     text(command(Kind::Balas, line).output().unwrap())
 }
 
 /// Starts `count` nodes, and makes a cluster of the first `members`.
-pub fn create(kind: Kind, count: usize, members: usize, replicas: usize) -> (Cluster, Vec<Server>) {
+pub(super) fn create(kind: Kind, count: usize, members: usize, replicas: usize) -> (Cluster, Vec<Server>) {
     let mut cluster = Cluster::start(&vec![kind; count], &[]);
     let spare = cluster.nodes.split_off(members);
     let addresses: Vec<String> =

@@ -10,22 +10,22 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 /// In place of a reply, this leaves the connection open and silent.
-pub const STALL: &[u8] = b"stall";
+pub(super) const STALL: &[u8] = b"stall";
 const PAGE_LEN: usize = 2;
 
-pub fn tool(port: u16, line: &str) -> Command {
+pub(super) fn tool(port: u16, line: &str) -> Command {
     let (mut tool, url) = (command(Kind::Balas, line), format!("http://127.0.0.1:{port}"));
     tool.env_clear().envs([("AWS_ENDPOINT_URL", &url), ("AWS_METADATA_ENDPOINT", &url)]);
     tool.envs([("AWS_ACCESS_KEY_ID", "tester"), ("AWS_SECRET_ACCESS_KEY", "sesame")]);
     tool
 }
 
-pub fn run(tool: &mut Command) -> (Option<i32>, String) {
+pub(super) fn run(tool: &mut Command) -> (Option<i32>, String) {
     text(tool.output().unwrap())
 }
 
 /// Serves HTTP, with one request on each connection. `answer` gets its head and its body. Returns the port.
-pub fn serve(mut answer: impl FnMut(&str, &[u8]) -> Vec<u8> + Send + 'static) -> u16 {
+pub(super) fn serve(mut answer: impl FnMut(&str, &[u8]) -> Vec<u8> + Send + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -46,16 +46,16 @@ pub fn serve(mut answer: impl FnMut(&str, &[u8]) -> Vec<u8> + Send + 'static) ->
     port
 }
 
-pub fn response(status: u16, body: &str) -> Vec<u8> {
+pub(super) fn response(status: u16, body: &str) -> Vec<u8> {
     format!("HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into()
 }
 
-pub fn refusal(status: u16, code: &str) -> Vec<u8> {
+pub(super) fn refusal(status: u16, code: &str) -> Vec<u8> {
     response(status, &format!("<Error><Code>{code}</Code><Message>refused</Message></Error>"))
 }
 
 /// Returns the refusal of a bucket with Object Lock.
-pub fn object_lock(head: &str) -> Option<Vec<u8>> {
+pub(super) fn object_lock(head: &str) -> Option<Vec<u8>> {
     (head.starts_with("PUT") && !head.contains("x-amz-checksum-")).then(|| refusal(400, "InvalidRequest"))
 }
 
@@ -67,11 +67,11 @@ struct Bucket {
 }
 
 #[derive(Default)]
-pub struct MockStore(Arc<Mutex<Bucket>>);
+pub(super) struct MockStore(Arc<Mutex<Bucket>>);
 
 impl MockStore {
     /// Opens a port. `answer` gets the head of each request, and a function that carries it out.
-    pub fn port(
+    pub(super) fn port(
         &self,
         mut answer: impl FnMut(&str, &dyn Fn() -> Vec<u8>) -> Vec<u8> + Send + 'static,
     ) -> u16 {
@@ -79,11 +79,11 @@ impl MockStore {
         serve(move |head, body| answer(head, &|| bucket.lock().unwrap().answer(head, body)))
     }
 
-    pub fn keys(&self) -> Vec<String> {
+    pub(super) fn keys(&self) -> Vec<String> {
         self.0.lock().unwrap().objects.keys().cloned().collect()
     }
 
-    pub fn uploads(&self) -> usize {
+    pub(super) fn uploads(&self) -> usize {
         self.0.lock().unwrap().uploads.len()
     }
 }

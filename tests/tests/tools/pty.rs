@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{Receiver, channel};
 
-pub struct Pty {
+pub(super) struct Pty {
     pub child: Child,
     pub keyboard: File,
     pub output: Receiver<Vec<u8>>,
@@ -16,7 +16,7 @@ pub struct Pty {
 
 impl Pty {
     /// `prepare` adds arguments, and variables to an empty environment.
-    pub fn start((columns, rows): (u16, u16), prepare: impl FnOnce(&mut Command)) -> Pty {
+    pub(super) fn start((columns, rows): (u16, u16), prepare: impl FnOnce(&mut Command)) -> Pty {
         let pty =
             openpty(&Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }, None).unwrap();
         let side = || pty.slave.try_clone().unwrap();
@@ -35,11 +35,11 @@ impl Pty {
         Pty { child, keyboard, output }
     }
 
-    pub fn press(&mut self, keys: &str) {
+    pub(super) fn press(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
-    pub fn wait(&mut self) -> ExitStatus {
+    pub(super) fn wait(&mut self) -> ExitStatus {
         wait_until("the program ends", SOON, || self.child.try_wait().unwrap().is_some());
         self.child.wait().unwrap()
     }

@@ -11,15 +11,15 @@ use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
 /// Makes the tool treat a server like one of an earlier release.
-pub const WITHOUT_STATE: &str = "ACL SETUSER default -restore-state";
+pub(super) const WITHOUT_STATE: &str = "ACL SETUSER default -restore-state";
 
 /// Returns the directory of a new backup.
-pub fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
+pub(super) fn save(server: &Server, folder: &TempFolder, name: &str) -> String {
     assert_output(balas(&format!("backup {} {}", server.address(), folder.file(name))), 0, "Saved");
     folder.file(name)
 }
 
-pub fn run_all(server: &Server, lines: &[&str]) {
+pub(super) fn run_all(server: &Server, lines: &[&str]) {
     let mut client = server.client();
     lines.iter().for_each(|line| assert!(!client.call_line(line).is_error(), "{line}"));
 }

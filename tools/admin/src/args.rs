@@ -1,14 +1,14 @@
 //! The arguments of `balas cluster …`, `balas sentinel …` and `balas top`. The doc comments of the arguments are the
 //! text of `--help`.
 
-pub mod local;
-pub mod control;
-pub mod change;
-pub mod resize;
-pub mod roles;
+pub(crate) mod local;
+pub(crate) mod control;
+pub(crate) mod change;
+pub(crate) mod resize;
+pub(crate) mod roles;
 mod sentinel;
-pub mod memory;
-pub mod top;
+pub(crate) mod memory;
+pub(crate) mod top;
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
@@ -16,9 +16,9 @@ use client::{Access, Address};
 use common::approval::Consent;
 use std::path::PathBuf;
 
-pub use common::connection::{self, Login, Place, Seed, SentinelLogin};
-pub use local::{DEFAULT_DIR, FailoverTest, Folder, Run, Up};
-pub use sentinel::{SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelSeed};
+pub(crate) use common::connection::{self, Login, Place, Seed, SentinelLogin};
+pub(crate) use local::{DEFAULT_DIR, FailoverTest, Folder, Run, Up};
+pub(crate) use sentinel::{SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelSeed};
 
 #[derive(Parser)]
 #[command(
@@ -28,7 +28,7 @@ pub use sentinel::{SentinelCommand, SentinelFailover, SentinelFailoverTest, Sent
     after_help = "'balas help COMMAND' shows the options and examples of a command.",
     disable_version_flag = true
 )]
-pub enum Command {
+pub(crate) enum Command {
     /// Makes, starts, looks at and tests clusters
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -66,7 +66,7 @@ pub enum Command {
 }
 
 #[derive(Args)]
-pub struct CheckMove {
+pub(crate) struct CheckMove {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
@@ -83,7 +83,7 @@ pub struct CheckMove {
 #[command(
     after_help = "The options for the connection apply to both servers. For different logins, give URIs instead."
 )]
-pub struct CopyIndexes {
+pub(crate) struct CopyIndexes {
     /// Any node with the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_parser = connection::address_or_uri)]
     pub source: Access,
@@ -103,7 +103,7 @@ pub struct CopyIndexes {
 }
 
 #[derive(Subcommand)]
-pub enum ClusterCommand {
+pub(crate) enum ClusterCommand {
     /// Starts a whole cluster on this machine, or the one DIR already holds
     Up(Up),
     /// Runs a command beside a temporary cluster on free ports, and returns its exit code
@@ -143,7 +143,7 @@ pub enum ClusterCommand {
 }
 
 #[derive(Args)]
-pub struct Inspect {
+pub(crate) struct Inspect {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
@@ -152,7 +152,7 @@ pub struct Inspect {
 }
 
 #[derive(Args)]
-pub struct Test {
+pub(crate) struct Test {
     /// Print one line of JSON
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
@@ -163,7 +163,7 @@ pub struct Test {
 }
 
 #[derive(Args)]
-pub struct Create {
+pub(crate) struct Create {
     /// All nodes of the new cluster
     #[arg(required = true, value_name = "HOST:PORT")]
     pub nodes: Vec<Address>,

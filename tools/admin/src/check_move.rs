@@ -14,7 +14,7 @@ use survey::{Error, Kind, Node, Role, Survey, by_text};
 
 pub use inspect::Abilities;
 
-pub fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
+pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
     let logins = args.login.load()?;
     let (mut nodes, mut findings, mut kinds) = (BTreeMap::<String, Node>::new(), Vec::new(), Vec::new());
     let mut seeds = vec![args.node.clone()];

@@ -19,7 +19,7 @@ struct Copier {
     failures: Vec<String>,
 }
 
-pub fn run(args: CopyIndexes) -> Result<(), Error> {
+pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     let mut login = args.login;
     let [source, target] = [args.source, args.target].map(|access| {
         login.defaults = access;

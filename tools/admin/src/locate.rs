@@ -32,7 +32,7 @@ enum Effect {
 }
 
 /// Sets the address of the first node in the arguments, and the defaults of its login.
-pub fn first_node(mut command: Command) -> Result<Command, Error> {
+pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
     match &mut command {
         Command::Cluster(command) => of_cluster_command(command)?,
         Command::Sentinel(SentinelCommand::Status(args) | SentinelCommand::Check(args)) => {
@@ -199,7 +199,7 @@ fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effec
 }
 
 /// For a client without an address, which can write.
-pub fn mention_default_folders() {
+pub(crate) fn mention_default_folders() {
     if !environment_has_address() {
         mention(&running(&DEFAULT_DIRS), SERVER_PORT);
     }
@@ -227,7 +227,7 @@ fn is_unused(port: u16) -> bool {
         .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-pub fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
+pub(crate) fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
     DeploymentFolder::open(dir, Deployment::Sentinel)
         .or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))
 }
@@ -249,7 +249,7 @@ fn first_in(folder: &DeploymentFolder) -> &NodeFolder {
 }
 
 /// Returns the node to which a client sends its commands. Under Sentinels, this is the present master.
-pub fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
+pub(crate) fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
     let first = first_in(folder);
     // Another deployment can have the ports by now.
     if process::pid_of(first).is_none() {

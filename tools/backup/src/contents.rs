@@ -22,10 +22,10 @@ use survey::Error;
 const EOF_MARK_BYTES: u64 = 40;
 
 /// The number of a file in its archive, and the offset of a value in it.
-pub type Position = (usize, u64);
+pub(crate) type Position = (usize, u64);
 
 #[derive(Clone, Copy, Default)]
-pub struct SlotUse {
+pub(crate) struct SlotUse {
     pub keys: u64,
     pub expiring_keys: u64,
     pub memory: Footprint,
@@ -38,7 +38,7 @@ pub struct SlotUse {
 
 /// Unless a field says otherwise, it is about the selected keys that have not expired.
 #[derive(Default)]
-pub struct Contents {
+pub(crate) struct Contents {
     pub keys: u64,
     /// The other selected keys.
     pub expired_keys: u64,
@@ -69,7 +69,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    pub fn verify(archive: &Archive, selection: &Selection) -> Result<Contents, Error> {
+    pub(crate) fn verify(archive: &Archive, selection: &Selection) -> Result<Contents, Error> {
         let mut contents = Contents { slots: vec![SlotUse::default(); SLOT_COUNT], ..Contents::default() };
         let bar = progress::of_bytes("verifying", archive.bytes());
         for (number, file) in archive.files.iter().enumerate() {
@@ -79,7 +79,7 @@ impl Contents {
     }
 
     /// Whether a key of the file with this number is restored.
-    pub fn has(&self, number: usize, key: &Key<'_>, selection: &Selection) -> bool {
+    pub(crate) fn has(&self, number: usize, key: &Key<'_>, selection: &Selection) -> bool {
         selection.matches(key)
             && !selection.has_expired(key)
             && !self.empty.contains(&(number, key.raw.range.start))

@@ -9,16 +9,16 @@ use std::time::Duration;
 use survey::sentinel::address_of;
 use survey::{Error, Logins};
 
-pub const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
+pub(crate) const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Server,
     Sentinel,
     Cluster,
 }
 
-pub struct Deployment {
+pub(crate) struct Deployment {
     pub seed: Address,
     pub kind: Kind,
     logins: Logins,
@@ -27,13 +27,13 @@ pub struct Deployment {
     members: Vec<Address>,
 }
 
-pub struct Shard {
+pub(crate) struct Shard {
     /// For [`Kind::Server`], this is the seed, whatever its role.
     pub master: Address,
     pub slots: Vec<SlotRange>,
 }
 
-pub struct Layout {
+pub(crate) struct Layout {
     /// The masters that have slots, in the order of these.
     pub shards: Vec<Shard>,
     /// The CLUSTER NODES from which they come.
@@ -60,7 +60,7 @@ impl Layout {
 }
 
 impl Deployment {
-    pub fn find(access: &Access) -> Result<Deployment, Error> {
+    pub(crate) fn find(access: &Access) -> Result<Deployment, Error> {
         let (seed, logins) = (&access.node, access.login.load()?);
         let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
             Err(error)
@@ -93,11 +93,11 @@ impl Deployment {
     }
 
     /// The login for servers.
-    pub fn auth(&self) -> &Auth {
+    pub(crate) fn auth(&self) -> &Auth {
         &self.logins.servers
     }
 
-    pub fn layout(&mut self) -> Result<Layout, Error> {
+    pub(crate) fn layout(&mut self) -> Result<Layout, Error> {
         match self.kind {
             Kind::Server => Ok(Layout::of_server(self.seed.clone())),
             Kind::Sentinel => self.monitored_layout(),
@@ -107,7 +107,7 @@ impl Deployment {
 
     /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed. Returns the slots that
     /// the former seed stands for.
-    pub fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
+    pub(crate) fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
         if self.kind == Kind::Sentinel
             && let Layout { mut shards, view: Some(_) } = self.monitored_layout()?
             && let Some(shard) = shards.pop()
@@ -133,7 +133,7 @@ impl Deployment {
     }
 
     /// Returns the number of replicas that the Sentinel could promote. Fails during a failover.
-    pub fn monitored_replicas(&self) -> Result<usize, Error> {
+    pub(crate) fn monitored_replicas(&self) -> Result<usize, Error> {
         let master = self.monitored_master()?;
         if master.text("flags").contains("failover_in_progress") {
             return Err(Error::not_ready(&self.seed, "is replacing the master"));
@@ -178,7 +178,7 @@ impl Deployment {
 }
 
 /// Returns the login for a node that a backup can do without, if it does not answer within a second.
-pub fn impatient(auth: &Auth) -> Auth {
+pub(crate) fn impatient(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
     let timeouts = &mut auth.socket.timeouts;
     (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));
@@ -186,7 +186,7 @@ pub fn impatient(auth: &Auth) -> Auth {
 }
 
 /// Fails if a node moves a slot key by key. The keys of that slot are then on two nodes.
-pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
+pub(crate) fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
     match view.myself().and_then(|node| node.open_slots.first()) {
         Some(_) => Err(Error::not_ready(
             address,
@@ -196,10 +196,10 @@ pub fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
     }
 }
 
-pub fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
+pub(crate) fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
     if info.is_master() { Ok(()) } else { Err(Error::not_ready(address, "is a replica")) }
 }
 
-pub fn online_replicas(info: &Info) -> Vec<Address> {
+pub(crate) fn online_replicas(info: &Info) -> Vec<Address> {
     info.replicas().filter(|replica| replica.is_online).map(|replica| replica.address).collect()
 }

@@ -16,7 +16,7 @@ const TERM_MS: i64 = 24 * 3_600_000;
 const RENEWAL: Duration = Duration::from_secs(60);
 
 /// Returns the end of the lease that a file with this name stands for.
-pub fn end_ms(name: &str) -> Option<i64> {
+pub(crate) fn end_ms(name: &str) -> Option<i64> {
     name.strip_prefix("in-use-")?.split_once('-')?.1.parse().ok()
 }
 
@@ -31,11 +31,11 @@ pub enum Stage {
     Ended,
 }
 
-pub struct Lease(Option<(Sender<Stage>, JoinHandle<()>)>);
+pub(crate) struct Lease(Option<(Sender<Stage>, JoinHandle<()>)>);
 
 impl Lease {
     /// Only warns if the backup is read-only.
-    pub fn take(backup: Location, target: &Address) -> Lease {
+    pub(crate) fn take(backup: Location, target: &Address) -> Lease {
         let holder = Sha256::digest(format!("{target} {}", manifest::machine_of(target).unwrap_or_default()));
         let prefix = format!("in-use-{}-", hex(&holder[..8]));
         match write(&backup, &prefix) {
@@ -50,7 +50,7 @@ impl Lease {
         }
     }
 
-    pub fn reach(&self, stage: Stage) {
+    pub(crate) fn reach(&self, stage: Stage) {
         if let Some((sender, _)) = &self.0 {
             let _ = sender.send(stage);
         }

@@ -12,10 +12,10 @@ use std::io;
 use survey::Error;
 use time::OffsetDateTime;
 
-pub const NAME: &str = "manifest.json";
-pub const FORMAT: u64 = 1;
+pub(crate) const NAME: &str = "manifest.json";
+pub(crate) const FORMAT: u64 = 1;
 /// More than a manifest with a file for each slot has.
-pub const BYTES_MAX: u64 = 16 << 20;
+pub(crate) const BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Serialize, Deserialize, Debug, Default)]
 pub struct Manifest {
@@ -65,7 +65,7 @@ impl Listed {
 }
 
 /// Returns [`Manifest::machine`].
-pub fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
+pub(crate) fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
     let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().filter(|_| is_local)?;
     Some(name.trim().to_owned())
@@ -149,21 +149,21 @@ impl Manifest {
     }
 }
 
-pub fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
+pub(crate) fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
     directory.join(NAME).read(BYTES_MAX)
 }
 
 /// Whether a backup gives such a name to the file of a shard.
-pub fn is_of_shard(name: &str) -> bool {
+pub(crate) fn is_of_shard(name: &str) -> bool {
     name.starts_with("shard-") && name.ends_with(".rdb")
 }
 
-pub fn utc(unix_ms: i64) -> OffsetDateTime {
+pub(crate) fn utc(unix_ms: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000)
         .unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-pub fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -15,7 +15,7 @@ const CLEANUP_MS: u64 = 5000;
 static SIGNALS: OnceLock<Interrupt> = OnceLock::new();
 
 /// Lets [`check_signal`] fail after a signal. The process then ends after [`CLEANUP_MS`], even if a node or a disk hangs.
-pub fn catch_signals() -> Result<(), Error> {
+pub(crate) fn catch_signals() -> Result<(), Error> {
     let interrupt = Interrupt::catch_signals()?;
     let interrupt = SIGNALS.get_or_init(|| interrupt);
     std::thread::spawn(move || {
@@ -26,20 +26,20 @@ pub fn catch_signals() -> Result<(), Error> {
     Ok(())
 }
 
-pub fn check_signal() -> Result<(), Error> {
+pub(crate) fn check_signal() -> Result<(), Error> {
     SIGNALS.get().map_or(Ok(()), Interrupt::check)
 }
 
-pub fn unix_ms() -> i64 {
+pub(crate) fn unix_ms() -> i64 {
     clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-pub fn sleep(ms: u64) {
+pub(crate) fn sleep(ms: u64) {
     let _ = clock::pause(ms, &Interrupt::default());
 }
 
 #[derive(Clone)]
-pub struct Patience {
+pub(crate) struct Patience {
     limit_ms: u64,
     /// The time since the first of the present problems.
     waited: Option<Stopwatch>,
@@ -50,18 +50,18 @@ pub struct Patience {
 }
 
 impl Patience {
-    pub fn new(limit_s: u32) -> Patience {
+    pub(crate) fn new(limit_s: u32) -> Patience {
         let (limit_ms, bar) = (u64::from(limit_s) * 1000, ProgressBar::hidden());
         Patience { limit_ms, waited: None, shown: String::new(), bar }
     }
 
     /// Notes progress: the next problem gets the whole time.
-    pub fn renew(&mut self) {
+    pub(crate) fn renew(&mut self) {
         self.waited = None;
     }
 
     /// Returns the error if it cannot pass, or if the time is over. Otherwise, waits until the next attempt is due.
-    pub fn wait(&mut self, error: Error) -> Result<(), Error> {
+    pub(crate) fn wait(&mut self, error: Error) -> Result<(), Error> {
         let waited_ms = self.waited.get_or_insert_with(Stopwatch::start).elapsed_ms();
         if !error.is_temporary() || waited_ms >= self.limit_ms {
             return Err(error);
@@ -74,7 +74,7 @@ impl Patience {
     }
 
     /// Waits until the next attempt is due, after a problem that does not count for the limit.
-    pub fn wait_without_limit(&mut self, error: &Error) {
+    pub(crate) fn wait_without_limit(&mut self, error: &Error) {
         self.show(error);
         self.renew();
         sleep(NOTICE_MS);

@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks a backup from before a collapse, so that it stays held when the backups that show the collapse are gone.
-pub const HELD: &str = "held";
+pub(crate) const HELD: &str = "held";
 /// Marks the backup up to which a person has accepted all collapses.
-pub const ACCEPTED: &str = "accepted";
+pub(crate) const ACCEPTED: &str = "accepted";
 const HELD_MAX: usize = 3;
 /// A backup is compared with so many earlier ones, which limits the time for a long series.
 const COMPARED_MAX: usize = 100;
@@ -26,7 +26,7 @@ const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
 /// A directory with a manifest.
 #[derive(Default)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub name: String,
     pub location: Location,
     pub manifest: Manifest,
@@ -38,11 +38,11 @@ pub struct Entry {
 
 impl Entry {
     /// Whether all files exist, and have the right length.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.manifest.files.iter().all(|file| self.files.get(&file.name) == Some(&file.bytes))
     }
 
-    pub fn is_in_use(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_in_use(&self, now_ms: i64) -> bool {
         self.files.keys().any(|name| lease::end_ms(name) > Some(now_ms))
     }
 
@@ -51,7 +51,7 @@ impl Entry {
     }
 
     /// A backup from a clock that was ahead must not displace those that are made after it.
-    pub fn counts(&self, now_ms: i64) -> bool {
+    pub(crate) fn counts(&self, now_ms: i64) -> bool {
         self.is_complete() && self.time() <= now_ms
     }
 
@@ -113,10 +113,10 @@ fn may_be_related(a: &Manifest, b: &Manifest) -> bool {
 }
 
 /// The backups of one deployment, from the oldest to the newest. There is at least one.
-pub struct Series(pub Vec<Entry>);
+pub(crate) struct Series(pub Vec<Entry>);
 
 /// Divides the backups of a directory into series, and finds those that are held.
-pub fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
+pub(crate) fn group(entries: Vec<Entry>, now_ms: i64) -> Vec<Series> {
     let mut groups: Vec<Series> = Vec::new();
     for entry in entries {
         let new = &entry.manifest;
@@ -152,7 +152,7 @@ impl Series {
     }
 
     /// Returns the value of `--series` that chooses it.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let Manifest { series, machine, source, master, .. } = &self.newest().manifest;
         let parts = [machine.as_deref(), Some(source.as_str()), master.as_deref()];
         series.clone().unwrap_or_else(|| Vec::from_iter(parts.into_iter().flatten()).join("/"))
@@ -188,7 +188,7 @@ impl Series {
     }
 
     /// Whether pruning deletes a backup.
-    pub fn has_outlived(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
+    pub(crate) fn has_outlived(&self, old: &Entry, retention: Retention, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(old.time()).max(0) as u128;
         let newer = self.0.iter().rev().take_while(|new| new.time() > old.time());
         let mut heirs = newer.filter(|new| new.counts(now_ms) && new.covers(old));
@@ -199,7 +199,7 @@ impl Series {
     }
 
     /// Returns the backups that `--latest` can mean. With more than one, a person must choose.
-    pub fn candidates(&self) -> Vec<&Entry> {
+    pub(crate) fn candidates(&self) -> Vec<&Entry> {
         let complete = || self.0.iter().filter(|entry| entry.is_complete());
         let hides_later = |held: &&Entry| {
             let mut later = complete().filter(|new| new.time() > held.time() && new.covers(held));

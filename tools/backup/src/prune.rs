@@ -11,7 +11,7 @@ use common::progress::counted;
 use common::{print_error, print_line};
 use survey::{Error, prompt};
 
-pub fn run(all: &[Series], retention: Retention, consent: Consent) -> Result<(), Error> {
+pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
     for series in all {
         for entry @ Entry { name, manifest, .. } in &series.0 {
@@ -64,7 +64,7 @@ fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error>
     Ok(true)
 }
 
-pub fn release(mut all: Vec<Series>) -> Result<(), Error> {
+pub(crate) fn release(mut all: Vec<Series>) -> Result<(), Error> {
     all.retain(|series| series.0.iter().any(|entry| entry.is_held));
     if all.len() > 1 {
         return Err(Error::Usage(format!("give --series with one of these names: {}", series::names(&all))));

@@ -17,13 +17,13 @@ use survey::table::{self, Align, Table};
 const READERS: usize = 16;
 
 /// Returns the name for a new backup, such as `2026-12-30T03-00-00.000Z`.
-pub fn name_at(unix_ms: i64) -> String {
+pub(crate) fn name_at(unix_ms: i64) -> String {
     let at = manifest::utc(unix_ms);
     format!("{}T{:02}-{:02}-{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at.millisecond())
 }
 
 /// Returns all series, or the one with this name. The directory itself can be a backup.
-pub fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
+pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
     // A bucket has no empty directories, apart from its root.
@@ -63,7 +63,7 @@ pub fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Err
     Ok(all)
 }
 
-pub fn names(all: &[Series]) -> String {
+pub(crate) fn names(all: &[Series]) -> String {
     printable(Vec::from_iter(all.iter().map(Series::name)).join(", "))
 }
 
@@ -89,7 +89,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
 }
 
 /// Returns a sentence about a backup that is not like the others.
-pub fn remark(entry: &Entry) -> Option<String> {
+pub(crate) fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
         "is the last backup from before a loss of data. It is kept until you run 'balas backup release'"
     } else if entry.manifest.is_during_restore() {
@@ -133,7 +133,7 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, 
 }
 
 /// Returns the backups for `--verify --latest`. It changes nothing, so it need not choose between held backups and the newest.
-pub fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
+pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
     let all = read(directory, name)?;
     if let [series] = &all[..]
         && let candidates @ [earlier @ .., _] = &series.candidates()[..]
@@ -176,7 +176,7 @@ pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Res
     }
 }
 
-pub fn list(directory: &Location, name: Option<&str>, is_json: bool) -> Result<(), Error> {
+pub(crate) fn list(directory: &Location, name: Option<&str>, is_json: bool) -> Result<(), Error> {
     let all = read(directory, name)?;
     let entries = select(&all, |series| series.0.iter().filter(|entry| entry.is_complete()).collect());
     let to_json = |(series, entry): &(&Series, &Entry)| {

@@ -19,7 +19,7 @@ const NO_KEEP_ALIVE: &str = "Keepalive disabled. You probably need 'echo 1 > /pr
                              Linux and 'sudo sysctl -w net.inet.tcp.msl=1000' for Mac OS X in order to use a lot of \
                              clients/requests";
 
-pub fn run(mut options: Options) -> Result<(), Error> {
+pub(crate) fn run(mut options: Options) -> Result<(), Error> {
     // A benchmark in the background continues after its terminal is closed.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default()).map_err(Error::System)?;
     options.warnings.iter().for_each(warn);

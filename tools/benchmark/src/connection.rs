@@ -35,20 +35,20 @@ enum State {
 }
 
 /// The reason why a connection is ready for a batch.
-pub enum Progress {
+pub(crate) enum Progress {
     Opened,
     Answered(Answer),
 }
 
 /// The result of a batch.
-pub struct Answer {
+pub(crate) struct Answer {
     pub batch: Batch,
     /// From the first byte of the batch to the first byte of its replies, so the time to read them does not count.
     pub latency_us: u64,
     pub refusal: Option<Refusal>,
 }
 
-pub struct Connection<'a> {
+pub(crate) struct Connection<'a> {
     load: &'a Load,
     node: Arc<Node>,
     stream: Stream,
@@ -61,19 +61,24 @@ pub struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    pub fn open(load: &'a Load, node: Arc<Node>, registry: &Registry, token: Token) -> Result<Self, Error> {
+    pub(crate) fn open(
+        load: &'a Load,
+        node: Arc<Node>,
+        registry: &Registry,
+        token: Token,
+    ) -> Result<Self, Error> {
         let stream = Stream::open(&node, load.options.auth.socket.tls.as_ref(), registry, token)
             .map_err(|error| unreachable_node(&node, error))?;
         let (batch_bytes, replies) = (Cow::Borrowed(&load.batch_bytes[..]), Replies::default());
         Ok(Connection { load, node, stream, state: State::Connecting, batch_bytes, unsent: 0..0, replies })
     }
 
-    pub fn node(&self) -> &Arc<Node> {
+    pub(crate) fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
     /// Requires: the connection is ready.
-    pub fn send(&mut self, batch: Batch, tag: Tag) -> Result<(), Error> {
+    pub(crate) fn send(&mut self, batch: Batch, tag: Tag) -> Result<(), Error> {
         let (template, requests) = (&self.load.template, batch.end - batch.start);
         self.unsent = 0..requests as usize * template.request().len();
         if template.has_placeholders() {
@@ -88,12 +93,12 @@ impl<'a> Connection<'a> {
         self.write()
     }
 
-    pub fn retire(&mut self) {
+    pub(crate) fn retire(&mut self) {
         self.state = State::Retired;
     }
 
     /// Continues after an event of the socket. `buffer` is used for reading.
-    pub fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<Progress>, Error> {
+    pub(crate) fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<Progress>, Error> {
         if matches!(self.state, State::Retired) {
             return Ok(None);
         }

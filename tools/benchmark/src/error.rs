@@ -5,7 +5,7 @@ use protocol::InvalidReply;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("Invalid option \"{}\" or option argument missing", printable(.0))]
     InvalidOption(String),
     #[error("Invalid value \"{}\" for {option}: expected {expected}", printable(.value))]
@@ -50,7 +50,7 @@ pub enum Error {
 }
 
 /// Returns `host:port`, or the path of a Unix socket.
-pub fn name(endpoint: &Endpoint) -> String {
+pub(crate) fn name(endpoint: &Endpoint) -> String {
     match endpoint {
         Endpoint::Tcp(address) => address.to_string(),
         Endpoint::Unix(path) => printable(path.as_os_str().as_encoded_bytes()),

@@ -7,13 +7,13 @@ const RESOLUTION_US: u64 = 10;
 /// Longer latencies count as this one.
 const MAX_US: u64 = 3_000_000;
 /// The maximum number of significant digits.
-pub const MAX_PRECISION: u8 = 4;
+pub(crate) const MAX_PRECISION: u8 = 4;
 
-pub struct Latencies(Histogram<u64>);
+pub(crate) struct Latencies(Histogram<u64>);
 
 /// One line of a distribution: `count` requests took at most `us`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Step {
+pub(crate) struct Step {
     pub percent: f64,
     pub us: u64,
     pub count: u64,
@@ -21,41 +21,41 @@ pub struct Step {
 
 impl Latencies {
     /// Keeps `precision` significant digits of each value.
-    pub fn new(precision: u8) -> Latencies {
+    pub(crate) fn new(precision: u8) -> Latencies {
         let histogram = Histogram::new_with_bounds(RESOLUTION_US, MAX_US, precision.min(MAX_PRECISION));
         Latencies(histogram.expect("the bounds and the precision are valid"))
     }
 
-    pub fn record(&mut self, us: u64, count: u64) {
+    pub(crate) fn record(&mut self, us: u64, count: u64) {
         if count > 0 {
             self.0.saturating_record_n(us.min(MAX_US), count);
         }
     }
 
-    pub fn add(&mut self, other: &Latencies) {
+    pub(crate) fn add(&mut self, other: &Latencies) {
         self.0.add(&other.0).expect("all histograms have the same bounds");
     }
 
-    pub fn mean_us(&self) -> f64 {
+    pub(crate) fn mean_us(&self) -> f64 {
         self.0.mean()
     }
 
-    pub fn min_us(&self) -> u64 {
+    pub(crate) fn min_us(&self) -> u64 {
         self.0.min()
     }
 
-    pub fn max_us(&self) -> u64 {
+    pub(crate) fn max_us(&self) -> u64 {
         self.0.max()
     }
 
     /// Returns the latency that `percent` of the requests did not exceed. The rank is rounded to the nearest.
-    pub fn percentile_us(&self, percent: f64) -> u64 {
+    pub(crate) fn percentile_us(&self, percent: f64) -> u64 {
         let rank = (percent / 100.0 * self.0.len() as f64).round() as u64;
         self.cumulative().find(|step| step.count >= rank).map_or(0, |step| step.us)
     }
 
     /// Returns the latencies at 0, 50, 75, 87.5 percent and so on, each one once, and at 100 percent.
-    pub fn by_percentile(&self) -> Vec<Step> {
+    pub(crate) fn by_percentile(&self) -> Vec<Step> {
         let (mut steps, mut percent) = (Vec::new(), 0.0);
         for step in self.cumulative() {
             if step.percent >= percent {
@@ -74,7 +74,7 @@ impl Latencies {
 
     /// Returns the share of requests at each tenth of a millisecond, and above two milliseconds at each whole one.
     /// Steps without further requests are left out.
-    pub fn by_latency(&self) -> Vec<Step> {
+    pub(crate) fn by_latency(&self) -> Vec<Step> {
         let mut recorded = self.cumulative().peekable();
         let (mut steps, mut limit_us, mut count) = (Vec::<Step>::new(), 100, 0);
         while recorded.peek().is_some() {

@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 const MAX_BATCHES_GIB: usize = 16;
 
 /// The numbers of the requests that a client sends at once.
-pub type Batch = Range<u64>;
+pub(crate) type Batch = Range<u64>;
 
-pub struct Load {
+pub(crate) struct Load {
     pub options: Arc<Options>,
     pub template: Template,
     /// As many copies of the request as the pipeline is long.
@@ -31,13 +31,13 @@ pub struct Load {
 
 /// The requests that have succeeded so far.
 #[derive(Clone, Copy, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub requests: u64,
     pub latency_sum_us: u64,
 }
 
 impl Load {
-    pub fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Load, Error> {
+    pub(crate) fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Load, Error> {
         let template = Template::new(request, options.keyspace, options.is_cluster);
         // A batch that never changes is shared by all clients.
         let copies = if template.has_placeholders() { options.clients } else { 1 };
@@ -60,23 +60,23 @@ impl Load {
     }
 
     /// Takes the next batch. The last one is complete, too, even if that exceeds the number of requests.
-    pub fn take_batch(&self) -> Option<Batch> {
+    pub(crate) fn take_batch(&self) -> Option<Batch> {
         let len = self.options.pipeline as u64;
         let first = self.issued.fetch_add(len, Relaxed);
         (first < self.options.requests).then(|| first..first + len)
     }
 
-    pub fn has_batches(&self) -> bool {
+    pub(crate) fn has_batches(&self) -> bool {
         self.issued.load(Relaxed) < self.options.requests
     }
 
     /// Lets the test end with the batches that are taken.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.issued.fetch_max(self.options.requests, Relaxed);
     }
 
     /// Returns the values of `__rand_int__` for the batch that begins with request `number`.
-    pub fn numbers(&self, number: u64) -> Numbers {
+    pub(crate) fn numbers(&self, number: u64) -> Numbers {
         if self.options.is_sequential {
             Numbers::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
         } else {
@@ -86,24 +86,24 @@ impl Load {
 
     /// Returns the random numbers of the batch that begins with request `number`. They do not depend on the thread
     /// that sends it, so a seed always gives the same keys.
-    pub fn rng(&self, number: u64) -> Rng {
+    pub(crate) fn rng(&self, number: u64) -> Rng {
         // Seeds that are close to each other give similar numbers. The golden ratio spreads them.
         Rng::with_seed(self.seed.wrapping_add(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }
 
-    pub fn count(&self, requests: u64, latency_us: u64) {
+    pub(crate) fn count(&self, requests: u64, latency_us: u64) {
         self.finished.fetch_add(requests, Relaxed);
         self.latency_sum_us.fetch_add(requests.wrapping_mul(latency_us), Relaxed);
     }
 
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         Tally { requests: self.finished.load(Relaxed), latency_sum_us: self.latency_sum_us.load(Relaxed) }
     }
 }
 
 /// The commands with which each connection begins.
 #[derive(Default)]
-pub struct Setup {
+pub(crate) struct Setup {
     pub bytes: Vec<u8>,
     pub commands: u64,
 }

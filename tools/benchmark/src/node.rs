@@ -5,7 +5,7 @@ use client::{Auth, ClientError, Connection, Endpoint, Value, printable};
 use std::io::ErrorKind;
 use std::net::IpAddr;
 
-pub struct Node {
+pub(crate) struct Node {
     pub endpoint: Endpoint,
     /// The address of the host name that has accepted a connection. `None` for a Unix socket.
     pub ip: Option<IpAddr>,
@@ -14,14 +14,14 @@ pub struct Node {
 }
 
 /// The values of two directives that explain many slow results.
-pub struct Persistence {
+pub(crate) struct Persistence {
     pub save: String,
     pub appendonly: String,
 }
 
 impl Node {
     /// Checks that the server accepts connections and the password, and reads its configuration.
-    pub fn visit(endpoint: &Endpoint, auth: &Auth) -> Result<Node, Error> {
+    pub(crate) fn visit(endpoint: &Endpoint, auth: &Auth) -> Result<Node, Error> {
         let mut connection = log_in(endpoint, auth)?;
         let ip = connection.socket().peer_ip();
         let persistence = match Persistence::ask(&mut connection) {
@@ -38,7 +38,7 @@ impl Node {
     }
 
     /// Whether a PING on a new connection times out.
-    pub fn is_silent(&self, auth: &Auth) -> bool {
+    pub(crate) fn is_silent(&self, auth: &Auth) -> bool {
         match ping(&self.endpoint, auth) {
             Err(ClientError::NoAnswer { .. } | ClientError::NoHandshake { .. }) => true,
             Err(ClientError::Unreachable(error)) => error.kind() == ErrorKind::TimedOut,
@@ -70,14 +70,14 @@ fn ping(endpoint: &Endpoint, auth: &Auth) -> Result<Value, ClientError> {
 }
 
 /// Whether the server refuses the password of the default user because that has none.
-pub fn needs_no_password(endpoint: &Endpoint, auth: &Auth) -> bool {
+pub(crate) fn needs_no_password(endpoint: &Endpoint, auth: &Auth) -> bool {
     auth.user.is_none()
         && auth.password.is_some()
         && matches!(log_in(endpoint, auth), Err(Error::Refused(_, text)) if text.starts_with("ERR "))
 }
 
 /// Opens a connection that waits for its replies, and authenticates it.
-pub fn log_in(endpoint: &Endpoint, auth: &Auth) -> Result<Connection, Error> {
+pub(crate) fn log_in(endpoint: &Endpoint, auth: &Auth) -> Result<Connection, Error> {
     let failed = |error| Error::Connect(endpoint.clone(), error);
     let mut connection = Connection::open(endpoint, &auth.socket).map_err(failed)?;
     if let Some(command) = auth.command()

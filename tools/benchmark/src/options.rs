@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const MAX_THREADS: usize = 500;
-pub const MAX_VALUE_BYTES: usize = 1 << 30;
+pub(crate) const MAX_VALUE_BYTES: usize = 1 << 30;
 const DEFAULT_PRECISION: u8 = 3;
 /// A number of requests that no test reaches, and to which batches can still be added.
 const ENDLESS: u64 = u64::MAX / 2;
@@ -21,21 +21,21 @@ const ENDLESS: u64 = u64::MAX / 2;
 const TIMEOUTS: Timeouts =
     Timeouts { connect: Some(Duration::from_secs(5)), io: Some(Duration::from_secs(15)) };
 
-pub enum Asked {
+pub(crate) enum Asked {
     Help,
     Version,
     Run(Box<Options>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
+pub(crate) enum Format {
     Full,
     Quiet,
     Csv,
 }
 
 #[derive(Clone)]
-pub struct Options {
+pub(crate) struct Options {
     pub endpoint: Endpoint,
     pub auth: Auth,
     /// The password is not from the environment.
@@ -115,7 +115,7 @@ impl Default for Options {
     }
 }
 
-pub fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
     let mut args = Arguments { rest: args.into_iter(), option: String::new() };
     let (mut options, mut server) = (Options::default(), ServerOptions::default());
     let mut has_count = false;
@@ -145,7 +145,7 @@ pub fn parse(args: Vec<OsString>) -> Result<Asked, Error> {
 
 impl Options {
     /// Returns the options of a test that ends after a time, instead of a number of requests.
-    pub fn lasting(&self, duration: Duration) -> Options {
+    pub(crate) fn lasting(&self, duration: Duration) -> Options {
         Options { requests: ENDLESS, duration: Some(duration), ..self.clone() }
     }
 

@@ -4,35 +4,35 @@ use crate::error::Error;
 use std::fmt::Display;
 use std::io::{self, Write};
 
-pub fn print(text: impl Display) -> Result<(), Error> {
+pub(crate) fn print(text: impl Display) -> Result<(), Error> {
     let mut out = io::stdout().lock();
     out.write_all(text.to_string().as_bytes()).and_then(|()| out.flush()).map_err(Error::Output)
 }
 
 /// Writes a line to the standard error.
-pub fn complain(text: impl Display) {
+pub(crate) fn complain(text: impl Display) {
     // There is no other place to report a failure.
     let _ = io::stderr().write_all(client::secrets::hide(format_args!("{text}\n")).as_bytes());
 }
 
-pub fn warn(text: impl Display) {
+pub(crate) fn warn(text: impl Display) {
     complain(format_args!("WARNING: {text}"));
 }
 
 /// A line that is overwritten again and again.
 #[derive(Default)]
-pub struct ProgressLine {
+pub(crate) struct ProgressLine {
     len: usize,
 }
 
 impl ProgressLine {
-    pub fn show(&mut self, text: &str) -> Result<(), Error> {
+    pub(crate) fn show(&mut self, text: &str) -> Result<(), Error> {
         print(format_args!("{}{text}\r", self.blanks()))?;
         self.len = text.len() + 1;
         Ok(())
     }
 
-    pub fn clear(self) -> Result<(), Error> {
+    pub(crate) fn clear(self) -> Result<(), Error> {
         print(self.blanks())
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// sleep for less than a millisecond, so it must be able to make up for some.
 const CATCH_UP_NS: u64 = 10_000_000;
 
-pub struct Pace {
+pub(crate) struct Pace {
     began: Instant,
     batch_ns: u64,
     /// The time of the next turn.
@@ -17,13 +17,13 @@ pub struct Pace {
 
 impl Pace {
     /// Requires: `requests_per_s` is not 0.
-    pub fn new(requests_per_s: u64, batch_len: u64) -> Pace {
+    pub(crate) fn new(requests_per_s: u64, batch_len: u64) -> Pace {
         let batch_ns = batch_len.saturating_mul(1_000_000_000) / requests_per_s;
         Pace { began: clock::now(), batch_ns, next_ns: AtomicU64::new(0) }
     }
 
     /// Takes the next turn, or returns the time until then.
-    pub fn take_turn(&self) -> Result<(), Duration> {
+    pub(crate) fn take_turn(&self) -> Result<(), Duration> {
         self.take_turn_at((clock::now() - self.began).as_nanos() as u64)
     }
 

@@ -6,21 +6,21 @@ use protocol::{InvalidReply, Skipped, Skipper};
 const RETRIED_ERRORS: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
 
 #[derive(PartialEq, Eq, Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     Reply(Vec<u8>),
     Protocol(InvalidReply),
 }
 
 /// The requests of a batch that must be sent again.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Refusal {
+pub(crate) struct Refusal {
     pub requests: u64,
     /// The last of their error replies.
     pub text: Vec<u8>,
 }
 
 #[derive(Default)]
-pub struct Replies {
+pub(crate) struct Replies {
     skipper: Skipper,
     /// The beginning of a line or a string whose end has not arrived.
     partial: Vec<u8>,
@@ -31,19 +31,19 @@ pub struct Replies {
 
 impl Replies {
     /// Begins to wait for `count` replies. Without `can_retry`, every error reply is a failure.
-    pub fn expect(&mut self, count: u64, can_retry: bool) {
+    pub(crate) fn expect(&mut self, count: u64, can_retry: bool) {
         (self.awaited, self.can_retry) = (count, can_retry);
     }
 
-    pub fn are_complete(&self) -> bool {
+    pub(crate) fn are_complete(&self) -> bool {
         self.awaited == 0
     }
 
-    pub fn take_refusal(&mut self) -> Option<Refusal> {
+    pub(crate) fn take_refusal(&mut self) -> Option<Refusal> {
         self.refusal.take()
     }
 
-    pub fn feed(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if self.partial.is_empty() {
             let used = self.count(bytes)?;
             self.partial.extend_from_slice(&bytes[used..]);

@@ -7,17 +7,17 @@ use crate::topology::Master;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-pub const CSV_HEAD: &str = "\"test\",\"rps\",\"avg_latency_ms\",\"min_latency_ms\",\"p50_latency_ms\",\
+pub(crate) const CSV_HEAD: &str = "\"test\",\"rps\",\"avg_latency_ms\",\"min_latency_ms\",\"p50_latency_ms\",\
                             \"p95_latency_ms\",\"p99_latency_ms\",\"max_latency_ms\"\n";
 
 /// The result of a test.
-pub struct Measurement {
+pub(crate) struct Measurement {
     pub requests: u64,
     pub elapsed: Duration,
     pub latencies: Latencies,
 }
 
-pub struct Report<'a> {
+pub(crate) struct Report<'a> {
     pub title: &'a str,
     pub payload_bytes: usize,
     pub options: &'a Options,
@@ -102,7 +102,7 @@ fn summary_ms(latencies: &Latencies) -> [f64; 6] {
 
 /// The state of a running test, some time after its start.
 #[derive(Clone, Copy, Default)]
-pub struct Sample {
+pub(crate) struct Sample {
     pub elapsed: Duration,
     pub tally: Tally,
 }
@@ -119,7 +119,7 @@ impl Sample {
     }
 }
 
-pub fn progress(title: &str, previous: Sample, current: Sample) -> String {
+pub(crate) fn progress(title: &str, previous: Sample, current: Sample) -> String {
     let ((rate, ms), (overall_rate, overall_ms)) =
         (current.since(previous), current.since(Sample::default()));
     format!("{title}: rps={rate:.1} (overall: {overall_rate:.1}) avg_msec={ms:.3} (overall: {overall_ms:.3})")

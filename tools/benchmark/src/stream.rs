@@ -31,14 +31,19 @@ impl Socket for UnixStream {
     }
 }
 
-pub struct Stream {
+pub(crate) struct Stream {
     socket: Box<dyn Socket>,
     tls: Option<Box<TlsSession>>,
 }
 
 impl Stream {
     /// Begins to connect. The stream is usable when [`Stream::establish`] returns true.
-    pub fn open(node: &Node, tls: Option<&Tls>, registry: &Registry, token: Token) -> io::Result<Stream> {
+    pub(crate) fn open(
+        node: &Node,
+        tls: Option<&Tls>,
+        registry: &Registry,
+        token: Token,
+    ) -> io::Result<Stream> {
         let (mut socket, host): (Box<dyn Socket>, &str) = match &node.endpoint {
             Endpoint::Tcp(address) => {
                 let ip = node.ip.ok_or(ErrorKind::NotConnected)?;
@@ -59,7 +64,7 @@ impl Stream {
     }
 
     /// Continues to connect. Returns true when the connection and its TLS handshake are complete.
-    pub fn establish(&mut self) -> io::Result<bool> {
+    pub(crate) fn establish(&mut self) -> io::Result<bool> {
         if !self.socket.is_connected()? {
             return Ok(false);
         }
@@ -67,7 +72,7 @@ impl Stream {
     }
 
     /// Reads what has arrived. Returns `None` if there is nothing.
-    pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
         unless_blocked(match &mut self.tls {
             Some(session) => session.read(&mut self.socket, buffer),
             None => self.socket.read(buffer).map(|bytes| Received { bytes, more: bytes == buffer.len() }),
@@ -76,7 +81,7 @@ impl Stream {
 
     /// Sends as much as the socket accepts, and returns how much that was. Must be called whenever the socket
     /// becomes writable, also without data, because TLS may hold the end of earlier data.
-    pub fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+    pub(crate) fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if let Some(session) = &mut self.tls {
             session.flush(&mut self.socket)?;
         }

@@ -4,7 +4,7 @@ use crate::options::Options;
 use protocol::reply::write_command;
 
 /// A title and the request that is measured under it.
-pub struct Test {
+pub(crate) struct Test {
     pub title: String,
     pub request: Vec<u8>,
     /// The size that the report calls the payload.
@@ -13,7 +13,7 @@ pub struct Test {
 
 impl Test {
     /// Returns the test of the user's command. The argument from the standard input is not part of the title.
-    pub fn custom(command: &[Vec<u8>], last_argument: Option<&[u8]>) -> Test {
+    pub(crate) fn custom(command: &[Vec<u8>], last_argument: Option<&[u8]>) -> Test {
         let arguments: Vec<&[u8]> = command.iter().map(Vec::as_slice).chain(last_argument).collect();
         let mut request = Vec::new();
         write_command(&mut request, arguments.into_iter());
@@ -23,7 +23,7 @@ impl Test {
 }
 
 /// A built-in test.
-pub struct BuiltIn {
+pub(crate) struct BuiltIn {
     title: &'static str,
     /// The names for `-t` that select it.
     names: &'static [&'static str],
@@ -82,13 +82,13 @@ const BUILT_IN: &[BuiltIn] = &[
 ];
 
 /// Returns the tests that have one of these names, in their fixed order, or all tests.
-pub fn select(names: Option<&[String]>) -> impl Iterator<Item = &'static BuiltIn> {
+pub(crate) fn select(names: Option<&[String]>) -> impl Iterator<Item = &'static BuiltIn> {
     BUILT_IN
         .iter()
         .filter(move |test| names.is_none_or(|names| names.iter().any(|name| test.is_called(name))))
 }
 
-pub fn is_known(name: &str) -> bool {
+pub(crate) fn is_known(name: &str) -> bool {
     BUILT_IN.iter().any(|test| test.is_called(name))
 }
 
@@ -97,7 +97,7 @@ impl BuiltIn {
         self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 
-    pub fn build(&self, options: &Options, value: &[u8]) -> Test {
+    pub(crate) fn build(&self, options: &Options, value: &[u8]) -> Test {
         let mut request = Vec::new();
         match self.request {
             Request::Inline(text) => request.extend_from_slice(text.as_bytes()),
@@ -116,7 +116,7 @@ impl BuiltIn {
 
 /// The endless text from which values are taken. It is that of `redis-benchmark`, so that values compress equally
 /// well: six bits per byte from the `rand` of the C standard, seeded with 1234.
-pub fn value_bytes() -> impl Iterator<Item = u8> {
+pub(crate) fn value_bytes() -> impl Iterator<Item = u8> {
     let next = |state: &u32| Some(state.wrapping_mul(1_103_515_245).wrapping_add(12_345));
     std::iter::successors(Some(1234), next).skip(1).map(|state| b'0' + (state >> 16) as u8 % 64)
 }

@@ -9,10 +9,10 @@ const RANDOM: &[u8] = b"__rand_int__";
 /// Its letters are replaced with the tag of a slot.
 const TAG: &[u8] = b"{tag}";
 /// The number of different values of twelve digits.
-pub const MAX_KEYSPACE: u64 = 1_000_000_000_000;
+pub(crate) const MAX_KEYSPACE: u64 = 1_000_000_000_000;
 
 /// The values of `__rand_int__` in a batch.
-pub enum Numbers {
+pub(crate) enum Numbers {
     Random(Rng),
     /// The next one, before it is reduced to the keyspace.
     Sequential(u64),
@@ -28,7 +28,7 @@ impl Numbers {
 }
 
 /// One request in RESP, with the offsets of its placeholders.
-pub struct Template {
+pub(crate) struct Template {
     request: Vec<u8>,
     keyspace: u64,
     numbers: Vec<usize>,
@@ -37,7 +37,7 @@ pub struct Template {
 
 impl Template {
     /// Without `keyspace`, `__rand_int__` is ordinary text. So is `{tag}` outside a cluster.
-    pub fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> Template {
+    pub(crate) fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> Template {
         let find = |placeholder, is_wanted: bool| {
             if is_wanted { memmem::find_iter(&request, placeholder).collect() } else { Vec::new() }
         };
@@ -45,24 +45,24 @@ impl Template {
         Template { request, keyspace: keyspace.unwrap_or(0).clamp(1, MAX_KEYSPACE), numbers, tags }
     }
 
-    pub fn request(&self) -> &[u8] {
+    pub(crate) fn request(&self) -> &[u8] {
         &self.request
     }
 
-    pub fn has_tags(&self) -> bool {
+    pub(crate) fn has_tags(&self) -> bool {
         !self.tags.is_empty()
     }
 
-    pub fn numbers_per_request(&self) -> u64 {
+    pub(crate) fn numbers_per_request(&self) -> u64 {
         self.numbers.len() as u64
     }
 
-    pub fn has_placeholders(&self) -> bool {
+    pub(crate) fn has_placeholders(&self) -> bool {
         self.has_tags() || !self.numbers.is_empty()
     }
 
     /// Writes new numbers and `tag` into `batch`, which consists of copies of the request.
-    pub fn fill(&self, batch: &mut [u8], mut numbers: Numbers, tag: Tag) {
+    pub(crate) fn fill(&self, batch: &mut [u8], mut numbers: Numbers, tag: Tag) {
         for request in batch.chunks_exact_mut(self.request.len()) {
             for &at in &self.numbers {
                 write_digits(&mut request[at..at + RANDOM.len()], numbers.next_below(self.keyspace));

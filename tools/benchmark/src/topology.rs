@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
 
-pub struct Master {
+pub(crate) struct Master {
     /// Empty outside a cluster.
     pub id: String,
     pub node: Arc<Node>,
@@ -18,22 +18,22 @@ pub struct Master {
 }
 
 /// Requires: there is at least one master.
-pub type Masters = Arc<Vec<Master>>;
+pub(crate) type Masters = Arc<Vec<Master>>;
 
 /// The masters as all threads know them.
-pub struct Topology {
+pub(crate) struct Topology {
     masters: ArcSwap<Vec<Master>>,
     /// Lets one thread at a time ask for new masters.
     refreshing: Mutex<()>,
 }
 
 impl Topology {
-    pub fn standalone(node: Node) -> Topology {
+    pub(crate) fn standalone(node: Node) -> Topology {
         Topology::new(vec![Master { id: String::new(), node: Arc::new(node), slots: Vec::new() }])
     }
 
     /// Asks a node for the masters of its cluster. Also returns the names of those without slots, which are not used.
-    pub fn of_cluster(entry: &Endpoint, auth: &Auth) -> Result<(Topology, Vec<String>), Error> {
+    pub(crate) fn of_cluster(entry: &Endpoint, auth: &Auth) -> Result<(Topology, Vec<String>), Error> {
         let (empty, listed): (Vec<_>, Vec<_>) =
             list_masters(entry, auth)?.into_iter().partition(Listed::is_empty);
         let masters = visit(listed, &[], auth)?;
@@ -44,13 +44,13 @@ impl Topology {
         Topology { masters: ArcSwap::from_pointee(masters), refreshing: Mutex::new(()) }
     }
 
-    pub fn masters(&self) -> Masters {
+    pub(crate) fn masters(&self) -> Masters {
         self.masters.load_full()
     }
 
     /// Asks `node` for the masters, unless another thread has replaced `known` already. Returns whether this call has
     /// found a change.
-    pub fn refresh(&self, known: &Masters, node: &Node, auth: &Auth) -> Result<bool, Error> {
+    pub(crate) fn refresh(&self, known: &Masters, node: &Node, auth: &Auth) -> Result<bool, Error> {
         let _only_thread = self.refreshing.lock();
         if !Arc::ptr_eq(known, &self.masters()) {
             return Ok(false);

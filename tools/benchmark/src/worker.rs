@@ -32,12 +32,12 @@ const DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// The clients of a thread: those with the numbers `first`, `first + step` and so on.
 #[derive(Clone, Copy)]
-pub struct Share {
+pub(crate) struct Share {
     pub first: usize,
     pub step: usize,
 }
 
-pub struct Worker<'a> {
+pub(crate) struct Worker<'a> {
     load: &'a Load,
     topology: &'a Topology,
     /// The masters as they were at the beginning of this turn.
@@ -65,7 +65,7 @@ pub struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub fn new(load: &'a Load, topology: &'a Topology, share: Share) -> Result<Worker<'a>, Error> {
+    pub(crate) fn new(load: &'a Load, topology: &'a Topology, share: Share) -> Result<Worker<'a>, Error> {
         Ok(Worker {
             load,
             topology,
@@ -87,7 +87,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Opens all connections, and waits until they are ready. Returns their number.
-    pub fn connect(&mut self) -> Result<usize, Error> {
+    pub(crate) fn connect(&mut self) -> Result<usize, Error> {
         let count = (self.load.options.clients - self.share.first).div_ceil(self.share.step);
         while self.ready.len() < count {
             while self.connections.len() < count.min(self.ready.len() + OPENED_AT_ONCE) {
@@ -99,7 +99,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Keeps the connections until one of them fails.
-    pub fn idle(&mut self) -> Error {
+    pub(crate) fn idle(&mut self) -> Error {
         loop {
             if let Err(error) = self.receive() {
                 return error;
@@ -108,7 +108,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Sends batches until the test has no more, and all of this thread are answered.
-    pub fn run(&mut self) -> Result<(), Error> {
+    pub(crate) fn run(&mut self) -> Result<(), Error> {
         loop {
             self.follow_cluster()?;
             self.send()?;
@@ -119,7 +119,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    pub fn into_latencies(self) -> Latencies {
+    pub(crate) fn into_latencies(self) -> Latencies {
         self.latencies
     }
 

@@ -25,7 +25,7 @@ enum Message {
     Finished { latencies: Latencies, at: Instant },
 }
 
-pub struct Workers {
+pub(crate) struct Workers {
     load: Arc<Load>,
     topology: Arc<Topology>,
     messages: Receiver<Result<Message, Error>>,
@@ -37,7 +37,7 @@ pub struct Workers {
 
 impl Workers {
     /// Starts the threads. They open their connections.
-    pub fn spawn(load: Load, topology: Arc<Topology>) -> Result<Workers, Error> {
+    pub(crate) fn spawn(load: Load, topology: Arc<Topology>) -> Result<Workers, Error> {
         let (load, (sender, messages), mut starts) = (Arc::new(load), mpsc::channel(), Vec::new());
         let count = load.options.threads.clamp(1, load.options.clients);
         for first in 0..count {
@@ -56,7 +56,7 @@ impl Workers {
     }
 
     /// Waits until a connection fails. Calls `show` regularly with the number of connections.
-    pub fn idle(self, mut show: impl FnMut(usize) -> Result<(), Error>) -> Result<Infallible, Error> {
+    pub(crate) fn idle(self, mut show: impl FnMut(usize) -> Result<(), Error>) -> Result<Infallible, Error> {
         let mut connected = 0;
         loop {
             if let Some(Message::Connected { clients }) = self.next_message(TICK)? {
@@ -68,7 +68,7 @@ impl Workers {
 
     /// Runs the test. Its time begins when all connections are open. Calls `show` regularly with the previous and the
     /// current sample.
-    pub fn measure(
+    pub(crate) fn measure(
         mut self,
         mut show: impl FnMut(Sample, Sample) -> Result<(), Error>,
     ) -> Result<Measurement, Error> {

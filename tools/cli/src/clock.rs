@@ -3,6 +3,6 @@
 use std::time::Instant;
 
 #[allow(clippy::disallowed_methods)]
-pub fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }

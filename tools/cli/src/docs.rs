@@ -10,7 +10,7 @@ use protocol::{Decoder, Limits, Value};
 use std::collections::BTreeSet;
 use syntax::{Argument, Kind};
 
-pub use help::{check_hints, print_overview};
+pub(crate) use help::{check_hints, print_overview};
 
 /// What the CLI knows about the server that it is built with.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ impl Builtin {
 
 /// All commands and subcommands, sorted by name. Its texts contain no control characters.
 #[derive(Default)]
-pub struct Docs {
+pub(crate) struct Docs {
     commands: Vec<Command>,
 }
 
@@ -45,7 +45,7 @@ struct Command {
 
 impl Docs {
     /// Asks the server if there is a connection. Closes the connection if that fails.
-    pub fn load(link: &mut Link, builtin: Builtin) -> Docs {
+    pub(crate) fn load(link: &mut Link, builtin: Builtin) -> Docs {
         let can_ask = link.state.transaction.is_none() && !link.state.is_subscribed();
         let reply =
             link.connection().ok().filter(|_| can_ask).map(|server| server.call(&["COMMAND", "DOCS"]));
@@ -81,7 +81,7 @@ impl Docs {
 
     /// Returns the syntax of what can follow `line`, or `None` if it starts with no command. The last word counts only
     /// when a blank follows it.
-    pub fn hint(&self, line: &[u8]) -> Option<String> {
+    pub(crate) fn hint(&self, line: &[u8]) -> Option<String> {
         let mut words = words::split(line)?;
         if !line.last().is_some_and(u8::is_ascii_whitespace) {
             words.pop();
@@ -92,7 +92,7 @@ impl Docs {
     }
 
     /// Returns the names that complete `line`, and the position in it at which they start.
-    pub fn completions(&self, line: &str) -> (usize, Vec<String>) {
+    pub(crate) fn completions(&self, line: &str) -> (usize, Vec<String>) {
         let mut names: BTreeSet<String> = self.commands.iter().map(|command| command.name.clone()).collect();
         let mut typed = line;
         if let Some(topic) = strip_prefix_in_any_case(line, "help ") {

@@ -4,10 +4,10 @@ use client::{ClientError, TlsFlagsError};
 use protocol::InvalidReply;
 use std::io;
 
-pub type Result<T = ()> = std::result::Result<T, Error>;
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("Could not connect to Redis at {place}: {}", describe(.cause))]
     Connect { place: String, cause: ClientError },
     #[error("Could not negotiate a TLS connection: {0}")]
@@ -42,12 +42,12 @@ pub enum Error {
 
 impl Error {
     /// Returns a function for `map_err` that makes an [`Error::Local`].
-    pub fn local<E: Into<io::Error>>(context: impl Into<String>) -> impl FnOnce(E) -> Error {
+    pub(crate) fn local<E: Into<io::Error>>(context: impl Into<String>) -> impl FnOnce(E) -> Error {
         move |cause| Error::Local { context: context.into(), cause: cause.into() }
     }
 
     /// Whether the server is at fault or out of reach, so that another attempt can succeed.
-    pub fn is_remote(&self) -> bool {
+    pub(crate) fn is_remote(&self) -> bool {
         matches!(
             self,
             Error::Connect { .. }

@@ -16,20 +16,20 @@ use input::Input;
 use std::num::{IntErrorKind, ParseIntError};
 use std::time::Duration;
 
-pub use input::ask_password;
+pub(crate) use input::ask_password;
 
 /// The time of a command is printed if it is at least this long.
 const SLOW: Duration = Duration::from_millis(500);
 
 /// Why the user has left the prompt.
 #[derive(PartialEq)]
-pub enum Leave {
+pub(crate) enum Leave {
     Quit,
     /// The script of `--eval` is to be debugged again.
     Restart,
 }
 
-pub struct Repl<'a, 'b> {
+pub(crate) struct Repl<'a, 'b> {
     pub session: &'a mut Session<'b>,
     input: Input,
     can_restart: bool,
@@ -40,7 +40,7 @@ pub struct Repl<'a, 'b> {
 }
 
 impl<'a, 'b> Repl<'a, 'b> {
-    pub fn new(session: &'a mut Session<'b>, can_restart: bool) -> Result<Repl<'a, 'b>> {
+    pub(crate) fn new(session: &'a mut Session<'b>, can_restart: bool) -> Result<Repl<'a, 'b>> {
         let input = Input::open()?;
         session.become_interactive()?;
         let mut repl = Repl { session, input, can_restart, last_failure: None, has_lost_command: false };
@@ -50,13 +50,13 @@ impl<'a, 'b> Repl<'a, 'b> {
         Ok(repl)
     }
 
-    pub fn connect(&mut self) -> Result {
+    pub(crate) fn connect(&mut self) -> Result {
         let connected = self.session.connect();
         self.survive(connected)
     }
 
     /// Runs commands until the user leaves. Without a terminal, fails at the end if the server was out of reach.
-    pub fn run(&mut self) -> Result<Leave> {
+    pub(crate) fn run(&mut self) -> Result<Leave> {
         let leave = loop {
             if self.session.link.state.is_subscribed() {
                 self.session.print_messages_until_input(self.input.has_pending())?;

@@ -12,30 +12,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CONTEXT: &str = "Can't handle Ctrl-C";
 
 /// For a loop that ends with a summary. The first Ctrl-C asks it to stop, and the second one ends the program.
-pub struct StopRequest(Arc<AtomicBool>);
+pub(crate) struct StopRequest(Arc<AtomicBool>);
 
 impl StopRequest {
-    pub fn install() -> Result<StopRequest> {
+    pub(crate) fn install() -> Result<StopRequest> {
         let is_made = Arc::new(AtomicBool::new(false));
         flag::register_conditional_default(SIGINT, is_made.clone()).map_err(Error::local(CONTEXT))?;
         flag::register(SIGINT, is_made.clone()).map_err(Error::local(CONTEXT))?;
         Ok(StopRequest(is_made))
     }
 
-    pub fn is_made(&self) -> bool {
+    pub(crate) fn is_made(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// For the interactive mode. Ctrl-C ends the program with exit code 1, unless a [`Caught`] exists.
-pub struct Interrupt {
+pub(crate) struct Interrupt {
     ends_program: Arc<AtomicBool>,
     /// Receives a byte for each Ctrl-C.
     signals: UnixStream,
 }
 
 impl Interrupt {
-    pub fn install() -> Result<Interrupt> {
+    pub(crate) fn install() -> Result<Interrupt> {
         let install = || -> io::Result<Interrupt> {
             let ends_program = Arc::new(AtomicBool::new(true));
             let (signals, sender) = UnixStream::pair()?;
@@ -47,14 +47,14 @@ impl Interrupt {
         install().map_err(Error::local(CONTEXT))
     }
 
-    pub fn catch(&self) -> Caught<'_> {
+    pub(crate) fn catch(&self) -> Caught<'_> {
         self.ends_program.store(false, Ordering::SeqCst);
         Caught(self)
     }
 }
 
 /// While this exists, Ctrl-C makes its file descriptor readable.
-pub struct Caught<'a>(&'a Interrupt);
+pub(crate) struct Caught<'a>(&'a Interrupt);
 
 impl AsFd for Caught<'_> {
     fn as_fd(&self) -> BorrowedFd<'_> {

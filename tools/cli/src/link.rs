@@ -18,7 +18,7 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(5))
     .with_retries(3);
 
-pub struct Link {
+pub(crate) struct Link {
     pub endpoint: Endpoint,
     auth: Auth,
     /// An AUTH command that the user has run with success. It replaces the login of the command line.
@@ -32,7 +32,7 @@ pub struct Link {
 
 /// What the server remembers about the current connection.
 #[derive(Default)]
-pub struct State {
+pub(crate) struct State {
     pub database: i64,
     pub is_resp3: bool,
     /// Between MULTI and EXEC: the database that was selected at MULTI.
@@ -43,13 +43,13 @@ pub struct State {
 }
 
 impl State {
-    pub fn is_subscribed(&self) -> bool {
+    pub(crate) fn is_subscribed(&self) -> bool {
         self.channels > 0 || self.shard_channels > 0
     }
 }
 
 /// Returns the login and the socket options. Loads the files for TLS.
-pub fn auth(server: &ServerOptions) -> Result<Auth> {
+pub(crate) fn auth(server: &ServerOptions) -> Result<Auth> {
     let socket = SocketOptions {
         reply_limit: None,
         tls: server.has_tls.then(|| server.tls.clone().load()).transpose()?,
@@ -61,7 +61,7 @@ pub fn auth(server: &ServerOptions) -> Result<Auth> {
 }
 
 impl Link {
-    pub fn new(server: &ServerOptions) -> Result<Link> {
+    pub(crate) fn new(server: &ServerOptions) -> Result<Link> {
         Ok(Link {
             endpoint: server.endpoint(),
             auth: auth(server)?,
@@ -74,15 +74,15 @@ impl Link {
         })
     }
 
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
 
-    pub fn connection(&mut self) -> Result<&mut Connection> {
+    pub(crate) fn connection(&mut self) -> Result<&mut Connection> {
         self.connection.as_mut().ok_or_else(|| ClientError::Lost(io::ErrorKind::NotConnected.into()).into())
     }
 
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.connection = None;
         self.state = State::default();
     }
@@ -90,7 +90,7 @@ impl Link {
     /// Replaces the connection with a new one. If the server refuses a step of the start, the connection stays open.
     ///
     /// A wrong password is an error. Other refusals are only printed, because the user can still type AUTH.
-    pub fn connect(&mut self, console: &mut Console) -> Result {
+    pub(crate) fn connect(&mut self, console: &mut Console) -> Result {
         self.close();
         let mut connection = Connection::open(&self.endpoint, &self.auth.socket)
             .map_err(|cause| Error::Connect { place: self.place(), cause })?;
@@ -109,7 +109,7 @@ impl Link {
     }
 
     /// Like [`Link::connect`], but fails if the database cannot be selected.
-    pub fn connect_strictly(&mut self, console: &mut Console) -> Result {
+    pub(crate) fn connect_strictly(&mut self, console: &mut Console) -> Result {
         self.connect(console)?;
         if self.state.database == self.wanted_database { Ok(()) } else { Err(Error::Exit(1)) }
     }
@@ -134,7 +134,7 @@ impl Link {
     }
 
     /// Selects the wanted database, if it is not selected yet.
-    pub fn select(&mut self, console: &mut Console) -> Result {
+    pub(crate) fn select(&mut self, console: &mut Console) -> Result {
         let database = self.wanted_database;
         if database != self.state.database {
             match self.connection()?.call(&["SELECT", &database.to_string()])?.error() {
@@ -164,7 +164,7 @@ impl Link {
     }
 
     /// Waits for the next reply or push. Writes the output so far before it waits.
-    pub fn receive(&mut self, console: &mut Console) -> Result<Value> {
+    pub(crate) fn receive(&mut self, console: &mut Console) -> Result<Value> {
         let connection = self.connection()?;
         loop {
             if let Some(value) = connection.decode()? {
@@ -176,7 +176,7 @@ impl Link {
     }
 
     /// Waits until bytes have arrived, or one of `others` is readable. Returns the index of the first such one.
-    pub fn wait(&mut self, others: &[BorrowedFd<'_>]) -> Result<Option<usize>> {
+    pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> Result<Option<usize>> {
         let connection = self.connection()?;
         loop {
             // With TLS, data can wait inside the connection while its socket is not readable.
@@ -196,7 +196,7 @@ impl Link {
 }
 
 /// Reads once from a non-blocking connection. Returns whether it had data.
-pub fn try_read(connection: &mut Connection) -> Result<bool> {
+pub(crate) fn try_read(connection: &mut Connection) -> Result<bool> {
     match connection.read() {
         Ok(()) => Ok(true),
         Err(ClientError::NoAnswer { .. }) => Ok(false),
@@ -205,7 +205,7 @@ pub fn try_read(connection: &mut Connection) -> Result<bool> {
 }
 
 /// Waits for one of `fds`, a signal, or the end of `timeout`.
-pub fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> Result {
+pub(crate) fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> Result {
     let timeout = timeout.map_or(PollTimeout::NONE, |time| time.try_into().unwrap_or(PollTimeout::MAX));
     match nix::poll::poll(fds, timeout) {
         Ok(_) | Err(Errno::EINTR) => Ok(()),

@@ -1,12 +1,12 @@
 //! The modes in which the CLI chooses the commands itself.
 
-pub mod pipe;
-pub mod replication;
-pub mod scan;
-pub mod big_keys;
-pub mod hot_keys;
+pub(crate) mod pipe;
+pub(crate) mod replication;
+pub(crate) mod scan;
+pub(crate) mod big_keys;
+pub(crate) mod hot_keys;
 mod sampling;
-pub mod stat;
-pub mod key_stats;
-pub mod latency;
-pub mod lru;
+pub(crate) mod stat;
+pub(crate) mod key_stats;
+pub(crate) mod latency;
+pub(crate) mod lru;

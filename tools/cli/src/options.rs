@@ -9,12 +9,12 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use parse::{Parsed, parse};
+pub(crate) use parse::{Parsed, parse};
 
 /// The help of `redis-cli`. The help, the man page and the completions of `balas cli` are made from its options.
 pub const USAGE: &str = include_str!("options/usage.txt");
 
-pub struct Options {
+pub(crate) struct Options {
     pub server: ServerOptions,
     pub mode: Mode,
     /// The words after the options: a command, or the keys and arguments of a script.
@@ -45,7 +45,7 @@ pub struct Options {
 }
 
 /// Where to connect, and how a connection begins.
-pub struct ServerOptions {
+pub(crate) struct ServerOptions {
     pub address: Address,
     pub socket: Option<PathBuf>,
     pub connect_timeout: Option<Duration>,
@@ -61,7 +61,7 @@ pub struct ServerOptions {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     Resp2,
     /// For `--json`, which falls back to RESP2.
     Resp3IfPossible,
@@ -70,7 +70,7 @@ pub enum Protocol {
 
 /// What the program does. If the options name several modes, the first one in this list runs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mode {
+pub(crate) enum Mode {
     LatencyHistory,
     Latency,
     LatencyDistribution,
@@ -100,13 +100,13 @@ pub enum Mode {
 
 impl Mode {
     /// Whether the mode fails at once if the server is out of reach.
-    pub fn needs_server(&self) -> bool {
+    pub(crate) fn needs_server(&self) -> bool {
         !matches!(self, Mode::IntrinsicLatency(_) | Mode::Hint(_) | Mode::HintFile(_) | Mode::Commands)
     }
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum StdinArgument {
+pub(crate) enum StdinArgument {
     /// `-x`
     Last,
     /// `-X`: the argument that equals this tag.
@@ -114,14 +114,14 @@ pub enum StdinArgument {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Debugging {
+pub(crate) enum Debugging {
     /// The server undoes the changes of the script.
     Isolated,
     /// The server blocks, and keeps the changes.
     Sync,
 }
 
-pub struct ScanOptions {
+pub(crate) struct ScanOptions {
     pub pattern: Option<Vec<u8>>,
     pub count: i64,
     /// Where the walk begins.
@@ -133,7 +133,7 @@ pub struct ScanOptions {
     pub largest_keys: usize,
 }
 
-pub struct ClusterCommand {
+pub(crate) struct ClusterCommand {
     pub name: String,
     pub args: Vec<Vec<u8>>,
 }
@@ -192,18 +192,18 @@ impl Default for Options {
 }
 
 impl ServerOptions {
-    pub fn endpoint(&self) -> Endpoint {
+    pub(crate) fn endpoint(&self) -> Endpoint {
         self.socket.clone().map_or_else(|| Endpoint::Tcp(self.address.clone()), Endpoint::Unix)
     }
 }
 
 /// Returns the environment variable `VALKEYCLI_name`, or else `REDISCLI_name`.
-pub fn variable(name: &str) -> Option<OsString> {
+pub(crate) fn variable(name: &str) -> Option<OsString> {
     env::var_os(format!("VALKEYCLI_{name}")).or_else(|| env::var_os(format!("REDISCLI_{name}")))
 }
 
 /// Returns the path in the [`variable`] with this name, or else `file` in the home folder.
-pub fn dotfile(variable_name: &str, file: &str) -> Option<PathBuf> {
+pub(crate) fn dotfile(variable_name: &str, file: &str) -> Option<PathBuf> {
     let in_home =
         || env::var_os("HOME").filter(|home| !home.is_empty()).map(|home| PathBuf::from(home).join(file));
     variable(variable_name).filter(|path| !path.is_empty()).map(PathBuf::from).or_else(in_home)

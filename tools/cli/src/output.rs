@@ -1,8 +1,8 @@
 //! How replies and messages are printed.
 
-pub mod escape;
+pub(crate) mod escape;
 mod console;
 mod format;
 
-pub use console::{Console, has_colors, is_terminal};
-pub use format::{Format, Style};
+pub(crate) use console::{Console, has_colors, is_terminal};
+pub(crate) use format::{Format, Style};

@@ -31,7 +31,7 @@ const QUICK_REDIRECTS: u32 = 5;
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 const REDIRECTS_MAX: u32 = 50;
 
-pub struct Session<'a> {
+pub(crate) struct Session<'a> {
     pub console: &'a mut Console,
     pub link: Link,
     options: &'a Options,
@@ -44,7 +44,12 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub fn new(console: &'a mut Console, link: Link, options: &'a Options, builtin: Builtin) -> Session<'a> {
+    pub(crate) fn new(
+        console: &'a mut Console,
+        link: Link,
+        options: &'a Options,
+        builtin: Builtin,
+    ) -> Session<'a> {
         let style = options.style.clone();
         Session {
             console,
@@ -59,22 +64,22 @@ impl<'a> Session<'a> {
     }
 
     /// Requires: the line editor exists already, because it replaces the handlers of signals.
-    pub fn become_interactive(&mut self) -> Result {
+    pub(crate) fn become_interactive(&mut self) -> Result {
         self.interrupt = Some(Rc::new(Interrupt::install()?));
         Ok(())
     }
 
-    pub fn style(&self) -> &Style {
+    pub(crate) fn style(&self) -> &Style {
         &self.style
     }
 
-    pub fn connect(&mut self) -> Result {
+    pub(crate) fn connect(&mut self) -> Result {
         self.debugger = Debugger::Off;
         self.link.connect(self.console)
     }
 
     /// Returns the documentation of commands. The first call asks the server.
-    pub fn docs(&mut self) -> Rc<Docs> {
+    pub(crate) fn docs(&mut self) -> Rc<Docs> {
         if self.docs.is_none() && !self.link.is_connected() {
             // The built-in documentation needs no server.
             let _ = self.connect();
@@ -83,7 +88,7 @@ impl<'a> Session<'a> {
     }
 
     /// Runs a command `repeat` times, or forever if that is negative. Connects if necessary.
-    pub fn execute(&mut self, command: &[Vec<u8>], repeat: i64) -> Result {
+    pub(crate) fn execute(&mut self, command: &[Vec<u8>], repeat: i64) -> Result {
         match command.split_first() {
             None => return Ok(()),
             Some((name, topic)) if is_any(name, &["help", "?"]) && !self.is_debugging() => {

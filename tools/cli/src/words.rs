@@ -3,29 +3,29 @@
 use protocol::request::split_quoted;
 
 /// Splits a line into words, without their quotes. Returns `None` if the quotes are wrong.
-pub fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(split_quoted(line)?.as_argv().iter().map(<[u8]>::to_vec).collect())
 }
 
 /// Removes the quotes of a text that must be exactly one word.
-pub fn unquote(text: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn unquote(text: &[u8]) -> Option<Vec<u8>> {
     let [word] = split(text)?.try_into().ok()?;
     Some(word)
 }
 
 /// Returns whether `word` is one of `names`, in any case.
-pub fn is_any(word: &[u8], names: &[&str]) -> bool {
+pub(crate) fn is_any(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Returns whether the first words of `command` are those of `name`, such as "client list", in any case.
-pub fn starts_with(command: &[Vec<u8>], name: &str) -> bool {
+pub(crate) fn starts_with(command: &[Vec<u8>], name: &str) -> bool {
     let mut words = command.iter();
     name.split(' ').all(|part| words.next().is_some_and(|word| is_any(word, &[part])))
 }
 
 /// Parses the number at the start of `text` and ignores what follows it, as C's `atoi` and `atof` do.
-pub fn leading_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+pub(crate) fn leading_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     const LEN_MAX: usize = 64;
     let text = text.trim_ascii_start();
     let has_digit = |start: &&[u8]| start.iter().any(u8::is_ascii_digit);

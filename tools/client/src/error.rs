@@ -111,6 +111,6 @@ pub struct NodeError {
 }
 
 /// Whether this is the error of a socket whose timeout has expired.
-pub fn is_timeout(error: &io::Error) -> bool {
+pub(crate) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }

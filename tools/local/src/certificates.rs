@@ -43,28 +43,28 @@ const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 /// The TLS directives of the nodes. The paths are relative to the folder of a node, so that the cluster can be moved.
-pub const DIRECTIVES: [(&str, &str); 3] = [
+pub(crate) const DIRECTIVES: [(&str, &str); 3] = [
     ("tls-ca-cert-file", "../tls/ca.crt"),
     ("tls-cert-file", "../tls/node.crt"),
     ("tls-key-file", "../tls/node.key"),
 ];
 
-pub struct Certificates {
+pub(crate) struct Certificates {
     folder: PathBuf,
 }
 
 impl Certificates {
     /// The certificates of the cluster in `cluster`, which need not exist.
-    pub fn of(cluster: &Path) -> Certificates {
+    pub(crate) fn of(cluster: &Path) -> Certificates {
         Certificates { folder: cluster.join(FOLDER) }
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.folder
     }
 
     /// Requires: the folder does not exist.
-    pub fn create(&self) -> Result<(), Error> {
+    pub(crate) fn create(&self) -> Result<(), Error> {
         fs::create_dir(&self.folder).map_err(|error| Error::file("create", &self.folder, error))?;
         for name in [CA_KEY, NODE_KEY] {
             let key =
@@ -76,7 +76,7 @@ impl Certificates {
     }
 
     /// Renews the certificates that expire soon. Does nothing if the cluster has certificates of another origin.
-    pub fn renew(&self) -> Result<(), Error> {
+    pub(crate) fn renew(&self) -> Result<(), Error> {
         if !self.folder.join(CA_KEY).exists() {
             return Ok(());
         }

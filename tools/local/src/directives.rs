@@ -7,7 +7,7 @@ use std::path::Path;
 use survey::Error;
 
 #[derive(Clone)]
-pub struct Directive {
+pub(crate) struct Directive {
     /// In lower case, and never an alias.
     pub name: String,
     pub args: Vec<String>,
@@ -16,7 +16,7 @@ pub struct Directive {
 }
 
 #[derive(Clone)]
-pub struct Directives {
+pub(crate) struct Directives {
     pub list: Vec<Directive>,
     dir: String,
 }
@@ -56,14 +56,14 @@ impl Reader for Directives {
 
 impl Directives {
     /// Reads the file of a node that runs in `dir`, up to its first error. The node reports that one.
-    pub fn of_node(file: &Path, dir: &Path) -> Directives {
+    pub(crate) fn of_node(file: &Path, dir: &Path) -> Directives {
         let mut directives =
             Directives { list: Vec::new(), dir: text_of(dir.as_os_str().as_encoded_bytes()) };
         let _ = directives.read_path(file, Origin::File);
         directives
     }
 
-    pub fn built_in(text: &str) -> Directives {
+    pub(crate) fn built_in(text: &str) -> Directives {
         let mut directives = Directives::default();
         assert!(directives.read_lines(text.as_bytes(), "", Origin::File).is_ok(), "the defaults are valid");
         directives.list.iter_mut().for_each(|directive| directive.source = None);
@@ -71,7 +71,7 @@ impl Directives {
     }
 
     /// Reads a file and then the lines that options have given, and checks the values.
-    pub fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<Directives, Error> {
+    pub(crate) fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<Directives, Error> {
         let mut directives = Directives::default();
         if let Some(file) = file {
             directives.read_path(file, Origin::File).map_err(explain)?;
@@ -91,39 +91,39 @@ impl Directives {
         Ok(directives)
     }
 
-    pub fn last(&self, name: &str) -> Option<&Directive> {
+    pub(crate) fn last(&self, name: &str) -> Option<&Directive> {
         self.list.iter().rfind(|directive| directive.name == name)
     }
 
     /// Returns the arguments of the last line with this name, unless they are empty.
-    pub fn value(&self, name: &str) -> Option<String> {
+    pub(crate) fn value(&self, name: &str) -> Option<String> {
         Some(self.last(name)?.args.join(" ")).filter(|value| !value.is_empty())
     }
 
-    pub fn is(&self, name: &str, word: &str) -> bool {
+    pub(crate) fn is(&self, name: &str, word: &str) -> bool {
         self.value(name).is_some_and(|value| value.eq_ignore_ascii_case(word))
     }
 
     /// Returns `None` also for port 0.
-    pub fn port(&self, name: &str) -> Option<u16> {
+    pub(crate) fn port(&self, name: &str) -> Option<u16> {
         self.value(name)?.parse().ok().filter(|&port| port != 0)
     }
 
-    pub fn add(&mut self, name: &str, args: &[&str]) {
+    pub(crate) fn add(&mut self, name: &str, args: &[&str]) {
         let args = args.iter().map(|&arg| arg.to_owned()).collect();
         self.list.push(Directive { name: name.to_owned(), args, source: None });
     }
 
-    pub fn remove(&mut self, name: &str) {
+    pub(crate) fn remove(&mut self, name: &str) {
         self.list.retain(|directive| directive.name != name);
     }
 
-    pub fn set(&mut self, name: &str, value: &str) {
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.remove(name);
         self.add(name, &[value]);
     }
 
-    pub fn set_default(&mut self, name: &str, value: &str) {
+    pub(crate) fn set_default(&mut self, name: &str, value: &str) {
         if self.last(name).is_none() {
             self.add(name, &[value]);
         }
@@ -131,7 +131,7 @@ impl Directives {
 
     /// Returns a configuration file. Where there is room, a line has the number that it has in the user's file, for the
     /// errors of the server.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut lines = Vec::new();
         for directive in &self.list {
             if let Some((Location::Line { number, .. }, Origin::File)) = directive.source {
@@ -144,14 +144,14 @@ impl Directives {
 }
 
 impl Directive {
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let words = [&self.name].into_iter().chain(&self.args);
         words.map(|word| quoted(word, false)).collect::<Vec<_>>().join(" ")
     }
 }
 
 /// Names a file and a line, or an option.
-pub fn describe(place: &Location) -> String {
+pub(crate) fn describe(place: &Location) -> String {
     match place {
         Location::Line { source, number, .. } if !source.starts_with("--") => {
             format!("{source}, line {number}")

@@ -33,7 +33,11 @@ const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not pa
                               MSETEX either, so clients must load the new owners of the slots by themselves";
 
 /// Whether both nodes have atomic migration, it is safe, and the user may watch it.
-pub fn is_available(cluster: &mut Cluster, step: &Move, observer: Observer<'_>) -> Result<bool, Error> {
+pub(crate) fn is_available(
+    cluster: &mut Cluster,
+    step: &Move,
+    observer: Observer<'_>,
+) -> Result<bool, Error> {
     for member in [step.source, step.target] {
         match cluster.members[member].migrations() {
             Ok(_) => {}
@@ -82,7 +86,11 @@ fn key_by_key(cluster: &Cluster, step: &Move, reason: &str) -> Event<'static> {
 
 /// Carries out the moves, and returns those that must be done key by key. After an error, no further migration begins.
 /// The first signal cancels the migrations and waits for their end, and the second one does not wait.
-pub fn run(cluster: &mut Cluster, mut waiting: Vec<Move>, mover: &mut Mover<'_>) -> Result<Vec<Move>, Error> {
+pub(crate) fn run(
+    cluster: &mut Cluster,
+    mut waiting: Vec<Move>,
+    mover: &mut Mover<'_>,
+) -> Result<Vec<Move>, Error> {
     let mut running: Vec<Migration> = Vec::new();
     let (mut refused, mut errors) = (Vec::new(), Errors::default());
     loop {

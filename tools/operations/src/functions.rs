@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use survey::Error;
 
 /// Loads the libraries that the target lacks, and names those for which it has other code. A refusal is only reported.
-pub fn copy_missing(
+pub(crate) fn copy_missing(
     cluster: &mut Cluster,
     source: usize,
     target: usize,
@@ -42,7 +42,7 @@ pub fn copy_missing(
 }
 
 /// Returns the code of each library by its name.
-pub fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+pub(crate) fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
     match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
         // The node has no functions at all.
         Err(error) if error.cause.code() == "ERR" => Ok(BTreeMap::new()),

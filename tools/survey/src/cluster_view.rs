@@ -6,7 +6,7 @@ use client::{Address, ClientError, Info, Value, printable};
 use std::collections::HashMap;
 
 /// The endpoint of a node that has no host name, with `cluster-preferred-endpoint-type hostname`.
-pub const NO_HOSTNAME: &str = "?";
+pub(crate) const NO_HOSTNAME: &str = "?";
 
 /// CLUSTER SLOTS repeats the nodes of a shard for each range of slots, so with more ranges it is not asked for.
 const RANGES_MAX: usize = 1000;

@@ -27,14 +27,14 @@ struct Seen {
 }
 
 #[derive(Default)]
-pub struct Events {
+pub(crate) struct Events {
     nodes: HashMap<String, Seen>,
     events: VecDeque<Event>,
 }
 
 impl Events {
     /// Returns all events, the latest first.
-    pub fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
+    pub(crate) fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));
         let nodes = servers.chain(overview.sentinels.iter().map(|node| (node, node)));
         let (mut seen, mut starts) = (HashMap::new(), Vec::new());

@@ -12,7 +12,7 @@ use crate::table;
 use client::{Address, Info, MasterLink, printable};
 
 /// Returns the overview without the time, the events, and the parts that are collected on request.
-pub fn overview(
+pub(crate) fn overview(
     layout: &Layout,
     targets: &Targets,
     sentinels: Option<SentinelGroup>,

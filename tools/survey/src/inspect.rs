@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub const KEY_TRACKING_S: u64 = 10;
 
 /// The most rows of a part, from one node and from all.
-pub const ROWS_MAX: usize = 500;
+pub(crate) const ROWS_MAX: usize = 500;
 
 /// With more clients, CLIENT LIST would stop a node for too long.
 const CLIENTS_MAX: u64 = 20_000;
@@ -22,7 +22,7 @@ const PAUSE_PER_CLIENT_MS: u64 = 1;
 const SLOTS_PAUSE_MS: u64 = 3000;
 
 /// The pages of a dashboard ask for different parts. The counters of a part are dropped after this time without a request.
-pub const UNREQUESTED_MS: u64 = 15_000;
+pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 
 /// The most bytes of a name, a key or a command.
 const TEXT_BYTES_MAX: usize = 256;
@@ -42,7 +42,7 @@ pub struct Parts {
 type SlotCounters = BTreeMap<u16, (u64, [Option<u64>; 3])>;
 
 #[derive(Default)]
-pub struct Inspector {
+pub(crate) struct Inspector {
     clients: Part<ClientRow>,
     clients_due_ms: u64,
     hot_slots: Part<SlotRow>,
@@ -53,7 +53,12 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    pub fn read(&mut self, link: &mut Link, request: &Request, info: &Info) -> Result<Parts, ClientError> {
+    pub(crate) fn read(
+        &mut self,
+        link: &mut Link,
+        request: &Request,
+        info: &Info,
+    ) -> Result<Parts, ClientError> {
         let now_ms = link.now_ms();
         if request.clients && now_ms >= self.clients_due_ms {
             self.read_clients(link, info.number("connected_clients").unwrap_or(0))?;
@@ -90,7 +95,7 @@ impl Inspector {
         Ok(())
     }
 
-    pub fn start_key_tracking(&mut self, link: &mut Link) -> Result<(), ClientError> {
+    pub(crate) fn start_key_tracking(&mut self, link: &mut Link) -> Result<(), ClientError> {
         let seconds = KEY_TRACKING_S.to_string();
         let command = ["HOTKEYS", "START", "METRICS", "2", "CPU", "NET", "COUNT", "20", "DURATION", &seconds];
         self.tracking_refusal = match link.call(&command) {
@@ -234,7 +239,7 @@ fn slot_rows(counters: &SlotCounters, now_ms: u64, earlier: Option<&(u64, SlotCo
 }
 
 /// The order of hot slots: by CPU time, then by traffic, then by keys.
-pub fn heat(row: &SlotRow) -> (u64, u64, u64) {
+pub(crate) fn heat(row: &SlotRow) -> (u64, u64, u64) {
     let traffic = row.net_in_bytes_per_s.unwrap_or(0.0) + row.net_out_bytes_per_s.unwrap_or(0.0);
     ((row.cpu.unwrap_or(0.0) * 1e9) as u64, traffic as u64, row.keys)
 }

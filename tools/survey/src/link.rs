@@ -14,7 +14,7 @@ const CLIENT_NAME: &str = "balas-survey";
 pub const REPLY_LIMIT: ReplyLimit = ReplyLimit { bytes: 16 << 20, time: Duration::from_secs(15) };
 
 /// How long a command is not repeated after NOPERM or WRONGPASS, which a node counts and logs.
-pub const DENIED_PAUSE_MS: u64 = 30_000;
+pub(crate) const DENIED_PAUSE_MS: u64 = 30_000;
 
 /// The same after ERR, such as for an unknown command.
 const ERROR_PAUSE_MS: u64 = 5_000;
@@ -44,7 +44,7 @@ pub struct Refusal {
 }
 
 /// The outer error ends the connection, and the inner one does not.
-pub type Optional<T> = Result<Result<T, Refusal>, ClientError>;
+pub(crate) type Optional<T> = Result<Result<T, Refusal>, ClientError>;
 
 pub struct Link {
     pub address: Address,
@@ -227,16 +227,16 @@ impl Refusal {
 }
 
 /// Returns the names and values of a reply that is a map.
-pub fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
+pub(crate) fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     reply.items().chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
 }
 
 /// Returns a value of a reply that is a map.
-pub fn field<'a>(reply: &'a Value, name: &str) -> Option<&'a Value> {
+pub(crate) fn field<'a>(reply: &'a Value, name: &str) -> Option<&'a Value> {
     pairs(reply).find(|(key, _)| key.bytes() == Some(name.as_bytes())).map(|(_, value)| value)
 }
 
 /// Returns a reply that is an integer and not negative.
-pub fn count(reply: &Value) -> Option<u64> {
+pub(crate) fn count(reply: &Value) -> Option<u64> {
     reply.integer().and_then(|number| u64::try_from(number).ok())
 }

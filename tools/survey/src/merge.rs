@@ -16,7 +16,7 @@ const PENDING: &str = "the answer has not arrived yet";
 /// The addresses of the chosen nodes, with their samples if they answer.
 type Sources<'a> = [(String, Option<&'a Sample>)];
 
-pub fn add_details(overview: &mut Overview, request: &Request, layout: &Layout, targets: &Targets) {
+pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &Layout, targets: &Targets) {
     let chosen = layout.members().filter(|member| member.is_chosen(request));
     let sources: Vec<_> = chosen.map(|member| (member.address.to_string(), member.sample(targets))).collect();
     overview.commands = request.commands.then(|| commands(&sources));

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const HAND_OVER_S_MAX: u64 = 3;
 
 /// Returns the running migrations, in the order of their sources and targets.
-pub fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
+pub(crate) fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
     let address =
         |id: &str| layout.view.view.by_id(id).map_or(id.to_owned(), |node| node.address.to_string());
     let masters = layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
@@ -62,7 +62,7 @@ fn add_reports(
 }
 
 /// Returns a sentence for each migration whose slots no node serves, because their hand-over does not end.
-pub fn problems(layout: &Layout, targets: &Targets) -> Vec<String> {
+pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<String> {
     let silent = layout.members().filter(|member| member.sample(targets).is_none());
     let silent: Vec<String> = silent.map(|member| member.address.to_string()).collect();
     running(layout, targets).iter().filter_map(|migration| problem(migration, &silent)).collect()

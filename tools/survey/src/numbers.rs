@@ -6,12 +6,12 @@ use std::collections::{BTreeSet, HashMap};
 
 /// The number of the last shard of each node, by its ID.
 #[derive(Default)]
-pub struct ShardNumbers(HashMap<String, usize>);
+pub(crate) struct ShardNumbers(HashMap<String, usize>);
 
 impl ShardNumbers {
     /// A shard keeps the number of its nodes. New shards get the free numbers in the order of their lowest addresses, so
     /// that a later survey, or one from another node, finds the same ones.
-    pub fn assign(&mut self, shards: &mut [Shard<Member>]) {
+    pub(crate) fn assign(&mut self, shards: &mut [Shard<Member>]) {
         let mut shards: Vec<&mut Shard<Member>> = shards.iter_mut().collect();
         shards.sort_by_cached_key(|shard| {
             let lowest = shard.nodes.iter().map(|member| member.address.clone()).min();

@@ -16,9 +16,9 @@ const THREADS: usize = 8;
 const THREADS_MAX: usize = 128;
 
 /// A query that takes longer is stalled.
-pub const STALLED_MS: u64 = 50;
+pub(crate) const STALLED_MS: u64 = 50;
 
-pub type Finished = (Box<Probe>, Result<Sample, ClientError>);
+pub(crate) type Finished = (Box<Probe>, Result<Sample, ClientError>);
 
 struct Job {
     probe: Box<Probe>,
@@ -36,18 +36,18 @@ static SHARED: Mutex<Shared> = Mutex::new(Shared { jobs: VecDeque::new(), thread
 static HAS_JOBS: Condvar = Condvar::new();
 
 /// The access of one survey to the threads.
-pub struct Pool {
+pub(crate) struct Pool {
     sender: Arc<Sender<Finished>>,
     receiver: Receiver<Finished>,
 }
 
 impl Pool {
-    pub fn new() -> Pool {
+    pub(crate) fn new() -> Pool {
         let (sender, receiver) = mpsc::channel();
         Pool { sender: Arc::new(sender), receiver }
     }
 
-    pub fn push(&self, probe: Box<Probe>, query: Query, is_urgent: bool) {
+    pub(crate) fn push(&self, probe: Box<Probe>, query: Query, is_urgent: bool) {
         let job = Job { probe, query, sender: Arc::clone(&self.sender) };
         let jobs = &mut lock().jobs;
         if is_urgent {
@@ -59,7 +59,7 @@ impl Pool {
     }
 
     /// Starts threads for the queries that would have to wait.
-    pub fn grow(&self) {
+    pub(crate) fn grow(&self) {
         let mut shared = lock();
         let busy = || shared.threads.iter().flatten();
         let stalled = busy().filter(|since| since.elapsed_ms() >= STALLED_MS).count();
@@ -74,7 +74,7 @@ impl Pool {
     }
 
     /// Returns the next query that has ended.
-    pub fn finished(&self, wait: Duration) -> Option<Finished> {
+    pub(crate) fn finished(&self, wait: Duration) -> Option<Finished> {
         self.receiver.recv_timeout(wait).ok()
     }
 }

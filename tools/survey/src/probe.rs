@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Answers of different nodes can be compared if at most this time is between them.
-pub const SAME_POLL_MS: u64 = 500;
+pub(crate) const SAME_POLL_MS: u64 = 500;
 
 /// How often a node of Balas is asked for its HTTP port.
 const DASHBOARD_PAUSE_MS: u64 = 10_000;

@@ -6,7 +6,7 @@ use client::{Info, Value, attribute, printable};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Rates over a shorter time are too erratic.
-pub const INTERVAL_MIN_MS: u64 = 400;
+pub(crate) const INTERVAL_MIN_MS: u64 = 400;
 
 /// Problems are found in the counters of this time, so that rare errors do not let them come and go.
 const WINDOW_MS: u64 = 5000;
@@ -86,14 +86,14 @@ impl Histogram {
 
 /// A line of INFO commandstats.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct CommandCounts {
+pub(crate) struct CommandCounts {
     calls: u64,
     time_us: u64,
     errors: u64,
 }
 
 impl CommandCounts {
-    pub fn parse_all(text: &str) -> BTreeMap<String, CommandCounts> {
+    pub(crate) fn parse_all(text: &str) -> BTreeMap<String, CommandCounts> {
         let parse = |line: &str| {
             let (name, values) = line.strip_prefix("cmdstat_")?.rsplit_once(':')?;
             let number = |name| attribute(values, ',', name).and_then(|n| n.parse::<u64>().ok()).unwrap_or(0);
@@ -131,14 +131,14 @@ pub struct Recent {
 }
 
 /// Returns the error replies in INFO by their codes, without redirects.
-pub fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
+pub(crate) fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
     let errors = info.prefixed("errorstat_").filter(|(code, _)| !REDIRECTS.contains(code));
     errors.filter_map(|(code, value)| Some((printable(code), attribute(value, ',', "count")?.parse().ok()?)))
 }
 
 /// The counters of a node at one moment.
 #[derive(Clone, Default)]
-pub struct Counters {
+pub(crate) struct Counters {
     pub at_ms: u64,
     pub info: Info,
     /// The commands of this survey among those that `info` counts.
@@ -162,10 +162,10 @@ impl Counters {
 
 /// The counters of a node during the last [`WINDOW_MS`], oldest first.
 #[derive(Default)]
-pub struct History(VecDeque<Counters>);
+pub(crate) struct History(VecDeque<Counters>);
 
 impl History {
-    pub fn push(&mut self, counters: Counters) {
+    pub(crate) fn push(&mut self, counters: Counters) {
         if self.0.back().is_some_and(|last| !counters.continues(last)) {
             self.0.clear();
         }
@@ -176,7 +176,7 @@ impl History {
     }
 
     /// Forgets counters that no poll has continued.
-    pub fn forget_if_older(&mut self, at_ms: u64) {
+    pub(crate) fn forget_if_older(&mut self, at_ms: u64) {
         if self.0.back().is_some_and(|last| last.at_ms < at_ms) {
             self.0.clear();
         }
@@ -189,7 +189,7 @@ impl History {
         Some(Interval { first, last })
     }
 
-    pub fn recent(&self) -> Recent {
+    pub(crate) fn recent(&self) -> Recent {
         let Some(shortest) = self.interval() else { return Recent::default() };
         // After a pause of the polls, the oldest counters are not recent.
         let is_recent = |first: &&Counters| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
@@ -205,7 +205,7 @@ impl History {
         }
     }
 
-    pub fn figures(&self) -> Figures {
+    pub(crate) fn figures(&self) -> Figures {
         let Some(Counters { info, .. }) = self.0.back() else { return Figures::default() };
         let memory_bytes = info.number("used_memory");
         let net_bytes_per_s = |name| decimal(info, name).map(|kib_per_s| kib_per_s * 1024.0);
@@ -231,7 +231,7 @@ impl History {
         figures
     }
 
-    pub fn commands(&self) -> BTreeMap<String, CommandUse> {
+    pub(crate) fn commands(&self) -> BTreeMap<String, CommandUse> {
         let latest = self.0.back().and_then(|last| last.commands.as_ref());
         let usage = |name: &String, counts: &CommandCounts| CommandUse {
             calls: counts.calls,
@@ -309,7 +309,7 @@ impl Interval<'_> {
     }
 }
 
-pub fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
+pub(crate) fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
     (hits + misses > 0.0).then(|| hits / (hits + misses))
 }
 

@@ -12,10 +12,10 @@ use std::sync::Arc;
 /// A node that takes longer for one reply is shown as not answering.
 const LATE_MS: u64 = 900;
 
-pub type Targets = BTreeMap<Address, Target>;
+pub(crate) type Targets = BTreeMap<Address, Target>;
 
 /// Returns the current sample of an address, or the reason why there is none.
-pub fn answer<'a>(targets: &'a Targets, address: &Address) -> Result<&'a Arc<Sample>, Error> {
+pub(crate) fn answer<'a>(targets: &'a Targets, address: &Address) -> Result<&'a Arc<Sample>, Error> {
     match targets.get(address).map(|target| (&target.failure, &target.last)) {
         Some((Some(Failure::Error(error)), _)) => Err(error.clone().at(address).into()),
         Some((None, Some(sample))) => Ok(sample),

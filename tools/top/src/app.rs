@@ -15,7 +15,7 @@ const CHART_POLLS: usize = 200;
 
 /// What the program must do after a key, besides drawing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
+pub(crate) enum Action {
     Quit,
     Suspend,
     Repaint,
@@ -23,7 +23,7 @@ pub enum Action {
 }
 
 /// A window above the table. Any key closes it.
-pub enum Popup {
+pub(crate) enum Popup {
     Help,
     /// The titles and the texts of a row.
     Row(Vec<(&'static str, String)>),
@@ -31,27 +31,27 @@ pub enum Popup {
 
 /// The text that the rows of the view must contain.
 #[derive(Default)]
-pub struct Filter {
+pub(crate) struct Filter {
     pub text: String,
     /// Keys change the text, and have no other meaning.
     pub is_typed: bool,
 }
 
 /// The only node whose commands, clients, slow log, slots and keys are shown.
-pub struct Focus {
+pub(crate) struct Focus {
     id: String,
     pub address: String,
 }
 
 /// The part of the table that was drawn last.
 #[derive(Clone, Copy, Default)]
-pub struct Viewport {
+pub(crate) struct Viewport {
     pub width: usize,
     pub first_row: usize,
     pub rows: usize,
 }
 
-pub struct App {
+pub(crate) struct App {
     pub seed: String,
     pub overview: Overview,
     pub view: View,
@@ -68,7 +68,7 @@ pub struct App {
 }
 
 impl App {
-    pub fn new(seed: String, view: View, first: Overview) -> App {
+    pub(crate) fn new(seed: String, view: View, first: Overview) -> App {
         let mut app = App {
             seed,
             overview: Overview::default(),
@@ -88,12 +88,12 @@ impl App {
     }
 
     /// Returns what the nodes must be asked.
-    pub fn request(&self) -> Request {
+    pub(crate) fn request(&self) -> Request {
         let view = if self.is_frozen { View::Nodes } else { self.view };
         views::request(view, self.focus.as_ref().map(|focus| focus.id.clone()))
     }
 
-    pub fn show(&mut self, overview: Overview) {
+    pub(crate) fn show(&mut self, overview: Overview) {
         if self.is_frozen {
             return;
         }
@@ -117,7 +117,7 @@ impl App {
         }
     }
 
-    pub fn table(&self) -> Table {
+    pub(crate) fn table(&self) -> Table {
         let medium = Medium::Screen { width: self.viewport.width, trends: &self.trends };
         let mut table = views::table(self.view, &self.overview, medium);
         if let Some(sort) = self.sorts[self.position()] {
@@ -133,7 +133,7 @@ impl App {
         VIEWS.iter().position(|(view, _)| *view == self.view).unwrap_or(0)
     }
 
-    pub fn press(&mut self, key: KeyEvent) -> Option<Action> {
+    pub(crate) fn press(&mut self, key: KeyEvent) -> Option<Action> {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return match key.code {
                 KeyCode::Char('c') => Some(Action::Quit),

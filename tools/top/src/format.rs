@@ -3,12 +3,12 @@
 use ratatui::text::Span;
 
 /// Such as `999`, `12.3k` or `1.2M`.
-pub fn count(number: f64) -> String {
+pub(crate) fn count(number: f64) -> String {
     scaled(number, 1000.0, ["", "k", "M", "G", "T", "P", "E"])
 }
 
 /// Such as `512B` or `1.5M`. The factor is 1024, as in INFO.
-pub fn bytes(number: f64) -> String {
+pub(crate) fn bytes(number: f64) -> String {
     scaled(number, 1024.0, ["B", "K", "M", "G", "T", "P", "E"])
 }
 
@@ -23,13 +23,13 @@ fn scaled(mut number: f64, factor: f64, units: [&str; 7]) -> String {
 }
 
 /// `share` is 1 for all.
-pub fn percent(share: f64) -> String {
+pub(crate) fn percent(share: f64) -> String {
     let decimals = usize::from(share < 0.9995);
     format!("{:.decimals$}%", share * 100.0)
 }
 
 /// Such as `0.4us`, `16us`, `1.2ms` or `3.0s`.
-pub fn micros(us: f64) -> String {
+pub(crate) fn micros(us: f64) -> String {
     let (number, unit) = match us {
         ..999.5 => (us, "us"),
         ..999_500.0 => (us / 1e3, "ms"),
@@ -40,7 +40,7 @@ pub fn micros(us: f64) -> String {
 }
 
 /// Such as `59s`, `90m`, `36h` or `12d`.
-pub fn seconds(seconds: f64) -> String {
+pub(crate) fn seconds(seconds: f64) -> String {
     match seconds as u64 {
         s @ ..120 => format!("{s}s"),
         s @ ..7200 => format!("{}m", s / 60),
@@ -50,17 +50,17 @@ pub fn seconds(seconds: f64) -> String {
 }
 
 /// The time of day in UTC, as in the log of a node.
-pub fn time_of_day(unix_s: u64) -> String {
+pub(crate) fn time_of_day(unix_s: u64) -> String {
     format!("{:02}:{:02}:{:02}", unix_s / 3600 % 24, unix_s / 60 % 60, unix_s % 60)
 }
 
 /// Such as `1 node` or `6 nodes`.
-pub fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Escapes control characters, and the invisible ones that can reorder or hide the text around them.
-pub fn visible(text: &str) -> String {
+pub(crate) fn visible(text: &str) -> String {
     let mut out = String::new();
     for c in client::printable(text).chars() {
         match c {
@@ -77,7 +77,7 @@ pub fn visible(text: &str) -> String {
 }
 
 /// Returns the columns that a text takes in a terminal.
-pub fn width(text: &str) -> usize {
+pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
@@ -92,7 +92,7 @@ fn split_at_width(text: &str, columns: usize) -> (&str, &str) {
 }
 
 /// Returns the text if it fits, or else its beginning and `…`.
-pub fn cut(text: &str, columns: usize) -> String {
+pub(crate) fn cut(text: &str, columns: usize) -> String {
     match columns {
         _ if width(text) <= columns => text.to_owned(),
         0 => String::new(),
@@ -101,7 +101,7 @@ pub fn cut(text: &str, columns: usize) -> String {
 }
 
 /// Breaks a text into lines, at spaces where possible.
-pub fn wrap(mut text: &str, columns: usize) -> Vec<String> {
+pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
     let mut lines = Vec::new();
     loop {
         // The widest characters take three columns.
@@ -118,7 +118,7 @@ pub fn wrap(mut text: &str, columns: usize) -> Vec<String> {
 }
 
 /// Draws values as bars. The highest one is a full bar.
-pub fn bars(values: impl Iterator<Item = Option<f64>> + Clone) -> String {
+pub(crate) fn bars(values: impl Iterator<Item = Option<f64>> + Clone) -> String {
     const BARS: [char; 7] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇'];
     // The few commands of an idle node should not look like a load.
     let highest = values.clone().flatten().fold(20.0, f64::max);

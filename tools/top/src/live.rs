@@ -30,7 +30,7 @@ enum Poll {
     TrackKeys,
 }
 
-pub fn run(args: &Top, survey: Survey, first: Overview, patience: Duration) -> io::Result<()> {
+pub(crate) fn run(args: &Top, survey: Survey, first: Overview, patience: Duration) -> io::Result<()> {
     let mut app = App::new(args.node.to_string(), args.view, first);
     let has_colours = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (sender, messages) = mpsc::sync_channel(MESSAGES_MAX);

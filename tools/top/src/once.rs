@@ -6,7 +6,7 @@ use admin::{Top, View};
 use std::io::{self, Write};
 use survey::Overview;
 
-pub fn print(args: &Top, overview: &Overview) -> io::Result<()> {
+pub(crate) fn print(args: &Top, overview: &Overview) -> io::Result<()> {
     let lines = if args.json { vec![serde_json::to_string(overview)?] } else { lines(args, overview) };
     let mut out = io::stdout().lock();
     lines.iter().try_for_each(|line| writeln!(out, "{}", line.trim_end()))

@@ -87,7 +87,7 @@ const HELP: [(&str, &str); 11] = [
     ("q", "quit"),
 ];
 
-pub fn draw(app: &mut App, buffer: &mut Buffer, has_colours: bool) {
+pub(crate) fn draw(app: &mut App, buffer: &mut Buffer, has_colours: bool) {
     let screen = buffer.area;
     let width = usize::from(screen.width);
     app.viewport.width = width;

@@ -15,7 +15,7 @@ const ROOMY_WIDTH: usize = 100;
 const GAP_MAX: usize = 3;
 
 #[derive(Clone, Copy)]
-pub struct Column {
+pub(crate) struct Column {
     pub title: &'static str,
     is_figure: bool,
     /// If the table is too wide, the text is cut, but not below this width.
@@ -27,29 +27,29 @@ pub struct Column {
 }
 
 impl Column {
-    pub const fn text(title: &'static str) -> Column {
+    pub(crate) const fn text(title: &'static str) -> Column {
         Column { title, is_figure: false, min_width: None, rank: 0, is_key: false }
     }
 
-    pub const fn figure(title: &'static str) -> Column {
+    pub(crate) const fn figure(title: &'static str) -> Column {
         Column { is_figure: true, ..Column::text(title) }
     }
 
-    pub const fn cut_to(self, min_width: usize) -> Column {
+    pub(crate) const fn cut_to(self, min_width: usize) -> Column {
         Column { min_width: Some(min_width), ..self }
     }
 
-    pub const fn key(self) -> Column {
+    pub(crate) const fn key(self) -> Column {
         Column { is_key: true, ..self }
     }
 
-    pub const fn optional(self, rank: u8) -> Column {
+    pub(crate) const fn optional(self, rank: u8) -> Column {
         Column { rank, ..self }
     }
 }
 
 #[derive(Clone, Default)]
-pub struct Cell {
+pub(crate) struct Cell {
     /// Safe for a terminal.
     pub text: String,
     /// The value by which a figure is sorted.
@@ -58,24 +58,24 @@ pub struct Cell {
 }
 
 impl Cell {
-    pub fn text(text: &str) -> Cell {
+    pub(crate) fn text(text: &str) -> Cell {
         Cell { text: format::visible(text), ..Cell::default() }
     }
 
     /// An unknown figure is `-`.
-    pub fn figure(value: Option<f64>, format: fn(f64) -> String) -> Cell {
+    pub(crate) fn figure(value: Option<f64>, format: fn(f64) -> String) -> Cell {
         Cell { text: value.map_or("-".to_owned(), format), value, style: Style::new() }
     }
 
-    pub fn whole(value: impl Into<Option<u64>>, format: fn(f64) -> String) -> Cell {
+    pub(crate) fn whole(value: impl Into<Option<u64>>, format: fn(f64) -> String) -> Cell {
         Cell::figure(value.into().map(|value| value as f64), format)
     }
 
-    pub fn sorted_as(self, value: Option<f64>) -> Cell {
+    pub(crate) fn sorted_as(self, value: Option<f64>) -> Cell {
         Cell { value, ..self }
     }
 
-    pub fn styled(self, style: Style) -> Cell {
+    pub(crate) fn styled(self, style: Style) -> Cell {
         Cell { style, ..self }
     }
 
@@ -86,7 +86,7 @@ impl Cell {
 }
 
 #[derive(Clone, Default)]
-pub struct Row {
+pub(crate) struct Row {
     /// One for each column.
     pub cells: Vec<Cell>,
     /// A text that replaces the cells from the column with this title on.
@@ -100,14 +100,14 @@ pub struct Row {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sort {
+pub(crate) struct Sort {
     pub title: &'static str,
     /// Figures begin with the highest, and texts with A, unless this is set.
     pub is_reversed: bool,
 }
 
 #[derive(Default)]
-pub struct Table {
+pub(crate) struct Table {
     pub columns: Vec<Column>,
     pub rows: Vec<Row>,
     /// Sentences about what is missing.
@@ -116,14 +116,14 @@ pub struct Table {
 }
 
 /// The columns that are shown, with their widths.
-pub struct Fit {
+pub(crate) struct Fit {
     columns: Vec<(usize, usize)>,
     gap: usize,
     width: usize,
 }
 
 impl Table {
-    pub fn new(columns: &[Column], rows: impl Iterator<Item = Row>) -> Table {
+    pub(crate) fn new(columns: &[Column], rows: impl Iterator<Item = Row>) -> Table {
         Table { columns: columns.to_vec(), rows: rows.collect(), ..Table::default() }
     }
 
@@ -131,14 +131,14 @@ impl Table {
         self.columns.iter().position(|column| column.title == title)
     }
 
-    pub fn remove_column(&mut self, title: &str) {
+    pub(crate) fn remove_column(&mut self, title: &str) {
         let Some(at) = self.position(title) else { return };
         self.columns.remove(at);
         self.rows.iter_mut().for_each(|row| drop(row.cells.remove(at)));
     }
 
     /// Rows that are attached to each other get the place of the one that would come first.
-    pub fn sort(&mut self, sort: Sort) {
+    pub(crate) fn sort(&mut self, sort: Sort) {
         let Some(at) = self.position(sort.title) else { return };
         let is_descending = self.columns[at].is_figure != sort.is_reversed;
         let order = |a: &Cell, b: &Cell| match (a.value, b.value) {
@@ -156,7 +156,7 @@ impl Table {
     }
 
     /// Keeps the rows that contain `wanted` in any case of its letters. The lines of one text stay together.
-    pub fn filter(&mut self, wanted: &str) {
+    pub(crate) fn filter(&mut self, wanted: &str) {
         let wanted = wanted.to_lowercase();
         let matches = |row: &Row| {
             let banner = row.banner.iter().map(|(_, cell)| cell);
@@ -182,7 +182,7 @@ impl Table {
     }
 
     /// Returns the width that the columns need that are never left out.
-    pub fn least_width(&self) -> usize {
+    pub(crate) fn least_width(&self) -> usize {
         let needed = (0..self.columns.len()).filter(|at| self.columns[*at].rank == 0);
         needed.map(|at| self.narrowest(at, self.full_width(at)) + 1).sum::<usize>().saturating_sub(1)
     }
@@ -191,7 +191,7 @@ impl Table {
         self.columns[at].min_width.map_or(full_width, |min_width| min_width.min(full_width))
     }
 
-    pub fn fit(&self, width: usize) -> Fit {
+    pub(crate) fn fit(&self, width: usize) -> Fit {
         let full: Vec<usize> = (0..self.columns.len()).map(|at| self.full_width(at)).collect();
         let mut columns: Vec<_> = (0..full.len()).map(|at| (at, self.narrowest(at, full[at]))).collect();
         let used = |columns: &[(usize, usize)]| columns.iter().map(|(_, w)| w + 1).sum::<usize>().max(1) - 1;
@@ -214,16 +214,16 @@ impl Table {
     }
 
     /// Returns the titles of the columns that are shown.
-    pub fn titles(&self, fit: &Fit) -> Vec<&'static str> {
+    pub(crate) fn titles(&self, fit: &Fit) -> Vec<&'static str> {
         fit.columns.iter().map(|(at, _)| self.columns[*at].title).collect()
     }
 
-    pub fn header(&self, fit: &Fit) -> Line<'static> {
+    pub(crate) fn header(&self, fit: &Fit) -> Line<'static> {
         let cells = (0..self.columns.len()).map(|at| Cell::text(&self.title(at))).collect();
         self.line(&Row { cells, ..Row::default() }, fit).bold()
     }
 
-    pub fn line(&self, row: &Row, fit: &Fit) -> Line<'static> {
+    pub(crate) fn line(&self, row: &Row, fit: &Fit) -> Line<'static> {
         let mut line = Line::default();
         for &(at, width) in &fit.columns {
             if let Some((title, banner)) = &row.banner
@@ -242,7 +242,7 @@ impl Table {
     }
 
     /// Returns the titles and the whole texts of a row, also of the columns that are left out.
-    pub fn fields(&self, row: &Row) -> Vec<(&'static str, String)> {
+    pub(crate) fn fields(&self, row: &Row) -> Vec<(&'static str, String)> {
         let cells = self.columns.iter().map(|column| column.title).zip(&row.cells);
         let all = cells.chain(row.banner.iter().map(|(_, banner)| ("STATE", banner)));
         all.map(|(title, cell)| (title, cell.text.trim().to_owned()))

@@ -8,13 +8,13 @@ use std::io::{self, Stdout};
 use std::mem::ManuallyDrop;
 
 /// The terminal, in raw mode and with the alternate screen, until this is dropped.
-pub struct Terminal {
+pub(crate) struct Terminal {
     /// It would show the cursor when it is dropped, and panic if the terminal is gone.
     inner: ManuallyDrop<ratatui::Terminal<CrosstermBackend<Stdout>>>,
 }
 
 impl Terminal {
-    pub fn take() -> io::Result<Terminal> {
+    pub(crate) fn take() -> io::Result<Terminal> {
         let default_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             restore();
@@ -29,7 +29,7 @@ impl Terminal {
     }
 
     /// Sets the modes, also after a shell has changed them. The next frame is drawn completely.
-    pub fn enter(&mut self) -> io::Result<()> {
+    pub(crate) fn enter(&mut self) -> io::Result<()> {
         terminal::disable_raw_mode()?;
         terminal::enable_raw_mode()?;
         execute!(io::stdout(), EnterAlternateScreen, Clear(ClearType::All))?;
@@ -38,7 +38,7 @@ impl Terminal {
         Ok(())
     }
 
-    pub fn draw(&mut self, draw: impl FnOnce(&mut Buffer)) -> io::Result<()> {
+    pub(crate) fn draw(&mut self, draw: impl FnOnce(&mut Buffer)) -> io::Result<()> {
         self.inner.draw(|frame| draw(frame.buffer_mut())).map(drop)
     }
 }
@@ -50,7 +50,7 @@ impl Drop for Terminal {
 }
 
 /// Ignores errors, because the terminal may be gone.
-pub fn restore() {
+pub(crate) fn restore() {
     let _ = execute!(io::stdout(), style::ResetColor, LeaveAlternateScreen, cursor::Show);
     let _ = terminal::disable_raw_mode();
 }

@@ -75,7 +75,7 @@ impl Entry {
 }
 
 impl Transfers {
-    pub fn iter(&self) -> impl Iterator<Item = &Transfer> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Transfer> {
         self.entries.iter().map(|entry| &entry.transfer)
     }
 
@@ -84,25 +84,25 @@ impl Transfers {
     }
 
     /// Returns the migration that has a slot.
-    pub fn of_slot(&self, slot: Slot) -> Option<&Transfer> {
+    pub(super) fn of_slot(&self, slot: Slot) -> Option<&Transfer> {
         self.iter().find(|transfer| transfer.slots.contains(slot))
     }
 
     /// Whether the target of a migration may take this slot.
-    pub fn has_offered(&self, slot: Slot) -> bool {
+    pub(super) fn has_offered(&self, slot: Slot) -> bool {
         self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Offered | Stage::Released))
     }
 
     /// Whether this shard may have taken this slot in a migration that has not ended.
-    pub fn may_have_taken(&self, slot: Slot) -> bool {
+    pub(super) fn may_have_taken(&self, slot: Slot) -> bool {
         self.of_slot(slot).is_some_and(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
     }
 
-    pub fn has_prepared(&self) -> bool {
+    pub(super) fn has_prepared(&self) -> bool {
         self.iter().any(|transfer| matches!(transfer.stage, Stage::Prepared | Stage::Taken))
     }
 
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.entries.clear();
     }
 }

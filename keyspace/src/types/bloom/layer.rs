@@ -18,7 +18,7 @@ pub(super) struct ItemHash(u64, u64);
 
 impl ItemHash {
     #[inline]
-    pub fn of(item: &[u8]) -> ItemHash {
+    pub(super) fn of(item: &[u8]) -> ItemHash {
         let first = murmur64a(item, SEED);
         ItemHash(first, murmur64a(item, first))
     }
@@ -40,12 +40,12 @@ pub(super) struct Divisor {
 
 impl Divisor {
     #[inline]
-    pub fn new(value: u64) -> Divisor {
+    pub(super) fn new(value: u64) -> Divisor {
         Divisor { value, reciprocal: u64::MAX / value }
     }
 
     #[inline]
-    pub fn remainder(self, dividend: u64) -> u64 {
+    pub(super) fn remainder(self, dividend: u64) -> u64 {
         // The quotient is exact, or too small by 1.
         let quotient = ((u128::from(dividend) * u128::from(self.reciprocal)) >> 64) as u64;
         let rest = dividend - quotient * self.value;

@@ -12,7 +12,7 @@ use crate::types::{Corrupt, Limits};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
-pub enum PlainHash {
+pub(super) enum PlainHash {
     Flat(Flat<2>),
     Table(Box<Packed<2>>),
 }
@@ -24,18 +24,18 @@ impl Default for PlainHash {
 }
 
 impl PlainHash {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::default()
     }
 
-    pub fn encoding(&self) -> HashEncoding<'_> {
+    pub(super) fn encoding(&self) -> HashEncoding<'_> {
         match self {
             PlainHash::Flat(flat) => HashEncoding::Listpack(flat),
             PlainHash::Table(_) => HashEncoding::Table,
         }
     }
 
-    pub fn encoding_name(&self) -> &'static str {
+    pub(super) fn encoding_name(&self) -> &'static str {
         match self {
             PlainHash::Flat(_) => "listpack",
             PlainHash::Table(_) => "hashtable",
@@ -43,7 +43,7 @@ impl PlainHash {
     }
 
     /// Returns the number of fields.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             PlainHash::Flat(flat) => flat.len(),
             PlainHash::Table(table) => table.len(),
@@ -51,7 +51,7 @@ impl PlainHash {
     }
 
     /// Returns the memory in use.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         match self {
             PlainHash::Flat(flat) => flat.capacity(),
             PlainHash::Table(table) => table.memory_bytes(),
@@ -67,7 +67,7 @@ impl PlainHash {
     }
 
     /// Returns the number of allocations.
-    pub fn free_effort(&self) -> usize {
+    pub(super) fn free_effort(&self) -> usize {
         match self {
             PlainHash::Flat(_) => 1,
             PlainHash::Table(table) => table.block_count(),
@@ -78,19 +78,19 @@ impl PlainHash {
 // ---- Loading ---------------------------------------------------------------------------------------------
 
 impl PlainHash {
-    pub fn pack(&self) -> Option<&PackBytes> {
+    pub(super) fn pack(&self) -> Option<&PackBytes> {
         match self {
             PlainHash::Flat(flat) => Some(flat.pack_bytes()),
             PlainHash::Table(_) => None,
         }
     }
 
-    pub fn from_pack(bytes: PackBytes) -> Self {
+    pub(super) fn from_pack(bytes: PackBytes) -> Self {
         PlainHash::Flat(Flat::from_valid(bytes))
     }
 
     /// Creates an empty hash for `len` fields from an RDB file.
-    pub fn for_loading(len: usize, limits: &Limits) -> Self {
+    pub(super) fn for_loading(len: usize, limits: &Limits) -> Self {
         let mut hash = PlainHash::new();
         hash.expect(len, limits);
         hash
@@ -98,7 +98,7 @@ impl PlainHash {
 
     /// Creates a hash from an untrusted listpack. A duplicate field, an odd number of elements, or an empty
     /// listpack is an error.
-    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
+    pub(super) fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
         check_unique(&pack, 2)?;
         let mut hash = PlainHash::Flat(Flat::from_listpack(&pack));
         hash.convert_if(|flat| flat.len() > limits.hash_max_listpack_entries);
@@ -131,7 +131,11 @@ impl PlainHash {
 
 impl PlainHash {
     /// Sets several fields. Returns how many were new.
-    pub fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(&mut self, fields: &[(F, V)], limits: &Limits) -> usize {
+    pub(super) fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(
+        &mut self,
+        fields: &[(F, V)],
+        limits: &Limits,
+    ) -> usize {
         self.expect(fields.len(), limits);
         let is_long = |text: &[u8]| text.len() > limits.hash_max_listpack_value_bytes;
         let (mut bytes, mut any_long) = (0usize, false);
@@ -145,7 +149,7 @@ impl PlainHash {
     }
 
     /// Sets a field. Returns `true` if it is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
         let longest = name.len().max(value.len());
         self.convert_if(|flat| {
             longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(name.len() + value.len())
@@ -158,28 +162,28 @@ impl PlainHash {
         is_new
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<Element<'_>> {
         match self {
             PlainHash::Flat(flat) => flat.find(name).map(|[_, value]| value),
             PlainHash::Table(table) => table.find(name).map(|[_, value]| Element::Bytes(value)),
         }
     }
 
-    pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+    pub(super) fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
         if let PlainHash::Table(table) = self {
             table.prefetch(names.map(crate::hash::hash));
         }
     }
 
     /// Removes a field. Returns `false` if it does not exist.
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self {
             PlainHash::Flat(flat) => flat.remove(name),
             PlainHash::Table(table) => table.remove(name),
         }
     }
 
-    pub fn iter(&self) -> Pairs<'_> {
+    pub(super) fn iter(&self) -> Pairs<'_> {
         Pairs(match self {
             PlainHash::Flat(flat) => PairsRepr::Flat(flat.iter()),
             PlainHash::Table(table) => PairsRepr::Table(table.iter()),
@@ -187,7 +191,7 @@ impl PlainHash {
     }
 
     /// Visits a part of the fields, for HSCAN. Returns the next cursor, or 0 at the end.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Element<'_>, Element<'_>)) -> u64 {
         match self {
             PlainHash::Flat(flat) => {
                 flat.iter().for_each(|[name, value]| visit(name, value));
@@ -203,7 +207,7 @@ impl PlainHash {
 // ---- Random fields ---------------------------------------------------------------------------------------
 
 impl PlainHash {
-    pub fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
+    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
         match self {
             PlainHash::Flat(flat) => flat.random(rng).map(Pair::from),
             PlainHash::Table(table) => table.random(rng).map(pair),
@@ -211,7 +215,7 @@ impl PlainHash {
     }
 
     /// Returns `count` random fields, which can include duplicates.
-    pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
+    pub(super) fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         match self {
             PlainHash::Flat(flat) => {
                 let pairs: Vec<_> = flat.iter().map(Pair::from).collect();
@@ -222,7 +226,7 @@ impl PlainHash {
     }
 
     /// Returns up to `count` different random fields.
-    pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
+    pub(super) fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
         let table = match self {
             PlainHash::Flat(flat) => {
                 let chosen = distinct_indices(flat.len(), count, rng);

@@ -14,7 +14,7 @@ fn is_tiny(len: usize, bytes: usize) -> bool {
 }
 
 #[derive(Clone, Debug)]
-pub enum TimedHash {
+pub(super) enum TimedHash {
     Flat(TimedFlat),
     Table(Box<TimedTable>),
 }
@@ -26,7 +26,7 @@ impl Default for TimedHash {
 }
 
 impl TimedHash {
-    pub fn of(plain: PlainHash) -> TimedHash {
+    pub(super) fn of(plain: PlainHash) -> TimedHash {
         match plain {
             PlainHash::Flat(flat) => TimedHash::Flat(TimedFlat::of(flat)),
             PlainHash::Table(table) if is_tiny(table.len(), table.memory_bytes()) => {
@@ -42,7 +42,7 @@ impl TimedHash {
     }
 
     /// Requires: no field has an expiry.
-    pub fn take_plain(&mut self) -> PlainHash {
+    pub(super) fn take_plain(&mut self) -> PlainHash {
         match self {
             TimedHash::Flat(flat) if flat.is_named_table => {
                 let mut table = Box::<Packed<2>>::default();
@@ -56,21 +56,21 @@ impl TimedHash {
         }
     }
 
-    pub fn encoding_name(&self) -> &'static str {
+    pub(super) fn encoding_name(&self) -> &'static str {
         match self {
             TimedHash::Flat(flat) if !flat.is_named_table => "listpackex",
             _ => "hashtable",
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             TimedHash::Flat(flat) => flat.len(),
             TimedHash::Table(table) => table.len(),
         }
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
                 TimedHash::Flat(flat) => flat.memory_bytes(),
@@ -78,34 +78,34 @@ impl TimedHash {
             }
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         match self {
             TimedHash::Flat(flat) => flat.memory_bytes(),
             TimedHash::Table(table) => table.unshared_bytes(),
         }
     }
 
-    pub fn free_effort(&self) -> usize {
+    pub(super) fn free_effort(&self) -> usize {
         match self {
             TimedHash::Flat(_) => 1,
             TimedHash::Table(table) => table.free_effort(),
         }
     }
 
-    pub fn first_ms(&self) -> Option<i64> {
+    pub(super) fn first_ms(&self) -> Option<i64> {
         match self {
             TimedHash::Flat(flat) => flat.first_ms(),
             TimedHash::Table(table) => table.first_ms(),
         }
     }
 
-    pub fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+    pub(super) fn prefetch<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
         if let TimedHash::Table(table) = self {
             names.for_each(|name| table.prefetch(crate::hash::hash(name)));
         }
     }
 
-    pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         match self {
             TimedHash::Flat(flat) => flat.find(name),
             TimedHash::Table(table) => table.find(name),
@@ -113,7 +113,7 @@ impl TimedHash {
     }
 
     /// Returns the fields that have not expired.
-    pub fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         match self {
             TimedHash::Flat(flat) => Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms))),
             TimedHash::Table(table) => table.live(now_ms),
@@ -121,7 +121,7 @@ impl TimedHash {
     }
 
     /// Visits a part of the fields. Returns the next cursor, or 0 at the end.
-    pub fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
         match self {
             TimedHash::Flat(flat) => {
                 flat.iter().for_each(visit);
@@ -131,7 +131,7 @@ impl TimedHash {
         }
     }
 
-    pub fn overdue_len(&self, now_ms: i64) -> usize {
+    pub(super) fn overdue_len(&self, now_ms: i64) -> usize {
         match self {
             TimedHash::Flat(flat) if flat.first_ms().is_none_or(|first_ms| first_ms >= now_ms) => 0,
             TimedHash::Flat(flat) => flat.iter().filter(|field| field.is_overdue(now_ms)).count(),
@@ -140,7 +140,7 @@ impl TimedHash {
     }
 
     /// Returns the names of up to `most` expired fields, beginning with the earliest expiry.
-    pub fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
+    pub(super) fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
         let is_overdue = |field: &Field<'_>| field.is_overdue(now_ms);
         let name = |field: Field<'_>| field.name.to_vec().into_boxed_slice();
         match self {
@@ -173,12 +173,12 @@ impl TimedHash {
     }
 
     /// Chooses the encoding before `count` fields are set.
-    pub fn expect(&mut self, count: usize, limits: &Limits) {
+    pub(super) fn expect(&mut self, count: usize, limits: &Limits) {
         self.convert_if(0, |_| count > limits.hash_max_listpack_entries);
     }
 
     /// Sets a field with its expiry. Returns `true` if it is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
         self.convert_if(bytes, |flat| {
             longest > limits.hash_max_listpack_value_bytes || !flat.has_room_for(bytes)
@@ -192,14 +192,14 @@ impl TimedHash {
     }
 
     /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
-    pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+    pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         match self {
             TimedHash::Flat(flat) => flat.set_expiry(name, at_ms),
             TimedHash::Table(table) => table.set_expiry(name, at_ms),
         }
     }
 
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         match self {
             TimedHash::Flat(flat) => flat.remove(name),
             TimedHash::Table(table) => table.remove(name),

@@ -15,7 +15,7 @@ use crate::types::listpack::Element;
 use crate::types::usable;
 
 #[derive(Clone, Default, Debug)]
-pub struct TimedFlat {
+pub(super) struct TimedFlat {
     records: Flat<2>,
     /// In the order of their records.
     expiries: Vec<Expiry>,
@@ -46,13 +46,13 @@ fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>, bool) {
 }
 
 /// Returns the earliest expiry of a hash that is packed in its entry, without copying it.
-pub fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
     split_pack(bytes).1.map(|expiry| expiry.at_ms).min()
 }
 
 impl TimedFlat {
     /// Returns the bytes for an entry, if they fit into one.
-    pub fn pack(&self) -> Option<Vec<u8>> {
+    pub(super) fn pack(&self) -> Option<Vec<u8>> {
         let len = self.record_bytes() + self.expiries.len() * PACKED_EXPIRY_BYTES + 2;
         let mut bytes = (len <= INLINE_MAX).then(|| Vec::with_capacity(len))?;
         bytes.extend_from_slice(self.records.pack_bytes());
@@ -64,7 +64,7 @@ impl TimedFlat {
         Some(bytes)
     }
 
-    pub fn from_pack(bytes: PackBytes) -> TimedFlat {
+    pub(super) fn from_pack(bytes: PackBytes) -> TimedFlat {
         let (record_bytes, expiries, is_named_table) = {
             let (records, expiries, is_named_table) = split_pack(&bytes);
             (records.len(), expiries.collect(), is_named_table)
@@ -75,31 +75,31 @@ impl TimedFlat {
         TimedFlat { records: Flat::from_valid(records.into()), expiries, first_ms, is_named_table }
     }
 
-    pub fn record_bytes(&self) -> usize {
+    pub(super) fn record_bytes(&self) -> usize {
         self.records.pack_bytes().len()
     }
 
-    pub fn of(records: Flat<2>) -> TimedFlat {
+    pub(super) fn of(records: Flat<2>) -> TimedFlat {
         TimedFlat { records, ..TimedFlat::default() }
     }
 
-    pub fn take_records(&mut self) -> Flat<2> {
+    pub(super) fn take_records(&mut self) -> Flat<2> {
         std::mem::take(self).records
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.records.len()
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.records.capacity() + self.expiries.capacity() * size_of::<Expiry>()
     }
 
-    pub fn has_room_for(&self, extra_bytes: usize) -> bool {
+    pub(super) fn has_room_for(&self, extra_bytes: usize) -> bool {
         self.records.has_room_for(extra_bytes)
     }
 
-    pub fn first_ms(&self) -> Option<i64> {
+    pub(super) fn first_ms(&self) -> Option<i64> {
         (!self.expiries.is_empty()).then_some(self.first_ms)
     }
 
@@ -108,13 +108,13 @@ impl TimedFlat {
         self.expiries.binary_search_by_key(&record, |expiry| expiry.record as usize)
     }
 
-    pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         let (place, [name, value]) = self.records.locate(name)?;
         let expires_at_ms = self.search(place.index).ok().map(|at| self.expiries[at].at_ms);
         Some(Field { name, value, expires_at_ms })
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = Field<'_>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = Field<'_>> {
         let mut expiries = self.expiries.iter().peekable();
         self.records.iter().zip(0..).map(move |([name, value], record)| {
             let expires_at_ms = expiries.next_if(|expiry| expiry.record == record).map(|expiry| expiry.at_ms);
@@ -123,7 +123,7 @@ impl TimedFlat {
     }
 
     /// Sets a field with its expiry. Returns `true` if it is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let place = self.records.locate(name).map(|(place, _)| place);
         let (is_new, record) = (place.is_none(), [name, value].map(Element::of));
         self.replace_expiry(place.as_ref().map_or(self.len(), |place| place.index), at_ms);
@@ -135,12 +135,12 @@ impl TimedFlat {
     }
 
     /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
-    pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+    pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         let (place, _) = self.records.locate(name)?;
         Some(self.replace_expiry(place.index, at_ms))
     }
 
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         let Some((place, _)) = self.records.locate(name) else { return false };
         self.replace_expiry(place.index, None);
         let (Ok(later) | Err(later)) = self.search(place.index);

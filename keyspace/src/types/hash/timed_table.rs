@@ -17,7 +17,7 @@ use crate::types::listpack::Element;
 use crate::types::packed::Packed;
 
 #[derive(Clone, Default, Debug)]
-pub struct TimedTable {
+pub(super) struct TimedTable {
     lasting: Packed<2>,
     expiring: Packed<3>,
     deadlines: Deadlines,
@@ -36,52 +36,52 @@ fn expiry_of([_, _, expiry]: [&[u8]; 3]) -> i64 {
 }
 
 impl TimedTable {
-    pub fn of(lasting: Packed<2>) -> TimedTable {
+    pub(super) fn of(lasting: Packed<2>) -> TimedTable {
         TimedTable { lasting, ..TimedTable::default() }
     }
 
     /// Removes and returns the fields without an expiry.
-    pub fn take_lasting(&mut self) -> Packed<2> {
+    pub(super) fn take_lasting(&mut self) -> Packed<2> {
         std::mem::take(&mut self.lasting)
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.lasting.len() + self.expiring.len()
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let tables = self.lasting.memory_bytes() + self.expiring.memory_bytes();
         size_of::<Self>() + tables + self.deadlines.memory_bytes()
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         self.lasting.unshared_bytes() + self.expiring.unshared_bytes() + self.deadlines.unshared_bytes()
     }
 
-    pub fn free_effort(&self) -> usize {
+    pub(super) fn free_effort(&self) -> usize {
         self.lasting.block_count() + self.expiring.block_count() + self.deadlines.free_effort()
     }
 
-    pub fn first_ms(&self) -> Option<i64> {
+    pub(super) fn first_ms(&self) -> Option<i64> {
         self.deadlines.first().map(Deadline::at_ms)
     }
 
-    pub fn prefetch(&self, hash: u64) {
+    pub(super) fn prefetch(&self, hash: u64) {
         self.lasting.prefetch([hash].into_iter());
         self.expiring.prefetch([hash].into_iter());
     }
 
-    pub fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
         self.expiring.find(name).map(expiring_field).or_else(|| self.lasting.find(name).map(lasting_field))
     }
 
     /// Returns the value of a field without copying it.
-    pub fn share(&self, name: &[u8]) -> Option<SharedBytes> {
+    pub(super) fn share(&self, name: &[u8]) -> Option<SharedBytes> {
         self.expiring.share(name, 1).or_else(|| self.lasting.share(name, 1))
     }
 
     /// See [`Packed::scan`]. A field is visited exactly once even if it moves between the tables.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
         let span = self.lasting.span(cursor).min(self.expiring.span(cursor));
         self.lasting.scan_span(span, |record| visit(lasting_field(record)));
         self.expiring.scan_span(span, |record| visit(expiring_field(record)));
@@ -93,7 +93,7 @@ impl TimedTable {
 
 impl TimedTable {
     /// Sets a field with its expiry. Returns `true` if it is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>) -> bool {
         let old_ms = self.expiring.find(name).map(expiry_of);
         self.deadlines.change(name, old_ms, at_ms);
         match at_ms {
@@ -105,7 +105,7 @@ impl TimedTable {
     }
 
     /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
-    pub fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
+    pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         let old = self.expiring.find(name);
         let old_ms = old.map(expiry_of);
         match (old, at_ms) {
@@ -125,7 +125,7 @@ impl TimedTable {
         Some(old_ms)
     }
 
-    pub fn remove(&mut self, name: &[u8]) -> bool {
+    pub(super) fn remove(&mut self, name: &[u8]) -> bool {
         let Some(old_ms) = self.expiring.find(name).map(expiry_of) else { return self.lasting.remove(name) };
         self.deadlines.change(name, Some(old_ms), None);
         self.expiring.remove(name)
@@ -141,7 +141,7 @@ impl TimedTable {
 // ---- By deadline -----------------------------------------------------------------------------------------
 
 impl TimedTable {
-    pub fn overdue_len(&self, now_ms: i64) -> usize {
+    pub(super) fn overdue_len(&self, now_ms: i64) -> usize {
         self.deadlines.count_before(now_ms)
     }
 
@@ -151,12 +151,12 @@ impl TimedTable {
     }
 
     /// Returns the expiring fields in the order of their expiry, without the first `skipped`.
-    pub fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = Field<'_>> {
+    pub(super) fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = Field<'_>> {
         self.deadlines.distinct_from(skipped).flat_map(|deadline| self.fields_with(deadline))
     }
 
     /// Returns the fields that have not expired.
-    pub fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
         /// A lookup by deadline takes about as long as reading this many fields in the order of the table.
         const LOOKUP_COST: usize = 8;
         let (lasting, overdue) = (self.lasting.iter().map(lasting_field), self.overdue_len(now_ms));
@@ -168,7 +168,7 @@ impl TimedTable {
     }
 
     /// Returns a random field, but none of the `overdue` ones that expire first.
-    pub fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<Field<'_>> {
+    pub(super) fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<Field<'_>> {
         let Some(rank) = rng.choice(0..self.len() - overdue)?.checked_sub(self.lasting.len()) else {
             return self.lasting.random(rng).map(lasting_field);
         };

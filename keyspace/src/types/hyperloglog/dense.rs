@@ -15,20 +15,20 @@ use multiversion::multiversion;
 
 const BITS: usize = 6;
 const MASK: u16 = (1 << BITS) - 1;
-pub const REGISTER_BYTES: usize = REGISTERS * BITS / 8;
+pub(super) const REGISTER_BYTES: usize = REGISTERS * BITS / 8;
 const GROUPS: usize = REGISTERS / 4;
 
 /// One byte for each register, at its [`place_of`].
-pub type Expanded = [u8; REGISTERS];
+pub(super) type Expanded = [u8; REGISTERS];
 
 /// Returns the place of a register in [`Expanded`]: the first registers of all groups come first, and so on.
 #[inline]
-pub fn place_of(index: usize) -> usize {
+pub(super) fn place_of(index: usize) -> usize {
     index % 4 * GROUPS + index / 4
 }
 
 /// Increases a register to `rank`. Returns false if it is at least as high already.
-pub fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
+pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
     let (at, shift) = (index * BITS / 8, index * BITS % 8);
     let low = registers[at];
     // The last register ends with the last byte.
@@ -61,7 +61,7 @@ pub fn merge(raised: &mut Expanded, registers: &[u8]) {
 }
 
 /// Adds the dense `registers` to a histogram.
-pub fn count(registers: &[u8], histogram: &mut Histogram) {
+pub(super) fn count(registers: &[u8], histogram: &mut Histogram) {
     let mut ranks = [0; REGISTERS];
     merge(&mut ranks, registers);
     histogram.add_each(&ranks);

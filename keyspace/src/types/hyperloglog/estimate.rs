@@ -8,7 +8,7 @@ use super::{RANK_MAX, REGISTERS};
 use multiversion::multiversion;
 
 /// The number of registers with each value. Six bits can contain values that no element creates.
-pub struct Histogram([u32; 64]);
+pub(super) struct Histogram([u32; 64]);
 
 impl Default for Histogram {
     fn default() -> Self {
@@ -17,18 +17,18 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    pub fn add(&mut self, rank: u8, registers: usize) {
+    pub(super) fn add(&mut self, rank: u8, registers: usize) {
         self.0[usize::from(rank & 63)] += registers as u32;
     }
 
     /// Adds all registers. Counts one value after the other, because the processor can compare many
     /// registers in parallel, but only increase one counter at a time.
-    pub fn add_each(&mut self, ranks: &[u8; REGISTERS]) {
+    pub(super) fn add_each(&mut self, ranks: &[u8; REGISTERS]) {
         count_each(&mut self.0, ranks);
     }
 
     /// Returns the estimated cardinality.
-    pub fn cardinality(&self) -> u64 {
+    pub(super) fn cardinality(&self) -> u64 {
         /// 0.5 / ln 2
         const ALPHA_INF: f64 = 0.721_347_520_444_481_7;
         let m = REGISTERS as f64;

@@ -90,7 +90,7 @@ impl Split {
 }
 
 /// Appends a run of zeros, at most [`REGISTERS`].
-pub fn push_zeros(hll: &mut Vec<u8>, len: usize) {
+pub(super) fn push_zeros(hll: &mut Vec<u8>, len: usize) {
     let mut run = Split::default();
     run.push_run(0, len);
     hll.extend_from_slice(run.as_slice());
@@ -98,7 +98,7 @@ pub fn push_zeros(hll: &mut Vec<u8>, len: usize) {
 
 /// Returns the runs, even if the number of registers is wrong. If the second byte of the last run is missing,
 /// 0 is used.
-pub fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
+pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
     let mut at = HEADER_BYTES;
     std::iter::from_fn(move || {
         let run = run_at(hll, at).or_else(|| run_at(&[*hll.get(at)?, 0], 0))?;
@@ -109,7 +109,7 @@ pub fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
 
 /// Calls `visit` with each run and its first register. Fails if the number of registers is wrong. All visited
 /// registers exist.
-pub fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
+pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
     let (mut at, mut first) = (HEADER_BYTES, 0);
     while at < hll.len() {
         let Some(run) = run_at(hll, at) else { return Err(Corrupt { offset: at }) };
@@ -126,16 +126,16 @@ pub fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Cor
 /// The position of a run: its first byte, and its first register. A search can begin at [`Cursor::START`],
 /// or, for a higher register than in the last call, at the resulting cursor.
 #[derive(Clone, Copy)]
-pub struct Cursor {
+pub(super) struct Cursor {
     at: usize,
     first: usize,
 }
 
 impl Cursor {
-    pub const START: Cursor = Cursor { at: HEADER_BYTES, first: 0 };
+    pub(super) const START: Cursor = Cursor { at: HEADER_BYTES, first: 0 };
 }
 
-pub enum Raised {
+pub(super) enum Raised {
     No,
     Yes,
     /// The dense encoding is necessary.
@@ -143,7 +143,7 @@ pub enum Raised {
 }
 
 /// Increases a register. The string grows to at most `max_bytes`.
-pub fn raise(
+pub(super) fn raise(
     hll: &mut Vec<u8>,
     cursor: &mut Cursor,
     index: usize,

@@ -344,7 +344,7 @@ impl PackedNode {
 
 /// An iterator over a part of a node, or of a list that is one listpack.
 #[derive(Clone)]
-pub enum NodeIter<'a> {
+pub(super) enum NodeIter<'a> {
     Chunk(chunk::Iter<'a>),
     Listpack(listpack::Iter<'a>),
     Plain(Option<&'a [u8]>),
@@ -353,7 +353,7 @@ pub enum NodeIter<'a> {
 impl NodeIter<'_> {
     /// Calls `visit` for the elements, beginning at one end, until it returns `Break`.
     #[inline]
-    pub fn visit(
+    pub(super) fn visit(
         mut self,
         from: End,
         mut visit: impl FnMut(Element<'_>) -> ControlFlow<()>,

@@ -19,13 +19,13 @@ const ENTRY_OVERHEAD: usize = 8;
 
 /// The limit for a node according to `list-max-listpack-size`.
 #[derive(Clone, Copy, Debug)]
-pub enum NodeLimit {
+pub(super) enum NodeLimit {
     Bytes(usize),
     Elements(usize),
 }
 
 impl NodeLimit {
-    pub fn of(limits: &Limits) -> Self {
+    pub(super) fn of(limits: &Limits) -> Self {
         match limits.list_max_listpack_size {
             0 => NodeLimit::Elements(1),
             count @ 1.. => NodeLimit::Elements(count.min(0x7FFF) as usize),
@@ -33,7 +33,7 @@ impl NodeLimit {
         }
     }
 
-    pub fn halved(self) -> Self {
+    pub(super) fn halved(self) -> Self {
         match self {
             NodeLimit::Bytes(bytes) => NodeLimit::Bytes(bytes / 2),
             NodeLimit::Elements(count) => NodeLimit::Elements(count / 2),
@@ -51,7 +51,7 @@ impl NodeLimit {
     }
 
     /// Whether a node of this size exceeds the limit.
-    pub fn is_exceeded(self, bytes: usize, count: usize) -> bool {
+    pub(super) fn is_exceeded(self, bytes: usize, count: usize) -> bool {
         match self {
             NodeLimit::Bytes(limit) => bytes > limit,
             NodeLimit::Elements(limit) => bytes > COUNTED_NODE_BYTES || count > limit,
@@ -60,7 +60,7 @@ impl NodeLimit {
 
     /// Whether a list with only this node can have the encoding `listpack`. In this case, a limit for
     /// elements does not also limit the size.
-    pub fn admits(self, bytes: usize, count: usize) -> bool {
+    pub(super) fn admits(self, bytes: usize, count: usize) -> bool {
         match self {
             NodeLimit::Bytes(limit) => bytes <= limit,
             NodeLimit::Elements(limit) => count <= limit,
@@ -489,7 +489,7 @@ impl Quicklist {
 }
 
 /// Removes up to `most` elements equal to `text` from a listpack, beginning at one end.
-pub fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text: &[u8]) -> usize {
+pub(super) fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text: &[u8]) -> usize {
     let indices = matches(pack.iter(), pack.len(), from, most, text);
     match indices[..] {
         [] => {}

@@ -4,19 +4,19 @@ use std::cmp::Ordering;
 
 /// An unsigned integer. The least significant word is the first one, and the last one is not zero.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Big {
+pub(super) struct Big {
     words: Vec<u32>,
 }
 
 impl Big {
-    pub fn from_u64(value: u64) -> Self {
+    pub(super) fn from_u64(value: u64) -> Self {
         let mut big = Big { words: vec![value as u32, (value >> 32) as u32] };
         big.trim();
         big
     }
 
     /// Parses ASCII digits.
-    pub fn from_digits<'a>(digits: impl Iterator<Item = &'a u8>) -> Self {
+    pub(super) fn from_digits<'a>(digits: impl Iterator<Item = &'a u8>) -> Self {
         let mut big = Big { words: Vec::new() };
         let (mut chunk, mut scale) = (0, 1);
         for &digit in digits {
@@ -37,15 +37,15 @@ impl Big {
         }
     }
 
-    pub fn is_zero(&self) -> bool {
+    pub(super) fn is_zero(&self) -> bool {
         self.words.is_empty()
     }
 
-    pub fn bit_len(&self) -> usize {
+    pub(super) fn bit_len(&self) -> usize {
         self.words.last().map_or(0, |top| 32 * self.words.len() - top.leading_zeros() as usize)
     }
 
-    pub fn multiply_add(&mut self, factor: u32, summand: u32) {
+    pub(super) fn multiply_add(&mut self, factor: u32, summand: u32) {
         let mut carry = u64::from(summand);
         for word in &mut self.words {
             carry += u64::from(*word) * u64::from(factor);
@@ -56,14 +56,14 @@ impl Big {
         self.trim();
     }
 
-    pub fn multiply_by_power_of_ten(&mut self, exponent: u32) {
+    pub(super) fn multiply_by_power_of_ten(&mut self, exponent: u32) {
         for _ in 0..exponent / 9 {
             self.multiply_add(1_000_000_000, 0);
         }
         self.multiply_add(10u32.pow(exponent % 9), 0);
     }
 
-    pub fn shift_left(&mut self, bits: usize) {
+    pub(super) fn shift_left(&mut self, bits: usize) {
         if self.is_zero() {
             return;
         }
@@ -101,7 +101,7 @@ impl Big {
     }
 
     /// Returns the quotient, which must fit into `bits` bits, and whether there is a remainder.
-    pub fn divide(mut self, mut divisor: Big, bits: usize) -> (u128, bool) {
+    pub(super) fn divide(mut self, mut divisor: Big, bits: usize) -> (u128, bool) {
         let mut quotient = 0;
         divisor.shift_left(bits);
         for _ in 0..bits {
@@ -116,7 +116,7 @@ impl Big {
     }
 
     /// Appends the decimal digits.
-    pub fn append_digits(mut self, out: &mut Vec<u8>) {
+    pub(super) fn append_digits(mut self, out: &mut Vec<u8>) {
         let mut chunks = Vec::new();
         while !self.is_zero() {
             let mut remainder = 0;

@@ -1,12 +1,12 @@
 //! Powers of ten for converting doubles to text: 10^-348, 10^-340, … 10^340, rounded to a mantissa of 64 bits
 //! whose highest bit is set.
 
-pub const FIRST_EXPONENT: i32 = -348;
-pub const STEP: i32 = 8;
+pub(super) const FIRST_EXPONENT: i32 = -348;
+pub(super) const STEP: i32 = 8;
 
 /// `(mantissa, binary exponent)`: the power is mantissa × 2^exponent.
 #[rustfmt::skip]
-pub const POWERS: [(u64, i32); 87] = [
+pub(super) const POWERS: [(u64, i32); 87] = [
     (0xFA8FD5A0081C0288, -1220), (0xBAAEE17FA23EBF76, -1193), (0x8B16FB203055AC76, -1166),
     (0xCF42894A5DCE35EA, -1140), (0x9A6BB0AA55653B2D, -1113), (0xE61ACF033D1A45DF, -1087),
     (0xAB70FE17C79AC6CA, -1060), (0xFF77B1FCBEBCDC4F, -1034), (0xBE5691EF416BD60C, -1007),

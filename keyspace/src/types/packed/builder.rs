@@ -9,7 +9,7 @@ use crate::linear::bucket_of;
 const BLOCK_HEADER_BYTES: usize = 4;
 
 /// The records of a table that is not built yet.
-pub struct Builder<const PARTS: usize> {
+pub(crate) struct Builder<const PARTS: usize> {
     /// All records, in the format of a bucket.
     bytes: Vec<u8>,
     places: Vec<Place>,
@@ -24,13 +24,13 @@ struct Place {
 
 impl<const PARTS: usize> Builder<PARTS> {
     /// Adds a record. Of several records with the same key, the table will have the first.
-    pub fn push(&mut self, parts: [&[u8]; PARTS]) {
+    pub(crate) fn push(&mut self, parts: [&[u8]; PARTS]) {
         self.places.push(Place { hash: hash(parts[0]), start: self.bytes.len() });
         self.bytes.extend_from_slice(Lens::of(parts).as_slice());
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
     }
 
-    pub fn build(mut self) -> Packed<PARTS> {
+    pub(crate) fn build(mut self) -> Packed<PARTS> {
         let pushed = self.places.len();
         let mut ends = self.sort_by_bucket();
         self.remove_duplicates(&ends);

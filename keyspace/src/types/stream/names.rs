@@ -27,21 +27,21 @@ fn place<V>(few: &[Named<V>], name: &[u8]) -> Result<usize, usize> {
 }
 
 impl<V> Names<V> {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             Few(few) => few.len(),
             Many(many) => many.len(),
         }
     }
 
-    pub fn get(&self, name: &[u8]) -> Option<&V> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<&V> {
         match self {
             Few(few) => place(few, name).ok().map(|at| &few[at].1),
             Many(many) => many.get(name),
         }
     }
 
-    pub fn get_mut(&mut self, name: &[u8]) -> Option<&mut V> {
+    pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut V> {
         match self {
             Few(few) => place(few, name).ok().map(|at| &mut few[at].1),
             Many(many) => many.get_mut(name),
@@ -49,7 +49,7 @@ impl<V> Names<V> {
     }
 
     /// Returns `false`, and changes nothing, if the name exists.
-    pub fn insert(&mut self, name: &[u8], value: V) -> bool {
+    pub(super) fn insert(&mut self, name: &[u8], value: V) -> bool {
         match self {
             Few(few) => {
                 let Err(at) = place(few, name) else { return false };
@@ -64,14 +64,14 @@ impl<V> Names<V> {
         }
     }
 
-    pub fn remove(&mut self, name: &[u8]) -> Option<V> {
+    pub(super) fn remove(&mut self, name: &[u8]) -> Option<V> {
         match self {
             Few(few) => place(few, name).ok().map(|at| few.remove(at).1),
             Many(many) => many.remove(name),
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &V)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &V)> {
         let (few, many) = match self {
             Few(few) => (few.iter(), Default::default()),
             Many(many) => (Default::default(), many.iter()),
@@ -79,7 +79,7 @@ impl<V> Names<V> {
         few.map(|(name, value)| (&**name, value)).chain(many.map(|(name, value)| (&**name, value)))
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut V)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut V)> {
         let (few, many) = match self {
             Few(few) => (few.iter_mut(), Default::default()),
             Many(many) => (Default::default(), many.iter_mut()),
@@ -87,15 +87,15 @@ impl<V> Names<V> {
         few.map(|(name, value)| (&**name, value)).chain(many.map(|(name, value)| (&**name, value)))
     }
 
-    pub fn values(&self) -> impl Iterator<Item = &V> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
-    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.iter_mut().map(|(_, value)| value)
     }
 
-    pub fn values_in(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = &V> {
+    pub(super) fn values_in(&self, names: (Bound<&[u8]>, Bound<&[u8]>)) -> impl Iterator<Item = &V> {
         let (few, many) = match self {
             Few(few) => (few.iter(), Default::default()),
             Many(many) => (Default::default(), many.range::<[u8], _>(names)),
@@ -105,7 +105,7 @@ impl<V> Names<V> {
     }
 
     /// Moves the map and its names, but not what the values point to.
-    pub fn defragment(&mut self, mover: &mut Mover) {
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
         match self {
             Few(few) => {
                 mover.vec(few);

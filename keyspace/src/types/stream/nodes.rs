@@ -18,16 +18,16 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.earlier.len() + usize::from(self.last.is_some())
     }
 
-    pub fn range(&self, ids: impl RangeBounds<StreamId>) -> NodeRange<'_> {
+    pub(super) fn range(&self, ids: impl RangeBounds<StreamId>) -> NodeRange<'_> {
         let last = self.last.as_ref().filter(|(id, _)| ids.contains(id)).map(|(id, node)| (id, node));
         self.earlier.range(ids).chain(last)
     }
 
-    pub fn range_mut(
+    pub(super) fn range_mut(
         &mut self,
         ids: impl RangeBounds<StreamId>,
     ) -> impl DoubleEndedIterator<Item = (&StreamId, &mut Arc<Node>)> {
@@ -35,30 +35,30 @@ impl Nodes {
         self.earlier.range_mut(ids).chain(last)
     }
 
-    pub fn values(&self) -> impl Iterator<Item = &Arc<Node>> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.range(..).map(|(_, node)| node)
     }
 
-    pub fn first(&self) -> Option<(&StreamId, &Arc<Node>)> {
+    pub(super) fn first(&self) -> Option<(&StreamId, &Arc<Node>)> {
         self.earlier.first_key_value().or(self.last.as_ref().map(|(id, node)| (id, node)))
     }
 
-    pub fn last_mut(&mut self) -> Option<(StreamId, &mut Arc<Node>)> {
+    pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Arc<Node>)> {
         self.last.as_mut().map(|(id, node)| (*id, node))
     }
 
-    pub fn get_mut(&mut self, id: &StreamId) -> Option<&mut Arc<Node>> {
+    pub(super) fn get_mut(&mut self, id: &StreamId) -> Option<&mut Arc<Node>> {
         self.range_mut(*id..=*id).next().map(|(_, node)| node)
     }
 
-    pub fn insert(&mut self, id: StreamId, node: Arc<Node>) {
+    pub(super) fn insert(&mut self, id: StreamId, node: Arc<Node>) {
         match &self.last {
             Some((last, _)) if id < *last => drop(self.earlier.insert(id, node)),
             _ => self.earlier.extend(self.last.replace((id, node)).filter(|(last, _)| *last != id)),
         }
     }
 
-    pub fn remove(&mut self, id: &StreamId) -> Option<Arc<Node>> {
+    pub(super) fn remove(&mut self, id: &StreamId) -> Option<Arc<Node>> {
         let removed = match self.last.take_if(|(last, _)| last == id) {
             Some((_, node)) => {
                 self.last = self.earlier.pop_last();
@@ -74,7 +74,7 @@ impl Nodes {
     }
 
     /// Moves the map, but not the nodes.
-    pub fn defragment(&mut self, mover: &mut Mover) {
+    pub(super) fn defragment(&mut self, mover: &mut Mover) {
         mover.map(&mut self.earlier);
     }
 }

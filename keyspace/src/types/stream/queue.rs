@@ -36,7 +36,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Adds the entries that belong to consumers, unless the queue has them.
-    pub fn add_owned(&mut self, all: &Ordered<StreamId, Pending>) {
+    pub(super) fn add_owned(&mut self, all: &Ordered<StreamId, Pending>) {
         if !std::mem::replace(&mut self.has_owned, true) {
             let mut places = Vec::with_capacity(all.len());
             places.extend(all.iter().map(|(id, pending)| (Place::of(id, pending), ())));
@@ -48,7 +48,7 @@ impl Queue {
 
     /// Stores an entry in `all` and in the queue, behind all others with the same delivery time. Returns what it replaces.
     #[inline(never)]
-    pub fn set(
+    pub(super) fn set(
         &mut self,
         all: &mut Ordered<StreamId, Pending>,
         id: StreamId,
@@ -96,7 +96,7 @@ impl Queue {
         })
     }
 
-    pub fn remove(&mut self, id: StreamId, pending: &Pending) {
+    pub(super) fn remove(&mut self, id: StreamId, pending: &Pending) {
         self.released -= usize::from(pending.is_released());
         let place = Place::of(id, pending);
         if self.waiting.remove(place).is_none() {
@@ -105,35 +105,35 @@ impl Queue {
     }
 
     /// Returns the entries that may be claimed, in order.
-    pub fn waiting(&self) -> impl Iterator<Item = Place> {
+    pub(super) fn waiting(&self) -> impl Iterator<Item = Place> {
         self.waiting.iter().map(|(place, ())| place)
     }
 
     /// Records that the stream does not contain an entry any more.
-    pub fn set_aside(&mut self, place: Place) {
+    pub(super) fn set_aside(&mut self, place: Place) {
         self.waiting.remove(place);
         self.deleted.insert(place, ());
     }
 
-    pub fn released_len(&self) -> usize {
+    pub(super) fn released_len(&self) -> usize {
         self.released
     }
 
     /// Returns the released entries, in order.
-    pub fn released(&self) -> impl Iterator<Item = StreamId> {
+    pub(super) fn released(&self) -> impl Iterator<Item = StreamId> {
         self.all().take(self.released).map(|place| place.id)
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Queue>() + self.waiting.memory_bytes() + self.deleted.memory_bytes()
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         self.waiting.unshared_bytes() + self.deleted.unshared_bytes()
     }
 
     /// Returns the two sets, for defragmentation.
-    pub fn sets_mut(&mut self) -> [&mut Ordered<Place>; 2] {
+    pub(super) fn sets_mut(&mut self) -> [&mut Ordered<Place>; 2] {
         [&mut self.waiting, &mut self.deleted]
     }
 }

@@ -14,7 +14,7 @@ use crate::prefetch::prefetch;
 use crate::types::segments::Segments;
 
 /// The number of a leaf, beginning with 1.
-pub type LeafId = u32;
+pub(super) type LeafId = u32;
 
 const PLACES: usize = 7;
 /// The mean number of entries per bucket above which one is split.
@@ -37,7 +37,7 @@ struct Bucket {
 const _: () = assert!(size_of::<Bucket>() == 64);
 
 #[derive(Clone, Default, Debug)]
-pub struct Index {
+pub(super) struct Index {
     buckets: Segments<Bucket, SEGMENT>,
     len: usize,
     overflows: usize,
@@ -114,11 +114,11 @@ impl Bucket {
 }
 
 impl Index {
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.buckets.memory_bytes() + self.overflows * size_of::<Bucket>()
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         self.buckets.unshared_bytes(|bucket| (bucket.chain().count() - 1) * size_of::<Bucket>())
     }
 
@@ -142,14 +142,14 @@ impl Index {
 
     /// Prefetches the bucket for a hash.
     #[inline]
-    pub fn prefetch(&self, hash: u32) {
+    pub(super) fn prefetch(&self, hash: u32) {
         if !self.buckets.is_empty() {
             prefetch(self.bucket(self.index_of(hash)));
         }
     }
 
     /// Returns the leaves that can contain a member with this hash.
-    pub fn find(&self, hash: u32) -> impl Iterator<Item = LeafId> + '_ {
+    pub(super) fn find(&self, hash: u32) -> impl Iterator<Item = LeafId> + '_ {
         let mut bucket = (!self.buckets.is_empty()).then(|| self.bucket(self.index_of(hash)));
         let mut places = bucket.map_or(0, |bucket| bucket.places_of(hash));
         std::iter::from_fn(move || {
@@ -163,7 +163,7 @@ impl Index {
         })
     }
 
-    pub fn insert(&mut self, hash: u32, leaf: LeafId) {
+    pub(super) fn insert(&mut self, hash: u32, leaf: LeafId) {
         if self.buckets.is_empty() {
             self.buckets.push(Bucket::default());
         } else if self.len >= self.bucket_count() * MAX_LOAD {
@@ -174,7 +174,7 @@ impl Index {
     }
 
     /// Removes an entry, which must exist.
-    pub fn remove(&mut self, hash: u32, leaf: LeafId) {
+    pub(super) fn remove(&mut self, hash: u32, leaf: LeafId) {
         let index = self.index_of(hash);
         let mut freed = 0;
         let bucket = self.bucket_mut(index);
@@ -195,7 +195,7 @@ impl Index {
     }
 
     /// Updates the entry of a member that has moved to another leaf.
-    pub fn repoint(&mut self, hash: u32, from: LeafId, to: LeafId) {
+    pub(super) fn repoint(&mut self, hash: u32, from: LeafId, to: LeafId) {
         let index = self.index_of(hash);
         let replaced = self.bucket_mut(index).replace(entry(hash, from), entry(hash, to));
         debug_assert!(replaced, "the entry does not exist");
@@ -203,7 +203,7 @@ impl Index {
 
     /// Visits the entries of one bucket, and returns the next cursor, or 0 at the end. An entry that exists
     /// from the first to the last call is visited at least once.
-    pub fn scan(&self, cursor: u64, mut visit: impl FnMut(u32, LeafId)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(u32, LeafId)) -> u64 {
         if self.buckets.is_empty() {
             return 0;
         }
@@ -223,7 +223,7 @@ impl Index {
     }
 
     /// Prefetches the buckets for some calls of [`Index::scan`].
-    pub fn prefetch_scan(&self, mut cursor: u64, calls: usize) {
+    pub(super) fn prefetch_scan(&self, mut cursor: u64, calls: usize) {
         for _ in 0..calls.min(self.bucket_count()) {
             self.prefetch(cursor as u32);
             cursor = self.cursor_after(cursor);

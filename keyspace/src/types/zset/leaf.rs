@@ -6,9 +6,9 @@ use crate::thin::ThinBytes;
 use crate::types::{allocated, counted, grow_for};
 
 /// A leaf with more members is split.
-pub const MAX_MEMBERS: usize = 64;
+pub(super) const MAX_MEMBERS: usize = 64;
 /// A leaf with more bytes in short members is split.
-pub const MAX_BYTES: usize = 16 * 1024;
+pub(super) const MAX_BYTES: usize = 16 * 1024;
 /// A longer member has a block of its own, which a copy of the leaf shares.
 const MAX_SHORT_BYTES: usize = 4096;
 /// A leaf with more long members is split, so that moving or freeing it takes little time.
@@ -25,7 +25,7 @@ const PREFETCHED_BYTES: usize = 1024;
 /// bytes   │ member₀ member₁ member₂ …  without the long ones
 /// ```
 #[derive(Clone, Default, Debug)]
-pub struct Leaf {
+pub(super) struct Leaf {
     scores: Vec<f64>,
     hashes: Vec<u32>,
     ends: Vec<u32>,
@@ -36,17 +36,17 @@ pub struct Leaf {
 }
 
 /// A member that is about to be inserted.
-pub enum Member<'a> {
+pub(super) enum Member<'a> {
     Short(&'a [u8]),
     Long(ThinBytes),
 }
 
 impl Member<'_> {
-    pub fn new(bytes: &[u8]) -> Member<'_> {
+    pub(super) fn new(bytes: &[u8]) -> Member<'_> {
         if bytes.len() > MAX_SHORT_BYTES { Member::Long(bytes.into()) } else { Member::Short(bytes) }
     }
 
-    pub fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         match self {
             Member::Short(bytes) => bytes,
             Member::Long(block) => block,
@@ -55,23 +55,23 @@ impl Member<'_> {
 }
 
 impl Leaf {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.scores.len()
     }
 
-    pub fn score(&self, index: usize) -> f64 {
+    pub(super) fn score(&self, index: usize) -> f64 {
         self.scores[index]
     }
 
-    pub fn scores(&self) -> &[f64] {
+    pub(super) fn scores(&self) -> &[f64] {
         &self.scores
     }
 
-    pub fn hash(&self, index: usize) -> u32 {
+    pub(super) fn hash(&self, index: usize) -> u32 {
         self.hashes[index]
     }
 
-    pub fn hashes(&self) -> &[u32] {
+    pub(super) fn hashes(&self) -> &[u32] {
         &self.hashes
     }
 
@@ -80,7 +80,7 @@ impl Leaf {
     }
 
     #[inline]
-    pub fn member(&self, index: usize) -> &[u8] {
+    pub(super) fn member(&self, index: usize) -> &[u8] {
         match self.long_member(index) {
             Some(block) => block,
             None => &self.bytes[self.start(index)..self.ends[index] as usize],
@@ -88,7 +88,7 @@ impl Leaf {
     }
 
     #[inline]
-    pub fn long_member(&self, index: usize) -> Option<&ThinBytes> {
+    pub(super) fn long_member(&self, index: usize) -> Option<&ThinBytes> {
         self.long.as_ref()?[index].as_ref()
     }
 
@@ -100,12 +100,12 @@ impl Leaf {
         self.long.get_or_insert_with(|| Box::new(vec![None; self.scores.len()]))
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.len() > MAX_MEMBERS || self.bytes.len() > MAX_BYTES || self.long_members().count() > MAX_LONG
     }
 
     /// Whether both leaves fit into one with space for further members.
-    pub fn may_merge_with(&self, other: &Leaf) -> bool {
+    pub(super) fn may_merge_with(&self, other: &Leaf) -> bool {
         self.len() + other.len() <= MAX_MEMBERS * 3 / 4
             && self.bytes.len() + other.bytes.len() <= MAX_BYTES / 2
             && self.long_members().count() + other.long_members().count() <= MAX_LONG / 2
@@ -113,13 +113,13 @@ impl Leaf {
 
     /// Prefetches what [`Leaf::find`] reads first.
     #[inline]
-    pub fn prefetch(&self) {
+    pub(super) fn prefetch(&self) {
         prefetch_all(&self.hashes);
     }
 
     /// Prefetches a member and its score.
     #[inline]
-    pub fn prefetch_member(&self, index: usize) {
+    pub(super) fn prefetch_member(&self, index: usize) {
         prefetch(&self.ends[index]);
         prefetch(&self.scores[index]);
         // Without `ends`, its place can only be estimated.
@@ -128,7 +128,7 @@ impl Leaf {
 
     /// Returns the indices of the members with a hash.
     #[inline]
-    pub fn with_hash(&self, hash: u32) -> impl Iterator<Item = usize> {
+    pub(super) fn with_hash(&self, hash: u32) -> impl Iterator<Item = usize> {
         // This loop has no branches, so it compares several hashes at once. Nearly always, one of them matches.
         let (mut count, mut sum) = (0, 0);
         for (index, &held) in (0u32..).zip(&self.hashes) {
@@ -140,7 +140,7 @@ impl Leaf {
     }
 
     /// Returns the index of a member.
-    pub fn find(&self, hash: u32, member: &[u8]) -> Option<usize> {
+    pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<usize> {
         // A lookup reads all four arrays, so they are loaded in parallel.
         self.prefetch();
         prefetch_all(&self.ends);
@@ -149,7 +149,7 @@ impl Leaf {
         self.with_hash(hash).find(|&index| self.member(index) == member)
     }
 
-    pub fn insert(&mut self, index: usize, score: f64, hash: u32, member: Member<'_>) {
+    pub(super) fn insert(&mut self, index: usize, score: f64, hash: u32, member: Member<'_>) {
         let (member, block) = match member {
             Member::Short(bytes) => (bytes, None),
             Member::Long(block) => (&[][..], Some(block)),
@@ -177,12 +177,12 @@ impl Leaf {
     }
 
     /// Changes the score of a member whose position stays the same.
-    pub fn set_score(&mut self, index: usize, score: f64) {
+    pub(super) fn set_score(&mut self, index: usize, score: f64) {
         self.scores[index] = score;
     }
 
     /// Removes `count` members from `index` on.
-    pub fn remove(&mut self, index: usize, count: usize) {
+    pub(super) fn remove(&mut self, index: usize, count: usize) {
         let (start, end) = (self.start(index), self.start(index + count));
         self.scores.drain(index..index + count);
         self.hashes.drain(index..index + count);
@@ -199,7 +199,7 @@ impl Leaf {
     }
 
     /// Splits the leaf. `self` keeps the first `index` members, the others are returned.
-    pub fn split_off(&mut self, index: usize) -> Leaf {
+    pub(super) fn split_off(&mut self, index: usize) -> Leaf {
         let start = self.start(index);
         let mut tail = Leaf {
             scores: self.scores.split_off(index),
@@ -214,7 +214,7 @@ impl Leaf {
         tail
     }
 
-    pub fn append(&mut self, other: &Leaf) {
+    pub(super) fn append(&mut self, other: &Leaf) {
         if self.long.is_some() || other.long.is_some() {
             self.long_mut().extend((0..other.len()).map(|index| other.long_member(index).cloned()));
         }
@@ -238,12 +238,12 @@ impl Leaf {
     }
 
     /// Returns the memory in use, including the block with the leaf and its reference count.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.bytes_with(ThinBytes::memory_bytes)
     }
 
     /// Like [`Leaf::memory_bytes`], without the long members that other leaves have too.
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         self.bytes_with(ThinBytes::unshared_bytes)
     }
 

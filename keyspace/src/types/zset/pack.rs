@@ -7,7 +7,7 @@ use crate::types::pairs::Pairs;
 use std::ops::Range;
 
 /// Returns the score in a listpack element.
-pub fn score_of(element: Element<'_>) -> f64 {
+pub(super) fn score_of(element: Element<'_>) -> f64 {
     match element {
         Element::Int(value) => value as f64,
         Element::Bytes(text) => parse_stored_double(text),
@@ -15,18 +15,18 @@ pub fn score_of(element: Element<'_>) -> f64 {
 }
 
 #[inline]
-pub fn scored<'a>((member, score): (Element<'a>, Element<'a>)) -> (Element<'a>, f64) {
+pub(super) fn scored<'a>((member, score): (Element<'a>, Element<'a>)) -> (Element<'a>, f64) {
     (member, score_of(score))
 }
 
 /// Returns the position of a member, and its score.
-pub fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
+pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
     let pos = pack.find(member, 2)?;
     Some((pos, score_of(pack.at(pack.next(pos)?))))
 }
 
 /// Inserts a new member at its position.
-pub fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
+pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
     // Scores are often times, so the new member is the last one.
     if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
         return push(pack, member, score);
@@ -50,12 +50,12 @@ pub fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
 }
 
 /// Appends a new member, which must be the last one in order.
-pub fn push(pack: &mut Listpack, member: &[u8], score: f64) {
+pub(super) fn push(pack: &mut Listpack, member: &[u8], score: f64) {
     pack.push_back(member);
     with_element(score, |score| pack.push_back_element(score));
 }
 
-pub fn remove(pack: &mut Listpack, member: &[u8]) {
+pub(super) fn remove(pack: &mut Listpack, member: &[u8]) {
     if let Some(pos) = pack.find(member, 2) {
         pack.delete_many(pos, 2);
     }
@@ -70,7 +70,7 @@ fn with_element<R>(score: f64, write: impl FnOnce(Element<'_>) -> R) -> R {
 }
 
 /// Returns the number of elements before a bound.
-pub fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
+pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
     let is_before = |(member, score): (Element<'_>, Element<'_>)| {
         let mut buffer = itoa::Buffer::new();
         bound.is_before(score_of(score), || member.text(&mut buffer))
@@ -92,6 +92,6 @@ pub fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
 }
 
 /// Returns the elements with these ranks.
-pub fn iter(pack: &Listpack, ranks: Range<usize>) -> Pairs<'_> {
+pub(super) fn iter(pack: &Listpack, ranks: Range<usize>) -> Pairs<'_> {
     Pairs::over(pack.range(2 * ranks.start..2 * ranks.end))
 }

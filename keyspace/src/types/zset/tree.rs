@@ -24,7 +24,7 @@ const MAX_LEAVES: usize = 256;
 const SEGMENT: usize = 256;
 
 /// A position in the order. [`is_before`](Bound::is_before) returns true for the elements before it.
-pub trait Bound {
+pub(super) trait Bound {
     /// Returns the score of this position. Elements with other scores need no further comparison. `None` if
     /// scores do not matter.
     fn score(&self) -> Option<f64>;
@@ -68,7 +68,7 @@ pub trait Bound {
 }
 
 /// The position of an element.
-pub struct At<'m>(pub f64, pub &'m [u8]);
+pub(super) struct At<'m>(pub f64, pub &'m [u8]);
 
 impl Bound for At<'_> {
     fn score(&self) -> Option<f64> {
@@ -94,7 +94,7 @@ struct Branch {
 /// **Invariants:** no leaf or branch is empty. `firsts` and `counts` match the leaves. The index has exactly
 /// one entry per member, with its leaf.
 #[derive(Clone, Default, Debug)]
-pub struct Tree {
+pub(super) struct Tree {
     branches: Vec<Branch>,
     leaves: Leaves,
     index: Index,
@@ -103,7 +103,7 @@ pub struct Tree {
 
 /// The location of a member. It is valid until the tree changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Spot {
+pub(super) struct Spot {
     leaf: LeafId,
     offset: usize,
     hash: u32,
@@ -120,16 +120,16 @@ struct Place {
 // ---- Lookup ----------------------------------------------------------------------------------------------
 
 impl Tree {
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn leaf_count(&self) -> usize {
+    pub(super) fn leaf_count(&self) -> usize {
         self.branches.iter().map(|branch| branch.leaves.len()).sum()
     }
 
     /// Returns the approximate memory, estimated from a few leaves.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         const SAMPLES: usize = 16;
         let leaf_count = self.leaf_count();
         let branches: usize = self.branches.iter().map(|branch| branch.leaves.capacity() * 16).sum();
@@ -145,7 +145,7 @@ impl Tree {
             + bytes * leaf_count / samples.max(1)
     }
 
-    pub fn unshared_bytes(&self) -> usize {
+    pub(super) fn unshared_bytes(&self) -> usize {
         let branches: usize = self.branches.iter().map(|branch| branch.leaves.capacity() * 16).sum();
         let of_leaf = |leaf: &Arc<Leaf>| if leaf.is_unique() { leaf.unshared_bytes() } else { 0 };
         branches + self.index.unshared_bytes() + self.leaves.leaves.unshared_bytes(of_leaf)
@@ -156,7 +156,7 @@ impl Tree {
     }
 
     /// Prefetches what [`Tree::find`] reads for these hashes. The memory for all of them is loaded in parallel.
-    pub fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
         let mut hashes = hashes.inspect(|&hash| self.index.prefetch(hash));
         let hashes: [_; super::ZSetValue::PREFETCHED] = std::array::from_fn(|_| hashes.next());
         let leaves = hashes.map(|hash| Some((self.leaves.get(self.index.find(hash?).next()?), hash?)));
@@ -167,19 +167,19 @@ impl Tree {
     }
 
     /// Returns the location of a member, if it exists.
-    pub fn find(&self, hash: u32, member: &[u8]) -> Option<Spot> {
+    pub(super) fn find(&self, hash: u32, member: &[u8]) -> Option<Spot> {
         self.index.find(hash).find_map(|leaf| {
             let offset = self.leaves.get(leaf).find(hash, member)?;
             Some(Spot { leaf, offset, hash })
         })
     }
 
-    pub fn score(&self, spot: Spot) -> f64 {
+    pub(super) fn score(&self, spot: Spot) -> f64 {
         self.leaves.get(spot.leaf).score(spot.offset)
     }
 
     /// Returns the number of elements before a bound.
-    pub fn rank_of(&self, bound: &impl Bound) -> usize {
+    pub(super) fn rank_of(&self, bound: &impl Bound) -> usize {
         let Some(place) = self.locate(bound) else { return 0 };
         let branch = &self.branches[place.branch];
         let before: usize = self.branches[..place.branch].iter().map(|branch| branch.len).sum();
@@ -249,7 +249,7 @@ impl Tree {
     }
 
     /// Returns the elements with these ranks.
-    pub fn iter(&self, ranks: Range<usize>) -> Iter<'_> {
+    pub(super) fn iter(&self, ranks: Range<usize>) -> Iter<'_> {
         let ranks = ranks.start..ranks.end.min(self.len);
         let none = Place { branch: 0, slot: 0, offset: 0 };
         let front = self.locate_rank(ranks.start).unwrap_or(none);
@@ -260,7 +260,7 @@ impl Tree {
     /// Visits a part of the members. Returns the next cursor, or 0 at the end.
     ///
     /// Each of them is in another leaf. So they are found in stages, and each stage prefetches for the next one.
-    pub fn scan(&self, mut cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
+    pub(super) fn scan(&self, mut cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         /// These have about as many members as one bucket of a large set.
         const BUCKETS: usize = 4;
         let mut entries = Vec::with_capacity(8 * BUCKETS);
@@ -292,7 +292,7 @@ impl Tree {
 
 /// An iterator over elements, in both directions.
 #[derive(Clone)]
-pub struct Iter<'a> {
+pub(super) struct Iter<'a> {
     tree: &'a Tree,
     front: Place,
     /// The position after the last element.
@@ -336,7 +336,7 @@ impl DoubleEndedIterator for Iter<'_> {
 
 impl Tree {
     /// Adds a new member.
-    pub fn insert(&mut self, score: f64, hash: u32, member: &[u8]) {
+    pub(super) fn insert(&mut self, score: f64, hash: u32, member: &[u8]) {
         self.put_in(score, hash, Member::new(member), None);
     }
 
@@ -366,7 +366,7 @@ impl Tree {
     }
 
     /// Changes the score of the member at `spot`.
-    pub fn update(&mut self, spot: Spot, score: f64, member: &[u8]) {
+    pub(super) fn update(&mut self, spot: Spot, score: f64, member: &[u8]) {
         if self.stays_in_place(spot, score, member) {
             return self.leaves.get_mut(spot.leaf).set_score(spot.offset, score);
         }
@@ -391,14 +391,14 @@ impl Tree {
     }
 
     /// Removes the member at `spot`.
-    pub fn remove(&mut self, spot: Spot, member: &[u8]) {
+    pub(super) fn remove(&mut self, spot: Spot, member: &[u8]) {
         if let Some(place) = self.place_of(spot, member) {
             self.remove_at(place, 1);
         }
     }
 
     /// Removes the elements with these ranks.
-    pub fn remove_ranks(&mut self, ranks: Range<usize>) {
+    pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
         let mut rest = ranks.len();
         while rest > 0
             && let Some(place) = self.locate_rank(ranks.start)
@@ -578,7 +578,7 @@ impl Leaves {
 #[cfg(test)]
 impl Tree {
     /// Checks all invariants.
-    pub fn check(&self) {
+    pub(super) fn check(&self) {
         let mut len = 0;
         let mut last: Option<(f64, Vec<u8>)> = None;
         for branch in &self.branches {

@@ -8,11 +8,11 @@ use crate::rdb::encode::put_len;
 use keyspace::types::hash::{Field, HashValue};
 
 /// In the types of Redis, expire times of fields have at most 48 bits.
-pub const EXPIRY_LIMIT_MS: u64 = 1 << 48;
+pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 
 /// Appends fields in the form of Redis: the first expire time, a count, and for each field its time and what `append` adds.
 /// That time is the difference to the first one plus 1, or 0 if the field does not expire.
-pub fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
+pub(super) fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
     // Valkey allows times that this form cannot contain.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);
     let first_ms = fitted(fields.first_expiry_ms().unwrap_or(0));
@@ -26,7 +26,11 @@ pub fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl Fn(&mut
 }
 
 /// Appends a command for each expiry: HPEXPIREAT with the keyword FIELDS, or the same for a set.
-pub fn rebuild(out: &mut Pieces<'_, '_>, [name, key, keyword]: [&[u8]; 3], fields: Option<&HashValue>) {
+pub(super) fn rebuild(
+    out: &mut Pieces<'_, '_>,
+    [name, key, keyword]: [&[u8]; 3],
+    fields: Option<&HashValue>,
+) {
     for field in fields.into_iter().flat_map(HashValue::fields) {
         if let Some(at_ms) = field.expires_at_ms {
             command(out, &[name, key, at_ms.to_string().as_bytes(), keyword, b"1", &field.name.to_text()]);
@@ -36,7 +40,7 @@ pub fn rebuild(out: &mut Pieces<'_, '_>, [name, key, keyword]: [&[u8]; 3], field
 }
 
 /// Returns a DUMP payload that every server can restore. `append` adds the value without its expire times.
-pub fn plain_payload(
+pub(super) fn plain_payload(
     kind: u8,
     compress: bool,
     append: impl FnOnce(&Encoder, &mut Pieces<'_, '_>),

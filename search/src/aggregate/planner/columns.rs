@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;
 
-pub struct Columns<'a> {
+pub(super) struct Columns<'a> {
     definition: &'a Definition,
     /// From dialect 3, a reply shows all matches of a path. The pipeline uses the first.
     shows_arrays: bool,
@@ -30,7 +30,7 @@ pub struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    pub fn new(definition: &'a Definition, returns_arrays: bool) -> Columns<'a> {
+    pub(super) fn new(definition: &'a Definition, returns_arrays: bool) -> Columns<'a> {
         Columns {
             definition,
             shows_arrays: returns_arrays && definition.key_type() == KeyType::Json,
@@ -54,11 +54,11 @@ impl<'a> Columns<'a> {
         Ok(self.list.len() - 1)
     }
 
-    pub fn add_from_index(&mut self, column: Column, input: FromIndex) -> Result<usize, Error> {
+    pub(super) fn add_from_index(&mut self, column: Column, input: FromIndex) -> Result<usize, Error> {
         self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
     }
 
-    pub fn add_from_key(&mut self, column: Column, from: FromKey) -> Result<usize, Error> {
+    pub(super) fn add_from_key(&mut self, column: Column, from: FromKey) -> Result<usize, Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
@@ -67,7 +67,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns the column in which APPLY stores a property.
-    pub fn assign(&mut self, name: &[u8]) -> Result<usize, Error> {
+    pub(super) fn assign(&mut self, name: &[u8]) -> Result<usize, Error> {
         self.normalized.remove(name);
         let shown = self.list.iter().position(|column| column.name().is_some_and(|own| own == name));
         let column = shown.map_or_else(|| self.add(Column::Named(name.to_vec())), Ok)?;
@@ -76,7 +76,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns the column of a property. A field of the schema needs no LOAD.
-    pub fn find(&mut self, name: &[u8]) -> Result<usize, Error> {
+    pub(super) fn find(&mut self, name: &[u8]) -> Result<usize, Error> {
         if let Some(&column) = self.by_name.get(name) {
             return Ok(column);
         }
@@ -89,7 +89,7 @@ impl<'a> Columns<'a> {
         self.add_input(name, name, self.loads_all)
     }
 
-    pub fn load(&mut self, identifier: &[u8], name: &[u8]) -> Result<(), Error> {
+    pub(super) fn load(&mut self, identifier: &[u8], name: &[u8]) -> Result<(), Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
@@ -104,7 +104,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    pub fn load_all(&mut self) -> Result<(), Error> {
+    pub(super) fn load_all(&mut self) -> Result<(), Error> {
         self.loads_all = true;
         for name in self.normalized.clone().into_keys() {
             self.load(&name, &name)?;
@@ -152,7 +152,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Replaces all columns with those of groups.
-    pub fn group(&mut self, names: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
+    pub(super) fn group(&mut self, names: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
         (self.list, self.by_name, self.is_grouped) = (Vec::new(), BTreeMap::new(), true);
         for name in names {
             if self.by_name.contains_key(&name) {
@@ -164,7 +164,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Parses properties, each of which ASC or DESC can follow.
-    pub fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
+    pub(super) fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
         let (mut cursor, mut keys) = (Cursor(args), Vec::new());
         while let Some(name) = cursor.next() {
             if keys.len() == limits::SORT_KEYS {

@@ -36,7 +36,7 @@ struct Planner<'a> {
     steps: Vec<Step>,
 }
 
-pub fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Aggregation, Error> {
+pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Aggregation, Error> {
     let (round, syntax) = (syntax.round.take(), &syntax);
     let request = Request::parse(definition, &syntax.search)?;
     let mut planner = Planner {

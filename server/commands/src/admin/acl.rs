@@ -507,7 +507,7 @@ const ACL: &[CommandSpec] = &[
 
 /// Applies changed ACL rules to all clients. Disconnects those that would still receive data that is not allowed any
 /// more.
-pub fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
+pub(crate) fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     let server = cx.server.clone();
     cx.session.refresh_rights(&server.acl);
     if receives_forbidden_data(cx.session) {
@@ -595,5 +595,5 @@ fn disconnect_forbidden_subscribers(
     });
 }
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("acl", flags!(SENTINEL), ACL).since("6.0.0").summary("Access control lists.")];

@@ -233,7 +233,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput]),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::container("cluster", flags!(), SUBCOMMANDS)
         .since("3.0.0")
         .summary("The cluster and this node's part in it."),

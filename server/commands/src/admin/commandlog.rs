@@ -161,7 +161,7 @@ const SLOWLOG: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::container("commandlog", flags!(), COMMANDLOG)
         .since("8.1.0")
         .summary("Commands that took long, or had a large request or reply."),

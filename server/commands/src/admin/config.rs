@@ -252,5 +252,5 @@ const CONFIG: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("config", flags!(), CONFIG).since("2.0.0").summary("The server's configuration.")];

@@ -562,7 +562,7 @@ fn debug_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::server("debug", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | PROTECTED | EXCLUSIVE), debug)
         .since("1.0.0")
         .internal()

@@ -8,7 +8,7 @@ use keyspace::{Entry, Keyspace, ValueRef, with_type, with_value};
 
 impl Digest {
     /// A value and whether it expires, after whatever was mixed in before.
-    pub fn mix_value(&mut self, entry: &Entry) {
+    pub(crate) fn mix_value(&mut self, entry: &Entry) {
         self.mix(&with_type!(entry.type_of(), T => T::DIGEST_NUMBER).to_be_bytes());
         match entry.value() {
             ValueRef::Bytes(bytes) => self.mix(bytes),
@@ -22,7 +22,7 @@ impl Digest {
 }
 
 /// The digest of everything. To be of one moment, access must be exclusive.
-pub fn of_dataset(keyspace: &Keyspace) -> Digest {
+pub(super) fn of_dataset(keyspace: &Keyspace) -> Digest {
     let mut all = Digest::default();
     for db in keyspace.dbs().iter().filter(|db| !db.is_empty()) {
         all.mix(&(db.index() as u32).to_be_bytes());

@@ -237,6 +237,6 @@ const HOTKEYS: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[row::container("hotkeys", flags!(), HOTKEYS)
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("hotkeys", flags!(), HOTKEYS)
     .since("8.6.0")
     .summary("The keys that take the most CPU time or traffic.")];

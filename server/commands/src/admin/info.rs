@@ -66,7 +66,10 @@ const SECTIONS: &[Section] = &[
 const OF_SENTINEL: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
 
 /// Returns the text of the requested sections; of the default ones if none is requested.
-pub fn info<'a>(cx: &mut Cx<'_>, requested: impl Iterator<Item = &'a [u8]>) -> Result<String, ReplyError> {
+pub(super) fn info<'a>(
+    cx: &mut Cx<'_>,
+    requested: impl Iterator<Item = &'a [u8]>,
+) -> Result<String, ReplyError> {
     let requested: Vec<Vec<u8>> = requested.map(<[u8]>::to_ascii_lowercase).collect();
     let is_requested = |name: &str| requested.iter().any(|word| word == name.as_bytes());
     let least = match () {

@@ -368,7 +368,7 @@ const COMMAND: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::server("command", -1, flags!(LOADING | STALE | SENTINEL), command)
         .acl(acl!(CONNECTION))
         .subcommands(COMMAND)

@@ -223,7 +223,7 @@ const LATENCY: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("latency", flags!(), LATENCY).since("2.8.13").summary("What took long in the server.")];
 
 #[cfg(test)]

@@ -185,5 +185,5 @@ const MEMORY: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("memory", flags!(), MEMORY).since("4.0.0").summary("What memory is used for.")];

@@ -72,7 +72,7 @@ fn bgrewriteaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("save", 1, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | NO_MULTI | EXCLUSIVE), save)
         .since("1.0.0")
         .summary("Saves a snapshot and waits for it.")

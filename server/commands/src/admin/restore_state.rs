@@ -153,6 +153,6 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[row::container("restore-state", flags!(), SUBCOMMANDS)
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("restore-state", flags!(), SUBCOMMANDS)
     .since("8.2.0")
     .summary("Internal commands for the restore of a backup.")];

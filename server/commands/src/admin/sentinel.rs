@@ -375,7 +375,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// ROLE: the names of the masters.
-pub fn role(cx: &mut Cx<'_>, sentinel: &Sentinel) -> HandlerResult {
+pub(crate) fn role(cx: &mut Cx<'_>, sentinel: &Sentinel) -> HandlerResult {
     let names = sentinel.call(|machine, _| machine.master_names().map(str::to_owned).collect::<Vec<_>>());
     cx.reply.array(2);
     cx.reply.text("sentinel");
@@ -479,7 +479,7 @@ const SENTINEL: &[CommandSpec] = &[
     subcommand("slaves", 3, replicas).since("2.8.0"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("sentinel", flags!(ADMIN | SENTINEL | ONLY_SENTINEL), SENTINEL)
         .since("2.8.4")
         .summary(SUMMARY)

@@ -168,7 +168,7 @@ fn monitor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("monitor", 1, flags!(ADMIN | NOSCRIPT | LOADING | STALE), monitor)
         .since("1.0.0")
         .summary("Shows every command as it is processed.")

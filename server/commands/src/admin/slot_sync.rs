@@ -106,10 +106,11 @@ fn slot_ranges(args: &mut Args<'_>) -> Result<BTreeSet<Slot>, ReplyError> {
     Ok(slots)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::server("trimslots", -5, flags!(WRITE | EXCLUSIVE), trimslots)
-    .databases(DatabaseSpec::All)
-    .acl(acl!(KEYSPACE | DANGEROUS))
-    .since("8.4.0")
-    .summary("Deletes the keys of slots that this node does not serve.")
-    .complexity("O(N) where N is the total number of keys in all databases")
-    .syntax("RANGES=ranges{numranges:integer slots{startslot:integer endslot:integer}...}")];
+pub(crate) const COMMANDS: &[CommandSpec] =
+    &[row::server("trimslots", -5, flags!(WRITE | EXCLUSIVE), trimslots)
+        .databases(DatabaseSpec::All)
+        .acl(acl!(KEYSPACE | DANGEROUS))
+        .since("8.4.0")
+        .summary("Deletes the keys of slots that this node does not serve.")
+        .complexity("O(N) where N is the total number of keys in all databases")
+        .syntax("RANGES=ranges{numranges:integer slots{startslot:integer endslot:integer}...}")];

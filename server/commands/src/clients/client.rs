@@ -21,14 +21,14 @@ fn client_getname(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub fn check_name(name: &[u8]) -> HandlerResult {
+pub(crate) fn check_name(name: &[u8]) -> HandlerResult {
     if name.iter().all(|b| (b'!'..=b'~').contains(b)) {
         return Ok(());
     }
     Err(ReplyError::fixed("ERR Client names cannot contain spaces, newlines or special characters."))
 }
 
-pub fn set_name(cx: &mut Cx<'_>, name: &[u8]) {
+pub(crate) fn set_name(cx: &mut Cx<'_>, name: &[u8]) {
     cx.session.rename(String::from_utf8_lossy(name).into_owned());
     if cx.session.is(SessionFlags::SENTINEL) {
         cx.server.replication.watched().inspect(|watched| watched.link_opened(cx.session));
@@ -331,6 +331,7 @@ const CLIENT: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[row::container("client", flags!(SENTINEL | KEEPS_CACHING), CLIENT)
-    .since("2.4.0")
-    .summary("Connections of clients.")];
+pub(crate) const COMMANDS: &[CommandSpec] =
+    &[row::container("client", flags!(SENTINEL | KEEPS_CACHING), CLIENT)
+        .since("2.4.0")
+        .summary("Connections of clients.")];

@@ -213,7 +213,7 @@ fn require_cluster_mode(cx: &Cx<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled { Ok(()) } else { Err(ReplyError::CLUSTER_DISABLED) }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::connection(
         "ping",
         -1,

@@ -136,7 +136,7 @@ fn parse_letters<'a>(
 }
 
 /// The clients that meet all conditions.
-pub struct Filter<'a> {
+pub(super) struct Filter<'a> {
     /// Each condition, with the name of its filter.
     conditions: Vec<(String, Condition<'a>)>,
     /// The client of the command, if it is left out.
@@ -146,7 +146,11 @@ pub struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Reads all arguments. `skips_self` is the default of SKIPME.
-    pub fn parse(cx: &Cx<'_>, args: &mut Args<'a>, mut skips_self: bool) -> Result<Filter<'a>, ReplyError> {
+    pub(super) fn parse(
+        cx: &Cx<'_>,
+        args: &mut Args<'a>,
+        mut skips_self: bool,
+    ) -> Result<Filter<'a>, ReplyError> {
         let mut conditions: Vec<(String, Condition<'a>)> = Vec::new();
         while args.left() >= 2 {
             if args.flag("SKIPME") {
@@ -174,7 +178,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Returns the filter for the clients with one address.
-    pub fn of_address(cx: &Cx<'_>, addr: &'a [u8]) -> Filter<'a> {
+    pub(super) fn of_address(cx: &Cx<'_>, addr: &'a [u8]) -> Filter<'a> {
         Filter {
             conditions: vec![("ADDR".to_owned(), Condition::Addr(addr))],
             skipped: None,
@@ -182,7 +186,7 @@ impl<'a> Filter<'a> {
         }
     }
 
-    pub fn matches(&self, view: &View<'_>) -> bool {
+    pub(super) fn matches(&self, view: &View<'_>) -> bool {
         let is_met = |(name, condition): &(String, Condition<'_>)| {
             condition.holds(view, self.now_ms) != name.starts_with("NOT-")
         };

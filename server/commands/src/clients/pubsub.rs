@@ -261,7 +261,7 @@ const PUBSUB: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::pubsub(
         "subscribe",
         -2,

@@ -7,21 +7,21 @@ use sha1::{Digest as _, Sha1};
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Digest(pub [u8; 20]);
+pub(crate) struct Digest(pub [u8; 20]);
 
 impl Digest {
-    pub fn xor(&mut self, part: &[u8]) {
+    pub(crate) fn xor(&mut self, part: &[u8]) {
         let hash: [u8; 20] = Sha1::digest(part).into();
         self.0.iter_mut().zip(hash).for_each(|(own, other)| *own ^= other);
     }
 
-    pub fn mix(&mut self, part: &[u8]) {
+    pub(crate) fn mix(&mut self, part: &[u8]) {
         self.xor(part);
         self.0 = Sha1::digest(self.0).into();
     }
 
     /// Returns the digest of two parts, the second of which belongs to the first.
-    pub fn of_pair(first: &[u8], second: &[u8]) -> Digest {
+    pub(crate) fn of_pair(first: &[u8], second: &[u8]) -> Digest {
         let mut pair = Digest::default();
         pair.mix(first);
         pair.mix(second);

@@ -6,7 +6,7 @@ use store::lazyfree::{deletion, drop_entry};
 
 /// The unit of a time, and whether it is relative or absolute.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ExpiryUnit {
+pub(crate) enum ExpiryUnit {
     Ex,
     Px,
     ExAt,
@@ -14,7 +14,7 @@ pub enum ExpiryUnit {
 }
 
 impl ExpiryUnit {
-    pub fn of(word: &[u8]) -> Option<ExpiryUnit> {
+    pub(crate) fn of(word: &[u8]) -> Option<ExpiryUnit> {
         const WORDS: [(&str, ExpiryUnit); 4] = [
             ("EX", ExpiryUnit::Ex),
             ("PX", ExpiryUnit::Px),
@@ -25,7 +25,7 @@ impl ExpiryUnit {
     }
 
     /// Returns the length of the unit.
-    pub fn ms(self) -> i64 {
+    pub(crate) fn ms(self) -> i64 {
         match self {
             ExpiryUnit::Ex | ExpiryUnit::ExAt => 1000,
             ExpiryUnit::Px | ExpiryUnit::PxAt => 1,
@@ -33,7 +33,7 @@ impl ExpiryUnit {
     }
 
     /// Returns the moment from which the time is counted.
-    pub fn base_ms(self, now_ms: i64) -> i64 {
+    pub(crate) fn base_ms(self, now_ms: i64) -> i64 {
         match self {
             ExpiryUnit::Ex | ExpiryUnit::Px => now_ms,
             ExpiryUnit::ExAt | ExpiryUnit::PxAt => 0,
@@ -41,12 +41,12 @@ impl ExpiryUnit {
     }
 
     /// Converts a time to milliseconds since the Unix epoch; `None` on overflow.
-    pub fn absolute_ms(self, time: i64, now_ms: i64) -> Option<i64> {
+    pub(crate) fn absolute_ms(self, time: i64, now_ms: i64) -> Option<i64> {
         time.checked_mul(self.ms())?.checked_add(self.base_ms(now_ms))
     }
 
     /// Converts the argument of a string command, which must be positive, to an absolute time.
-    pub fn at_ms(self, text: &[u8], cx: &Cx<'_>) -> Result<i64, ReplyError> {
+    pub(crate) fn at_ms(self, text: &[u8], cx: &Cx<'_>) -> Result<i64, ReplyError> {
         let time = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
         let at_ms = self.absolute_ms(time, cx.now_ms).filter(|_| time > 0);
         at_ms.ok_or_else(|| ReplyError::invalid_expire(cx.name()))
@@ -55,7 +55,7 @@ impl ExpiryUnit {
 
 /// What a command does with the expiry of a key or a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Expiry {
+pub(crate) enum Expiry {
     Remove,
     Keep,
     /// In milliseconds since the Unix epoch.
@@ -64,7 +64,7 @@ pub enum Expiry {
 
 /// `EX`, `PX`, `EXAT` or `PXAT` with a time that has not been checked, or the word that a command has instead of them.
 #[derive(Clone, Copy, Default)]
-pub enum ExpiryOption<'a> {
+pub(crate) enum ExpiryOption<'a> {
     #[default]
     Missing,
     /// KEEPTTL or PERSIST: the opposite of what the command does without an option.
@@ -75,7 +75,13 @@ pub enum ExpiryOption<'a> {
 impl<'a> ExpiryOption<'a> {
     /// Reads the option that begins with `word`. `opposite` is KEEPTTL or PERSIST. An option can be repeated, but any other
     /// word is a syntax error.
-    pub fn read(&mut self, word: &[u8], args: &mut Args<'a>, opposite: &str, cx: &Cx<'_>) -> HandlerResult {
+    pub(crate) fn read(
+        &mut self,
+        word: &[u8],
+        args: &mut Args<'a>,
+        opposite: &str,
+        cx: &Cx<'_>,
+    ) -> HandlerResult {
         *self = match (ExpiryUnit::of(word), *self) {
             (Some(unit), ExpiryOption::Missing) => ExpiryOption::Time(unit, args.bytes()?),
             // If a time is repeated, a stock master replaces only the last one with PXAT.
@@ -93,7 +99,7 @@ impl<'a> ExpiryOption<'a> {
     }
 
     /// Checks the time of a string command. `usual` is what the command does without an option.
-    pub fn resolve(self, usual: Expiry, cx: &Cx<'_>) -> Result<Expiry, ReplyError> {
+    pub(crate) fn resolve(self, usual: Expiry, cx: &Cx<'_>) -> Result<Expiry, ReplyError> {
         match self {
             ExpiryOption::Missing => Ok(usual),
             ExpiryOption::Opposite => Ok(usual.opposite()),
@@ -104,14 +110,14 @@ impl<'a> ExpiryOption<'a> {
 
 impl Expiry {
     /// Returns the effect of KEEPTTL or PERSIST on a command that would do this.
-    pub fn opposite(self) -> Expiry {
+    pub(crate) fn opposite(self) -> Expiry {
         if self == Expiry::Keep { Expiry::Remove } else { Expiry::Keep }
     }
 }
 
 /// The conditions of EXPIRE, HEXPIRE and similar commands.
 #[derive(Default)]
-pub struct Conditions {
+pub(crate) struct Conditions {
     nx: bool,
     xx: bool,
     gt: bool,
@@ -120,7 +126,7 @@ pub struct Conditions {
 
 impl Conditions {
     /// Parses all arguments that are left.
-    pub fn parse(args: &mut Args<'_>) -> Result<Conditions, ReplyError> {
+    pub(crate) fn parse(args: &mut Args<'_>) -> Result<Conditions, ReplyError> {
         let mut conditions = Conditions::default();
         conditions.read(args);
         if let Some(word) = args.peek() {
@@ -131,7 +137,7 @@ impl Conditions {
     }
 
     /// Reads conditions up to the first other argument.
-    pub fn read(&mut self, args: &mut Args<'_>) {
+    pub(crate) fn read(&mut self, args: &mut Args<'_>) {
         loop {
             if args.flag("NX") {
                 self.nx = true;
@@ -148,7 +154,7 @@ impl Conditions {
     }
 
     /// Fails if the conditions exclude each other.
-    pub fn check(&self) -> HandlerResult {
+    pub(crate) fn check(&self) -> HandlerResult {
         if self.nx && (self.xx || self.gt || self.lt) {
             return Err(ReplyError::fixed(
                 "ERR NX and XX, GT or LT options at the same time are not compatible",
@@ -161,7 +167,7 @@ impl Conditions {
     }
 
     /// Whether the new expiry may replace the current one. No expiry counts as later than any other.
-    pub fn allow(&self, current_ms: Option<i64>, at_ms: i64) -> bool {
+    pub(crate) fn allow(&self, current_ms: Option<i64>, at_ms: i64) -> bool {
         let refused = self.nx && current_ms.is_some()
             || self.xx && current_ms.is_none()
             || self.gt && current_ms.is_none_or(|present| at_ms <= present)
@@ -171,12 +177,12 @@ impl Conditions {
 }
 
 /// Whether a key with this new expiry is deleted at once. On a replica, only the master decides that.
-pub fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
+pub(crate) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.import_mode
 }
 
 /// Deletes a key whose new expiry [`is_past`], if it exists, and logs the deletion instead of the command.
-pub fn expire_now(cx: &mut Cx<'_>, key: &[u8]) {
+pub(crate) fn expire_now(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(entry) = cx.keys.remove(key) else { return };
     drop_entry(entry);
     cx.keys.effects.rewrite(cx.keys.db, &[deletion(cx.settings.lazyfree_expire), key]);

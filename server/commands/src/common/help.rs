@@ -4,7 +4,7 @@ use crate::common::prelude::*;
 
 /// Replies with a heading, `lines`, and the entry for HELP itself. An indented line explains the one before
 /// it.
-pub fn help(cx: &mut Cx<'_>, lines: &[&str]) -> HandlerResult {
+pub(crate) fn help(cx: &mut Cx<'_>, lines: &[&str]) -> HandlerResult {
     let name = cx.command.full_name.split('|').next().unwrap_or_default().to_ascii_uppercase();
     cx.reply.array(lines.len() + 3);
     cx.reply.simple(&format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));

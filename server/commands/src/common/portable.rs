@@ -7,7 +7,7 @@ use protocol::{ArgVec, Argv};
 
 /// Whether a text is a number, or the bound of a range, that only the servers which use `strtod` accept: it is hexadecimal or empty, or
 /// has white space or a zero byte. Redis 7 also refuses to sort subnormal numbers.
-pub fn is_unusual_number(text: &[u8]) -> bool {
+pub(crate) fn is_unusual_number(text: &[u8]) -> bool {
     unusual_number(text).is_some() || parse_double_bound(text).is_some_and(f64::is_subnormal)
 }
 
@@ -19,7 +19,7 @@ fn unusual_number(text: &[u8]) -> Option<f64> {
 
 /// Runs `write`. If it changes something, the numbers at these positions of the command are logged as decimal ones.
 #[inline]
-pub fn with_decimal_numbers(
+pub(crate) fn with_decimal_numbers(
     cx: &mut Cx<'_>,
     argv: Argv<'_>,
     is_number: impl Fn(usize) -> bool,
@@ -45,7 +45,7 @@ pub fn with_decimal_numbers(
 }
 
 /// Logs a command that has replaced a key as DEL, and the commands that create the new value.
-pub fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
+pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
     if !cx.keys.effects.logged {
         return;

@@ -12,7 +12,7 @@ const NO_ROOM: ReplyError = ReplyError::of(ErrorKind::Memory, "ERR Insufficient 
 const CHECKED_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
-pub struct Room<'a> {
+pub(crate) struct Room<'a> {
     server: &'a Server,
     /// The command comes from the master or the AOF, so `maxmemory` does not apply.
     must_obey: bool,
@@ -20,12 +20,12 @@ pub struct Room<'a> {
 
 impl<'a> Room<'a> {
     #[inline]
-    pub fn of(cx: &Cx<'a>) -> Room<'a> {
+    pub(crate) fn of(cx: &Cx<'a>) -> Room<'a> {
         Room { server: cx.server, must_obey: cx.session.must_obey() }
     }
 
     /// Fails if there is no room for so many more bytes.
-    pub fn check(self, bytes: u64) -> HandlerResult {
+    pub(crate) fn check(self, bytes: u64) -> HandlerResult {
         if !self.must_obey {
             return self.check_for_client(bytes);
         }
@@ -37,7 +37,7 @@ impl<'a> Room<'a> {
 
     /// Returns whether a value that could be shared gets copies of so many bytes. It needs them after a restart, so they must count
     /// for `maxmemory` at once. Without room, a client gets an error, and a command of the master or the AOF shares the value.
-    pub fn for_copies(self, bytes: u64) -> Result<bool, ReplyError> {
+    pub(crate) fn for_copies(self, bytes: u64) -> Result<bool, ReplyError> {
         match self.check_for_client(bytes) {
             Err(_) if self.must_obey => Ok(false),
             result => result.map(|()| true),

@@ -19,7 +19,7 @@ use protocol::{Args, Module, ReplyError};
 
 macro_rules! groups {
     ($($function:ident: $group:expr, $acl:expr;)*) => {$(
-        pub const fn $function(
+        pub(crate) const fn $function(
             name: &'static str,
             arity: i32,
             flags: Flags,
@@ -53,7 +53,7 @@ groups! {
 }
 
 /// All indexes belong to database 0.
-pub const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
+pub(crate) const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
     CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
         .acl(acl!(SEARCH))
         .databases(DatabaseSpec::First)
@@ -61,7 +61,11 @@ pub const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handl
 
 /// Begins the row of a command that has only subcommands, such as CONFIG. It is in their group, but not in
 /// their ACL category.
-pub const fn container(name: &'static str, flags: Flags, subcommands: &'static [CommandSpec]) -> CommandSpec {
+pub(crate) const fn container(
+    name: &'static str,
+    flags: Flags,
+    subcommands: &'static [CommandSpec],
+) -> CommandSpec {
     CommandSpec::new(subcommands[0].spec.group, name, -2, flags, without_subcommand)
         .subcommands(subcommands)
         .complexity("Depends on subcommand.")

@@ -5,7 +5,7 @@ use super::prelude::*;
 use keyspace::object::TypedValue;
 use keyspace::types::Limits;
 
-pub trait TypeCommands: TypedValue {
+pub(crate) trait TypeCommands: TypedValue {
     /// The command tables of the files in the type's folder.
     const COMMANDS: &'static [&'static [CommandSpec]];
     /// The class of its keyspace events.

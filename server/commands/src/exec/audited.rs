@@ -7,7 +7,7 @@ use protocol::Args;
 use std::sync::Arc;
 
 /// The handler of all administrative commands. Calls the command's own handler.
-pub fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+pub(super) fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let argv = args.argv();
     let command = table().resolve(argv).unwrap_or(cx.command);
     let handler = unaudited_handler_of(command);

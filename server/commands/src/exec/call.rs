@@ -15,7 +15,7 @@ const CALLS_OTHERS: Flags = Flags::RUNS_SCRIPT.union(Flags::RUNS_QUEUE);
 /// Runs the handler of a command and updates the statistics.
 ///
 /// Requires: the slots of its keys are locked.
-pub fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
+pub(crate) fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     cx.timer.before(command, cx.stats);
     call_in_run(cx, command, argv);
 }
@@ -79,7 +79,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
 }
 
 /// Whether a handler has asked to be called again with exclusive access.
-pub fn needs_exclusive(result: &HandlerResult) -> bool {
+pub(crate) fn needs_exclusive(result: &HandlerResult) -> bool {
     result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NeedsExclusive)
 }
 

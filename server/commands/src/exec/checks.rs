@@ -18,7 +18,7 @@ use store::Invalidations;
 use threads::Loading;
 
 /// The input of all checks.
-pub struct Checked<'a> {
+pub(crate) struct Checked<'a> {
     pub server: &'a Server,
     pub batch: &'a Batch,
     pub session: &'a Session,
@@ -130,7 +130,7 @@ const ALL_BUT_ROUTING: Trigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
 /// Whether a check can fail. For most commands, none can. The commands of a Sentinel are always checked, because
 /// they show whether it is one.
 #[inline]
-pub fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
+pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
     const { ALL_BUT_ROUTING.or(ROUTING).or(session_differs_in(SessionFlags::SENTINEL)) }
         .is_present(batch, session, command)
 }
@@ -144,7 +144,7 @@ fn is_plain(c: &Checked<'_>) -> bool {
 
 /// Runs all checks.
 #[inline]
-pub fn all(c: &Checked<'_>) -> Result<(), ReplyError> {
+pub(crate) fn all(c: &Checked<'_>) -> Result<(), ReplyError> {
     if is_plain(c) { check_routing(c) } else { check_in_order(c) }
 }
 
@@ -161,7 +161,10 @@ fn check_in_order(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// Runs the checks whose result can have changed while a client was blocked, except for its permissions.
 /// `exists` looks up a key, because the slots of the command are locked.
-pub fn after_blocking(c: &Checked<'_>, exists: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), ReplyError> {
+pub(crate) fn after_blocking(
+    c: &Checked<'_>,
+    exists: &mut dyn FnMut(&[u8]) -> bool,
+) -> Result<(), ReplyError> {
     if let Some(routing) = &c.batch.routing {
         crate::exec::route::check_within(routing, c, exists)?;
     }
@@ -178,7 +181,7 @@ pub fn after_blocking(c: &Checked<'_>, exists: &mut dyn FnMut(&[u8]) -> bool) ->
 impl Checked<'_> {
     /// Whether the command, or one of the commands that EXEC is about to run, has this flag.
     #[inline]
-    pub fn does(&self, flag: Flags) -> bool {
+    pub(crate) fn does(&self, flag: Flags) -> bool {
         self.flags.contains(flag) || queue::any_has(self.session, self.command, flag)
     }
 }
@@ -209,7 +212,7 @@ fn allowed_in_multi(c: &Checked<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-pub fn not_in_transaction(identity: Identity, command: &Command) -> ReplyError {
+pub(crate) fn not_in_transaction(identity: Identity, command: &Command) -> ReplyError {
     match identity {
         Identity::Redis => ReplyError::fixed("ERR Command not allowed inside a transaction"),
         Identity::Valkey => {
@@ -339,7 +342,7 @@ fn allowed_for_replica_or_monitor(c: &Checked<'_>) -> Result<(), ReplyError> {
 
 /// Returns the flags that the checks use for a command that runs a script: those that the script declares, if
 /// any.
-pub fn effective_flags(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> Flags {
+pub(crate) fn effective_flags(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> Flags {
     let flags = command.spec.flags;
     let text = argv.get(1);
     let declared = if command.has(Flags::RUNS_FUNCTION) {

@@ -20,7 +20,7 @@ pub trait BusyServer {
 }
 
 /// The context of a command handler.
-pub struct Cx<'a> {
+pub(crate) struct Cx<'a> {
     pub server: &'a Arc<Server>,
     pub settings: &'a Settings,
     pub batch: &'a Batch,
@@ -56,25 +56,29 @@ pub struct Cx<'a> {
 impl<'a> Cx<'a> {
     /// Returns the proof of exclusive access. Panics unless the command has the flag `EXCLUSIVE`, or has checked
     /// [`Cx::exclusive`].
-    pub fn proof(&self) -> ExclusiveProof<'a> {
+    pub(crate) fn proof(&self) -> ExclusiveProof<'a> {
         ExclusiveProof::of(self.exclusive.as_ref().expect("the command has the flag EXCLUSIVE"))
     }
 
     /// Must be called by a command that has to see all slots at one moment. If other threads run commands, it fails, and the
     /// command runs again with exclusive access. For a transaction or script, the command's flags decide this.
-    pub fn stop_other_threads(&self) -> Result<(), ReplyError> {
+    pub(crate) fn stop_other_threads(&self) -> Result<(), ReplyError> {
         let is_alone = self.exclusive.is_some() || self.server.gate.threads() == 1;
         if is_alone || !self.may_wait() { Ok(()) } else { Err(ReplyError::NEEDS_EXCLUSIVE) }
     }
 
     /// Calls `show` for every connection, the caller's own first.
-    pub fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(View<'_>)) {
+    pub(crate) fn each_client(&mut self, proof: ExclusiveProof<'_>, mut show: impl FnMut(View<'_>)) {
         show(View::asking(self.session, self.argv));
         self.each_other_client(proof, |_, conn| show(View::of(conn)));
     }
 
     /// Calls `visit` with every other connection that is not being closed, and its thread.
-    pub fn each_other_client(&mut self, _: ExclusiveProof<'_>, mut visit: impl FnMut(usize, &mut Conn)) {
+    pub(crate) fn each_other_client(
+        &mut self,
+        _: ExclusiveProof<'_>,
+        mut visit: impl FnMut(usize, &mut Conn),
+    ) {
         let Some(exclusive) = &mut self.exclusive else { return };
         for (thread, state) in exclusive.threads().into_iter().enumerate() {
             let alive = state.iter_mut().filter(|(_, conn)| !conn.is_closing());
@@ -85,20 +89,20 @@ impl<'a> Cx<'a> {
     /// Gives the command the present time, for a command that has waited for its slots after it was called.
     ///
     /// Requires: it has not looked at a key yet.
-    pub fn read_clock(&mut self) {
+    pub(crate) fn read_clock(&mut self) {
         self.now_ms = clock::now_ms();
         self.keys.rules.now_ms = self.now_ms;
         self.keys.rules.access = AccessClock::new(self.settings, self.now_ms);
     }
 
     /// Selects another database for the client.
-    pub fn select(&mut self, db: usize) {
+    pub(crate) fn select(&mut self, db: usize) {
         self.session.select(db);
         self.keys.db = db;
     }
 
     /// Whether the connection can send strings itself (`Request::SendStrings`). Otherwise, the reply must contain them.
-    pub fn takes_strings(&self) -> bool {
+    pub(crate) fn takes_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)
             .union(SessionFlags::AOF_REPLAY)
@@ -112,12 +116,12 @@ impl<'a> Cx<'a> {
 
     /// Whether the command may block. It must not in a transaction, or if it comes from the master or the
     /// AOF.
-    pub fn may_wait(&self) -> bool {
+    pub(crate) fn may_wait(&self) -> bool {
         !self.in_transaction && !self.session.must_obey()
     }
 
     /// Returns the full name of the command for error texts.
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         &self.command.full_name
     }
 }

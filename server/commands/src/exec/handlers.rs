@@ -6,11 +6,11 @@ use protocol::{Args, ReplyError};
 use std::sync::OnceLock;
 
 /// The result of a command handler.
-pub type HandlerResult = Result<(), ReplyError>;
-pub type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
+pub(crate) type HandlerResult = Result<(), ReplyError>;
+pub(crate) type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
 
 /// A row of a command table.
-pub type CommandSpec = Row<Handler>;
+pub(crate) type CommandSpec = Row<Handler>;
 
 /// The handlers, by [`Command::id`].
 static HANDLERS: OnceLock<Box<[Handler]>> = OnceLock::new();
@@ -18,7 +18,7 @@ static HANDLERS: OnceLock<Box<[Handler]>> = OnceLock::new();
 static UNAUDITED: OnceLock<Box<[Handler]>> = OnceLock::new();
 
 /// Registers all commands. Must be called once, before the first command.
-pub fn register(families: &[&'static [CommandSpec]]) {
+pub(crate) fn register(families: &[&'static [CommandSpec]]) {
     fn collect(rows: &'static [CommandSpec], all: &mut Vec<&'static CommandSpec>) {
         for row in rows {
             all.push(row);
@@ -34,10 +34,10 @@ pub fn register(families: &[&'static [CommandSpec]]) {
 }
 
 #[inline]
-pub fn handler_of(command: &Command) -> Handler {
+pub(crate) fn handler_of(command: &Command) -> Handler {
     HANDLERS.get().expect("the commands are registered when the process starts")[command.id]
 }
 
-pub fn unaudited_handler_of(command: &Command) -> Handler {
+pub(crate) fn unaudited_handler_of(command: &Command) -> Handler {
     UNAUDITED.get().expect("the commands are registered when the process starts")[command.id]
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use store::LiveIndex;
 
 /// Closes the connection of the source when it is dropped.
-pub struct Importer {
+pub(crate) struct Importer {
     executor: Executor,
     batch: Batch,
     session: Session,
@@ -20,7 +20,7 @@ pub struct Importer {
 
 impl Importer {
     /// `client` is the session of the source's connection.
-    pub fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
+    pub(crate) fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
         let session = client.for_import(clock::now_ms());
         let batch = Batch::begin(&server);
         Importer {

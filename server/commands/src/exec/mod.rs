@@ -31,8 +31,8 @@ pub(crate) mod wait;
 pub(crate) mod writes;
 
 pub use batch::{Batch, Conditions};
-pub use call::call;
+pub(crate) use call::call;
 pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;
-pub use cx::Cx;
+pub(crate) use cx::Cx;
 pub use dispatch::{Executor, Invocation, Outcome, Replies, SpecialAccess};

@@ -11,7 +11,7 @@ use threads::Loading;
 
 /// Sends a command to all monitors, unless it must be hidden.
 #[cold]
-pub fn show(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) {
+pub(super) fn show(cx: &Cx<'_>, command: &Command, argv: Argv<'_>) {
     let hidden = Flags::ADMIN | Flags::SKIP_MONITOR;
     let is_hidden = command.spec.flags.intersects(hidden) && !command.has(Flags::RUNS_SCRIPT);
     if is_hidden

@@ -15,7 +15,7 @@ const NEED_EXCLUSIVE: Flags = Flags::EXCLUSIVE
 
 /// Whether a command is queued instead of being run.
 #[inline]
-pub fn takes(session: &Session, command: &Command) -> bool {
+pub(super) fn takes(session: &Session, command: &Command) -> bool {
     session.multi().is_some() && !command.has(Flags::NOT_QUEUED)
 }
 
@@ -33,17 +33,17 @@ pub(super) fn push(multi: &mut Multi, found: &Found, invocation: &Invocation<'_>
 
 /// Returns the transaction that `command` is about to run, if it is EXEC.
 #[inline]
-pub fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s Multi> {
+pub(super) fn run_by<'s>(session: &'s Session, command: &Command) -> Option<&'s Multi> {
     if command.has(Flags::RUNS_QUEUE) { session.multi() } else { None }
 }
 
 /// Whether `command` is about to run a queued command that has one of these flags.
 #[inline]
-pub fn any_has(session: &Session, command: &Command, flags: Flags) -> bool {
+pub(super) fn any_has(session: &Session, command: &Command, flags: Flags) -> bool {
     run_by(session, command).is_some_and(|multi| multi.flags().intersects(flags))
 }
 
 /// Whether all queued commands that `command` is about to run have these flags. True if it is not EXEC.
-pub fn all_have(session: &Session, command: &Command, flags: Flags) -> bool {
+pub(super) fn all_have(session: &Session, command: &Command, flags: Flags) -> bool {
     run_by(session, command).is_none_or(|multi| multi.common_flags().contains(flags))
 }

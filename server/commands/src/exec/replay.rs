@@ -322,7 +322,7 @@ fn check_failure(
 }
 
 /// Loads the current AOF into the dataset, for DEBUG LOADAOF.
-pub fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> Result<(), LoadError> {
+pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAccess) -> Result<(), LoadError> {
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
@@ -391,7 +391,7 @@ fn read_head(source: &mut impl Read, head: &mut [u8]) -> io::Result<usize> {
 
 /// Whether the RDB file exists. If it cannot be read, this is an error: the server would start with an empty
 /// dataset, and its next save would overwrite the file.
-pub fn has_dump(path: &Path) -> Result<bool, LoadError> {
+pub(crate) fn has_dump(path: &Path) -> Result<bool, LoadError> {
     match File::open(path) {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

@@ -55,7 +55,7 @@ fn of_client(session: &Session, settings: &Settings) -> ReplyLimit {
 
 /// Returns the limit for a command of a script, whose reply begins at `start`. The client does not get this reply.
 #[inline]
-pub fn in_script(start: usize) -> ReplyLimit {
+pub(crate) fn in_script(start: usize) -> ReplyLimit {
     ReplyLimit { bytes_max: start + SCRIPT_BYTES_MAX, has_memory_for }
 }
 

@@ -10,7 +10,7 @@ use session::{Session, SessionFlags, View};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub fn restricted_user(session: &Session) -> Option<&User> {
+pub(crate) fn restricted_user(session: &Session) -> Option<&User> {
     session.user().filter(|_| session.is(SessionFlags::RESTRICTED)).map(|user| &**user)
 }
 
@@ -52,7 +52,7 @@ pub fn check_password(
 
 /// Checks whether the session's user may run a command. If not, adds an entry to the ACL log.
 #[inline]
-pub fn check_permission(
+pub(crate) fn check_permission(
     server: &Server,
     session: &Session,
     command: &Command,
@@ -76,7 +76,7 @@ pub fn check_permission_now(
 }
 
 /// Returns the databases for the next command of a session. In a transaction, a queued SELECT counts.
-pub fn database_scope(config: &Config, session: &Session) -> DatabaseScope {
+pub(crate) fn database_scope(config: &Config, session: &Session) -> DatabaseScope {
     let queued = session.multi().and_then(|multi| multi.selected_db());
     DatabaseScope { selected: queued.unwrap_or(session.db()), count: config.settings().databases }
 }
@@ -103,7 +103,7 @@ fn check_and_log(
 }
 
 /// Records a denial in the ACL log and the audit log, and returns its text. `object` is what the user may not use.
-pub fn deny(
+pub(crate) fn deny(
     server: &Server,
     session: &Session,
     (command, argv): (&Command, Argv<'_>),

@@ -17,12 +17,16 @@ type KeyExists<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
 
 /// Checks that the keys of a command are in one slot, and that this node may serve it.
 #[inline]
-pub fn check(routing: &Routing, c: &Checked<'_>) -> Result<(), ReplyError> {
+pub(crate) fn check(routing: &Routing, c: &Checked<'_>) -> Result<(), ReplyError> {
     check_seeing(routing, c, None)
 }
 
 /// Like [`check`], for a command in a script. The script has locked slots, so it must look up keys itself.
-pub fn check_within(routing: &Routing, c: &Checked<'_>, exists: KeyExists<'_>) -> Result<(), ReplyError> {
+pub(crate) fn check_within(
+    routing: &Routing,
+    c: &Checked<'_>,
+    exists: KeyExists<'_>,
+) -> Result<(), ReplyError> {
     check_seeing(routing, c, Some(exists))
 }
 
@@ -125,7 +129,7 @@ fn decide(
 }
 
 /// While slots are held, a command that can change keys without naming them waits too.
-pub fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
+pub(crate) fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
     let mut reaches_any = false;
     each_command(c, |command, argv, _| {
         let mut has_keys = false;

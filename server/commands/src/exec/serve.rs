@@ -15,7 +15,7 @@ use std::sync::Arc;
 use store::{Keys, Waiters};
 
 /// The parts of an [`Executor`](super::Executor) that this module needs.
-pub struct ServeContext<'a> {
+pub(super) struct ServeContext<'a> {
     pub server: &'a Arc<Server>,
     pub batch: &'a Batch,
     pub stats: &'a ThreadStats,
@@ -26,7 +26,7 @@ pub struct ServeContext<'a> {
 /// [`Effects::ready`](store::Effects::ready), including keys that become ready meanwhile.
 ///
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
-pub fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
+pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
     let mut runs = Runs::default();
     let mut free = &mut runs.first;

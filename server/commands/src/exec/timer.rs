@@ -33,7 +33,7 @@ enum Owner {
 /// consecutive calls of the same O(1) command are timed together. These calls are a *run*.
 ///
 /// For CLUSTER SLOT-STATS, the time of a run counts for the slot of one of its calls, which is chosen at random.
-pub struct Timer {
+pub(crate) struct Timer {
     mark: Instant,
     /// The command of the current run, and the number of its calls.
     run: Option<(&'static Command, u32)>,
@@ -46,7 +46,7 @@ pub struct Timer {
 }
 
 impl Timer {
-    pub fn start() -> Timer {
+    pub(crate) fn start() -> Timer {
         Timer {
             mark: clock::monotonic(),
             run: None,
@@ -57,7 +57,7 @@ impl Timer {
     }
 
     /// Returns the last time that was read from the clock.
-    pub fn mark(&self) -> Instant {
+    pub(crate) fn mark(&self) -> Instant {
         self.mark
     }
 
@@ -144,7 +144,7 @@ impl Timer {
     }
 
     /// Lets the time of the next command begin now.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         if self.run.take().is_some() {
             self.owners.fill(Owner::Unknown);
         }

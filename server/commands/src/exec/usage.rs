@@ -122,7 +122,7 @@ impl Executor {
 }
 
 /// Returns the slot of a command's first key or shard channel.
-pub fn first_slot(command: &Command, argv: Argv<'_>) -> Option<Slot> {
+pub(crate) fn first_slot(command: &Command, argv: Argv<'_>) -> Option<Slot> {
     let mut slot = None;
     // Invalid arguments have no slot.
     let _ = command.spec.each_routed(argv, |at| slot = slot.or_else(|| Some(Slot::of(argv.get(at)))));
@@ -131,7 +131,12 @@ pub fn first_slot(command: &Command, argv: Argv<'_>) -> Option<Slot> {
 
 /// Adds a command to the logs of large requests and replies, if it reaches their limits.
 #[cold]
-pub fn log_if_large(server: &Server, session: &Session, command: (&'static Command, Argv<'_>), sizes: Sizes) {
+pub(crate) fn log_if_large(
+    server: &Server,
+    session: &Session,
+    command: (&'static Command, Argv<'_>),
+    sizes: Sizes,
+) {
     // CONFIG SET may have changed the limits.
     let settings = server.settings();
     let logs = [

@@ -9,7 +9,13 @@ use std::sync::Arc;
 
 /// Blocks the client until one of `keys` is ready. Then `argv` is run. Does nothing for a client that is
 /// blocked already.
-pub fn wait(cx: &mut Cx<'_>, awaits: BlockedOn, keys: &[&[u8]], deadline_ms: Option<i64>, argv: ArgVec) {
+pub(crate) fn wait(
+    cx: &mut Cx<'_>,
+    awaits: BlockedOn,
+    keys: &[&[u8]],
+    deadline_ms: Option<i64>,
+    argv: ArgVec,
+) {
     cx.wait = Some(Wait::Keys);
     if cx.is_retry {
         return;
@@ -34,7 +40,7 @@ pub fn wait(cx: &mut Cx<'_>, awaits: BlockedOn, keys: &[&[u8]], deadline_ms: Opt
 
 /// Whether a blocking command must join the queue although there is an element at `key`: other clients are
 /// waiting for it, and the thread that serves them has unlocked the slot for a moment.
-pub fn must_queue(cx: &mut Cx<'_>, awaits: BlockedOn, key: &[u8]) -> bool {
+pub(crate) fn must_queue(cx: &mut Cx<'_>, awaits: BlockedOn, key: &[u8]) -> bool {
     if cx.is_retry || !cx.may_wait() {
         return false;
     }

@@ -6,12 +6,12 @@ use protocol::ReplyError;
 use session::Session;
 
 /// The conditions under which a write can be refused.
-pub const CONDITIONS: Conditions =
+pub(crate) const CONDITIONS: Conditions =
     Conditions::DISK_FAILED.union(Conditions::NEEDS_REPLICAS).union(Conditions::READ_ONLY);
 
 /// The source of a write. If there are several reasons to refuse it, Redis names another one to a script.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Writer {
+pub(crate) enum Writer {
     Command,
     Script,
 }
@@ -37,7 +37,12 @@ impl Refusal {
 
 /// Checks whether a client may write. The master and the AOF always may.
 #[inline]
-pub fn check(server: &Server, batch: &Batch, session: &Session, writer: Writer) -> Result<(), Refusal> {
+pub(crate) fn check(
+    server: &Server,
+    batch: &Batch,
+    session: &Session,
+    writer: Writer,
+) -> Result<(), Refusal> {
     if !batch.is(CONDITIONS) || session.must_obey() {
         return Ok(());
     }

@@ -26,12 +26,13 @@ macro_rules! figures {
     )*) => {$(
         $(#[doc = $doc])*
         #[derive(serde::Serialize)]
+        #[allow(unreachable_pub, reason = "only the groups within `Figures` leave the crate")]
         pub struct $group {
             $($(#[doc = $help])* $(#[serde($($serde)*)])? pub $name: $type,)*
         }
 
         impl $group {
-            pub fn read($($parameter: $parameter_type),*) -> $group {
+            pub(crate) fn read($($parameter: $parameter_type),*) -> $group {
                 $($(let $pattern = $shared;)*)?
                 $(let $name: $type = $value;)*
                 $group { $($name),* }
@@ -108,27 +109,27 @@ pub enum MetricKind {
 }
 
 /// A field of INFO without a metric. Rows without a role have this one.
-pub const fn plain() -> Role {
+pub(crate) const fn plain() -> Role {
     Role { info: InInfo::Field, prometheus: InPrometheus::Absent, is_unbounded: false }
 }
 
-pub const fn unbounded() -> Role {
+pub(crate) const fn unbounded() -> Role {
     Role { is_unbounded: true, ..plain() }
 }
 
-pub const fn metric(name: &'static str, kind: MetricKind) -> Role {
+pub(crate) const fn metric(name: &'static str, kind: MetricKind) -> Role {
     Role { prometheus: InPrometheus::Metric { name, kind, divisor: 1.0 }, ..plain() }
 }
 
-pub const fn gauge(name: &'static str) -> Role {
+pub(crate) const fn gauge(name: &'static str) -> Role {
     metric(name, MetricKind::Gauge)
 }
 
-pub const fn counter(name: &'static str) -> Role {
+pub(crate) const fn counter(name: &'static str) -> Role {
     metric(name, MetricKind::Counter)
 }
 
-pub const fn label(name: &'static str) -> Role {
+pub(crate) const fn label(name: &'static str) -> Role {
     Role { prometheus: InPrometheus::Label(name), ..plain() }
 }
 
@@ -194,7 +195,7 @@ pub trait Group {
 }
 
 /// The type of a row.
-pub trait Shown {
+pub(crate) trait Shown {
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View);
 }
 

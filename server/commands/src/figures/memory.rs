@@ -126,7 +126,7 @@ figures! {
 }
 
 /// The figures that both INFO and MEMORY STATS show.
-pub struct Usage {
+pub(crate) struct Usage {
     pub used: u64,
     pub peak: u64,
     pub resident: u64,
@@ -150,7 +150,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    pub fn now(server: &Server) -> Usage {
+    pub(crate) fn now(server: &Server) -> Usage {
         let used = memory::used_bytes();
         let stats = &server.stats;
         let peak = stats.peak_memory_bytes.fetch_max(used, Relaxed).max(used);
@@ -178,41 +178,41 @@ impl Usage {
         }
     }
 
-    pub fn dataset(&self) -> u64 {
+    pub(crate) fn dataset(&self) -> u64 {
         self.used - self.overhead
     }
 
     /// Returns the dataset's percentage of the memory that was allocated since the start.
-    pub fn dataset_percent(&self) -> f64 {
+    pub(crate) fn dataset_percent(&self) -> f64 {
         percent(self.dataset(), self.used - self.startup)
     }
 
-    pub fn peak_percent(&self) -> f64 {
+    pub(crate) fn peak_percent(&self) -> f64 {
         percent(self.used, self.peak)
     }
 
-    pub fn fragmentation_ratio(&self) -> f64 {
+    pub(crate) fn fragmentation_ratio(&self) -> f64 {
         self.resident as f64 / self.used.max(1) as f64
     }
 
-    pub fn fragmentation_bytes(&self) -> i64 {
+    pub(crate) fn fragmentation_bytes(&self) -> i64 {
         self.resident as i64 - self.used as i64
     }
 
     /// Allocated memory is not resident before it is written, so this and the ratio have a minimum.
-    pub fn allocator_fragmentation_bytes(&self) -> i64 {
+    pub(crate) fn allocator_fragmentation_bytes(&self) -> i64 {
         self.allocator_resident.saturating_sub(self.used) as i64
     }
 
-    pub fn allocator_fragmentation_ratio(&self) -> f64 {
+    pub(crate) fn allocator_fragmentation_ratio(&self) -> f64 {
         1.0 + self.allocator_fragmentation_bytes() as f64 / self.used.max(1) as f64
     }
 
-    pub fn resident_overhead_bytes(&self) -> i64 {
+    pub(crate) fn resident_overhead_bytes(&self) -> i64 {
         (self.resident - self.allocator_resident) as i64
     }
 
-    pub fn resident_overhead_ratio(&self) -> f64 {
+    pub(crate) fn resident_overhead_ratio(&self) -> f64 {
         1.0 + self.resident_overhead_bytes() as f64 / self.allocator_resident.max(1) as f64
     }
 }
@@ -222,6 +222,6 @@ fn percent(part: u64, whole: u64) -> f64 {
 }
 
 /// Returns the memory of the function libraries.
-pub fn functions_bytes(scripts: &Scripts) -> u64 {
+pub(crate) fn functions_bytes(scripts: &Scripts) -> u64 {
     scripts.libraries.current().iter().map(|library| library.memory_bytes() as u64).sum()
 }

@@ -122,7 +122,7 @@ pub struct Histogram {
 }
 
 /// Returns text of a client as a part of a field's name. As in Redis, `_` replaces what has a meaning in INFO.
-pub fn safe_name(text: &[u8]) -> String {
+pub(crate) fn safe_name(text: &[u8]) -> String {
     text_of(text).replace(|c| matches!(c, ':' | '#') || breaks_line(c), "_")
 }
 

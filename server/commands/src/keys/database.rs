@@ -72,7 +72,7 @@ fn swapdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("dbsize", 1, flags!(READONLY | FAST | COUNTS_KEYS), dbsize)
         .acl(acl!(KEYSPACE))
         .since("1.0.0")

@@ -99,7 +99,7 @@ fn persist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("expire", -3, flags!(WRITE | FAST), expire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.0.0")

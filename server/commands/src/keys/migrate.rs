@@ -143,7 +143,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// The connections that are kept for the next MIGRATE, for 10 seconds.
 static CACHE: IdleConnections<(Socket, Target)> = IdleConnections::new(10_000);
 
-pub fn cached_connections() -> usize {
+pub(crate) fn cached_connections() -> usize {
     CACHE.close_old()
 }
 
@@ -433,7 +433,7 @@ fn migrated_keys(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     f(3, flags);
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("dump", 2, flags!(READONLY), dump_command)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.6.0")

@@ -171,7 +171,7 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("del", -2, flags!(WRITE), del)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RM | DELETE))])
         .since("1.0.0")

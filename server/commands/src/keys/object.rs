@@ -131,5 +131,5 @@ const OBJECT: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("object", flags!(), OBJECT).since("2.2.3").summary("How a value is kept.")];

@@ -56,7 +56,7 @@ pub(super) struct Portable {
 
 impl Portable {
     /// Encodes the value that was restored from `payload`. Returns `None` if both forks can read that payload.
-    pub fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<Portable> {
+    pub(super) fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<Portable> {
         let value = entry.value();
         if Feature::of(&value).is_none()
             && rdb::version_of(payload).is_some_and(|dialect| dialect.fork().is_none())
@@ -70,12 +70,12 @@ impl Portable {
         Some(Portable { payload, of: entry.type_of() })
     }
 
-    pub fn payload(&self) -> &[u8] {
+    pub(super) fn payload(&self) -> &[u8] {
         &self.payload
     }
 
     /// Logs what the payload lacks.
-    pub fn log_rest(&self, cx: &mut Cx<'_>, key: &[u8]) {
+    pub(super) fn log_rest(&self, cx: &mut Cx<'_>, key: &[u8]) {
         with_type!(self.of, T => T::log_restored(cx, key));
     }
 }

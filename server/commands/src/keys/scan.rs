@@ -9,7 +9,7 @@ use protocol::{Reply, Resp, Slot, glob};
 use std::ops::RangeInclusive;
 
 /// Returns the slot of all keys that match a pattern, if they can only be in one.
-pub fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
+pub(crate) fn slot_of_pattern(pattern: &[u8]) -> Option<Slot> {
     let literal = pattern.split(|b| b"*?[\\".contains(b)).next().unwrap_or_default();
     let after_brace = literal.splitn(2, |&b| b == b'{').nth(1).unwrap_or_default();
     let has_tag = after_brace.iter().position(|&b| b == b'}').is_some_and(|len| len > 0);
@@ -110,7 +110,7 @@ impl UsageSample {
 }
 
 /// The result of one call of SCAN.
-pub struct FoundKeys {
+pub(crate) struct FoundKeys {
     /// 0 at the end.
     pub cursor: u64,
     pub count: usize,
@@ -119,7 +119,7 @@ pub struct FoundKeys {
 }
 
 /// Continues a scan of `slots`. In a cluster, the remainder of a cursor by the number of slots is its slot.
-pub fn scan_keys(
+pub(crate) fn scan_keys(
     cx: &mut Cx<'_>,
     cursor: u64,
     slots: RangeInclusive<Slot>,
@@ -186,7 +186,7 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("keys", 2, flags!(READONLY | WALKS), keys)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")

@@ -506,7 +506,7 @@ fn stored_key(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("sort", -2, flags!(WRITE | DENYOOM | PATTERNS), sort)
         .keys(&[
             KeySpec::index(1).flags(key!(RO | ACCESS)),

@@ -48,7 +48,7 @@ struct Eval {
 }
 
 /// Starts a session. If this fails, the script does not run.
-pub fn start(
+pub(super) fn start(
     cx: &mut Cx<'_>,
     script: Arc<Script>,
     argv: Argv<'_>,

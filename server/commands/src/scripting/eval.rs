@@ -13,7 +13,7 @@ use session::{ClientMode, Request};
 use std::sync::Arc;
 
 /// Splits the arguments after `numkeys`, which is at position 2, into keys and other arguments.
-pub fn keys_and_args(argv: Argv<'_>, numkeys: i64) -> Result<(Argv<'_>, Argv<'_>), ReplyError> {
+pub(crate) fn keys_and_args(argv: Argv<'_>, numkeys: i64) -> Result<(Argv<'_>, Argv<'_>), ReplyError> {
     let given = argv.tail(3);
     if numkeys > given.len() as i64 {
         return Err(ReplyError::fixed("ERR Number of keys can't be greater than number of args"));
@@ -207,7 +207,7 @@ const SCRIPT: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::scripting(
         "eval",
         -3,

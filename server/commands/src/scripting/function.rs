@@ -321,7 +321,7 @@ const FUNCTION: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::scripting(
         "fcall",
         -3,

@@ -22,7 +22,7 @@ const OTHER_SLOT: CallResult =
     CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
 
 /// A script or function to run, with its arguments.
-pub struct Task<'a> {
+pub(super) struct Task<'a> {
     pub code: Code<'a>,
     pub flags: ScriptFlags,
     pub reach: Reach,
@@ -51,7 +51,7 @@ impl Task<'_> {
 }
 
 /// Runs a script or function. If this returns `Ok`, the reply or the error has been written.
-pub fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
+pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     if cx.exclusive.is_none() && must_run_alone(cx, task) {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }

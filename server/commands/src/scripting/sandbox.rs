@@ -19,7 +19,7 @@ use store::Keys;
 /// The maximum number of keys in a database that is copied as a whole.
 const WHOLE_KEYS_MAX: usize = 100_000;
 
-pub struct Sandbox {
+pub(super) struct Sandbox {
     original: Arc<Server>,
     pub server: Arc<Server>,
     /// The keys that were copied or found missing, with their databases.
@@ -28,13 +28,13 @@ pub struct Sandbox {
 }
 
 /// Why a command cannot run in a sandbox.
-pub enum Unavailable {
+pub(super) enum Unavailable {
     Command,
     TooManyKeys,
 }
 
 impl Unavailable {
-    pub fn text(&self) -> &'static str {
+    pub(super) fn text(&self) -> &'static str {
         match self {
             Unavailable::Command => "This command can be debugged only with SCRIPT DEBUG SYNC",
             Unavailable::TooManyKeys => "The database has too many keys to debug this command on a copy",
@@ -43,13 +43,18 @@ impl Unavailable {
 }
 
 impl Sandbox {
-    pub fn new(original: Arc<Server>) -> Sandbox {
+    pub(super) fn new(original: Arc<Server>) -> Sandbox {
         let server = Arc::new(original.empty_twin());
         Sandbox { original, server, copied_keys: RefCell::default(), copied_dbs: RefCell::default() }
     }
 
     /// Copies what a command can access to `copy`, the keys of the sandbox.
-    pub fn prepare(&self, copy: &mut Keys<'_>, command: &Command, argv: Argv<'_>) -> Result<(), Unavailable> {
+    pub(super) fn prepare(
+        &self,
+        copy: &mut Keys<'_>,
+        command: &Command,
+        argv: Argv<'_>,
+    ) -> Result<(), Unavailable> {
         let copied = lock_order::apart(|| self.copy_for(copy, command, argv));
         copy.record_changes();
         copied
@@ -78,7 +83,12 @@ impl Sandbox {
     /// Copies keys that were not copied before.
     ///
     /// Requires: no other thread has exclusive access to the real server.
-    pub fn copy_keys<'k>(&self, copy: &mut Keys<'_>, db: usize, names: impl Iterator<Item = &'k [u8]>) {
+    pub(super) fn copy_keys<'k>(
+        &self,
+        copy: &mut Keys<'_>,
+        db: usize,
+        names: impl Iterator<Item = &'k [u8]>,
+    ) {
         let Some(original) = self.original.data.keyspace().db(db) else { return };
         for key in names.filter(|key| self.is_first_access(db, key)) {
             let entry = original.lock(Slot::of(key)).get(key).map(|entry| entry.copied(key));

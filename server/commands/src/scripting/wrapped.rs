@@ -7,7 +7,7 @@ use persistence::aof::wrapped::Plan;
 use protocol::Argv;
 
 /// Does what the script would do. Requires: the slot of its key is locked.
-pub fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
+pub(super) fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
     let result = match (attempt(cx, plan.first.as_argv()), plan.on_success, plan.on_failure) {
         (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
         (result, ..) => result,

@@ -40,7 +40,7 @@ fn reply_page(
     Ok(())
 }
 
-pub fn hybrid_query(
+pub(crate) fn hybrid_query(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
@@ -56,7 +56,7 @@ pub fn hybrid_query(
     })
 }
 
-pub fn reply_hybrid(
+pub(crate) fn reply_hybrid(
     searches: &Searches,
     query: &Query<Hybrid>,
     place: Place,
@@ -157,7 +157,7 @@ const CURSOR: &[CommandSpec] = &[
         .syntax("index cursor"),
 ];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.aggregate", -3, flags!(READONLY | WALKS), aggregate)
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")

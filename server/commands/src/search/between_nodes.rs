@@ -105,7 +105,7 @@ fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft._shard", -2, flags!(READONLY | SKIP_MONITOR), shard)
         .all_keys(key!(ACCESS))
         .acl(acl!(ADMIN | DANGEROUS))

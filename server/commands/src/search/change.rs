@@ -11,10 +11,10 @@ use session::Wait;
 use store::IndexSet;
 
 /// The edits, and a number if the reply is not OK.
-pub type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
+pub(super) type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
 
 /// Makes a change, if the user may change the indexes that have these names or aliases.
-pub fn change(
+pub(super) fn change(
     cx: &mut Cx<'_>,
     args: &Args<'_>,
     names: &[&[u8]],
@@ -58,7 +58,7 @@ pub fn change(
 }
 
 /// Like [`change`], for the index whose name or alias is the first argument.
-pub fn change_index(
+pub(super) fn change_index(
     cx: &mut Cx<'_>,
     args: &Args<'_>,
     edit: impl FnOnce(&Catalog, &Definition) -> Result<Vec<Edit>, ReplyError> + Send + 'static,

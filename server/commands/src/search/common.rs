@@ -15,22 +15,22 @@ use store::{Access, LiveIndex};
 /// Limits `search-timeout` in a transaction or script, because all other clients wait meanwhile.
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
-pub const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
+pub(super) const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
     "ERR In a cluster, this command asks all shards, so it cannot run in a transaction or script",
 );
 
-pub fn refusal(error: search::Error) -> ReplyError {
+pub(super) fn refusal(error: search::Error) -> ReplyError {
     SearchError::from(error).into()
 }
 
 /// Returns the error for an index that does not exist. Libraries look for each of its wordings.
-pub fn unknown_index(name: &[u8]) -> ReplyError {
+pub(super) fn unknown_index(name: &[u8]) -> ReplyError {
     ReplyError::new([b"Unknown index name: ", name, b": no such index, not found"].concat())
         .with_kind(ErrorKind::State)
 }
 
 /// Reads the name or an alias of an index, and returns the index if the client may use it. Other databases than 0 have none.
-pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
+pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
     let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
     let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
     if let Use::Search = purpose {
@@ -40,13 +40,13 @@ pub fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIn
 }
 
 /// Reads the name of an index and all other arguments.
-pub fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
+pub(super) fn query<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
     let index = find(cx, args, Use::Search)?;
     query_of(cx, args, index)
 }
 
 /// Reads all remaining arguments.
-pub fn query_of<Q: Question>(
+pub(super) fn query_of<Q: Question>(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
@@ -67,7 +67,7 @@ pub fn query_of<Q: Question>(
 }
 
 /// `timeout_ms` is the argument of TIMEOUT.
-pub fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
+pub(super) fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
     let mut default_ms = cx.settings.search_timeout_ms;
     if !cx.may_wait() && !(1..=EXCLUSIVE_TIMEOUT_MS).contains(&default_ms) {
         default_ms = EXCLUSIVE_TIMEOUT_MS;
@@ -76,7 +76,7 @@ pub fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
 }
 
 /// Runs a job that reads an index: on another thread, except in a transaction or script.
-pub fn run(
+pub(super) fn run(
     cx: &mut Cx<'_>,
     index: &LiveIndex,
     job: impl FnOnce(&Searches, Place, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
@@ -101,7 +101,7 @@ pub fn run(
 }
 
 /// Has another thread make the reply, while the client waits. Its CPU time counts for the user.
-pub fn reply_later(
+pub(super) fn reply_later(
     cx: &mut Cx<'_>,
     reach: Reach,
     index: Option<&LiveIndex>,
@@ -141,7 +141,7 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
 }
 
 /// Merges records into the catalog, and logs those that were new, in a form that stock servers ignore.
-pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
+pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
         cx.keys.effects.dirty += 1;
@@ -150,7 +150,7 @@ pub fn merge(cx: &mut Cx<'_>, records: Catalog) {
 }
 
 /// Returns false if the key does not exist.
-pub fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
+pub(super) fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     let Some(entry) = cx.keys.remove(key) else { return false };
     store::lazyfree::drop_entry(entry);
     cx.keys.changed(key, Classes::GENERIC, "del");
@@ -159,12 +159,12 @@ pub fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
 }
 
 /// Whether another thread must delete the keys of an index, so that other clients need not wait.
-pub fn deletes_in_steps(cx: &Cx<'_>, index: &LiveIndex) -> bool {
+pub(super) fn deletes_in_steps(cx: &Cx<'_>, index: &LiveIndex) -> bool {
     cx.may_wait() && !cx.batch.role_is_replica && !indexing::is_quick_to_purge(index)
 }
 
 /// Deletes the keys of an index that this node serves, all at once.
-pub fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
+pub(super) fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
     let mut keys = cx.server.searches.indexed_keys(index);
     keys.retain(|key| index.may_delete(key));

@@ -140,7 +140,7 @@ fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Runs a command in the form that Redis writes to its replicas and its AOF. An index that cannot be created does not stop them.
-pub fn as_logged(cx: &mut Cx<'_>, args: &mut Args<'_>, handler: Handler) -> HandlerResult {
+pub(crate) fn as_logged(cx: &mut Cx<'_>, args: &mut Args<'_>, handler: Handler) -> HandlerResult {
     match handler(cx, args) {
         Err(error) if cx.session.must_obey() => {
             let (name, error) = (String::from_utf8_lossy(args.argv().get(1)), error.to_string());
@@ -163,7 +163,7 @@ const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec
         .syntax("argument...")
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.create", -5, flags!(WRITE | DENYOOM | EXCLUSIVE), create)
         .since("1.0.0")
         .summary("Creates an index of hashes or JSON documents.")

@@ -29,7 +29,7 @@ fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.del", -3, flags!(WRITE), del)
         .keys(&[KeySpec::index(2).flags(key!(RM | DELETE))])
         .acl(acl!(SEARCH | WRITE))

@@ -134,7 +134,7 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.search", -3, flags!(READONLY | WALKS), search)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")

@@ -9,7 +9,7 @@ use search::Definition;
 
 /// What a command does with an index.
 #[derive(Clone, Copy)]
-pub enum Use {
+pub(super) enum Use {
     /// Finds only keys that the client may read.
     Search,
     /// Shows something of any key.
@@ -19,14 +19,19 @@ pub enum Use {
 }
 
 /// As in Redis, changing an index also needs the right to read its keys.
-pub fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
+pub(super) fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
     if let Use::Change = purpose {
         check_prefixes(cx, args, definition.prefixes(), Use::Inspect)?;
     }
     check_prefixes(cx, args, definition.prefixes(), purpose)
 }
 
-pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpose: Use) -> HandlerResult {
+pub(super) fn check_prefixes(
+    cx: &Cx<'_>,
+    args: &Args<'_>,
+    prefixes: &[Vec<u8>],
+    purpose: Use,
+) -> HandlerResult {
     match denied_prefix(cx, (cx.command, args.argv()), prefixes, purpose) {
         Some(denied) => Err(refuse(cx, args, (DenialReason::AllKeys, &[denied, b"*"].concat()))),
         None => Ok(()),
@@ -34,7 +39,7 @@ pub fn check_prefixes(cx: &Cx<'_>, args: &Args<'_>, prefixes: &[Vec<u8>], purpos
 }
 
 /// Whether the client may use another command on all keys of an index.
-pub fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: Use) -> bool {
+pub(super) fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: Use) -> bool {
     let words = ArgVec::from_iter([name.as_bytes()]);
     table().original(name.as_bytes()).is_some_and(|command| {
         denied_prefix(cx, (command, words.as_argv()), definition.prefixes(), purpose).is_none()
@@ -63,7 +68,7 @@ fn denied_prefix<'p>(
 }
 
 /// A user who may run FT.CREATE need not have `@write`, but a temporary index deletes its keys. This also shows which of them match its FILTER.
-pub fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
+pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
         return check_prefixes(cx, args, definition.prefixes(), Use::Change);
     }

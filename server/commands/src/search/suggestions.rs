@@ -220,7 +220,7 @@ const fn keyed(name: &'static str, arity: i32, flags: Flags, handler: Handler) -
     CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     keyed("ft.sugadd", -4, flags!(WRITE | DENYOOM), sugadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .acl(acl!(SEARCH | WRITE))

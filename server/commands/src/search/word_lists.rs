@@ -55,7 +55,7 @@ fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), |cx, args| {
         as_logged(cx, args, synupdate)
     })

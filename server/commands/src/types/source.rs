@@ -10,13 +10,13 @@ use std::ops::ControlFlow;
 
 /// The value of an input key. Members of a plain set have the score 1.
 #[derive(Clone, Copy)]
-pub enum Source<'k> {
+pub(super) enum Source<'k> {
     Set(LiveMembers<'k>),
     ZSet(&'k ZSetValue),
 }
 
 impl<'k> Source<'k> {
-    pub fn of(value: &'k ValueRef<'_>) -> Option<Source<'k>> {
+    pub(super) fn of(value: &'k ValueRef<'_>) -> Option<Source<'k>> {
         match value.object()? {
             Object::Set(set) => Some(Source::Set(set.stored())),
             Object::ZSet(zset) => Some(Source::ZSet(zset)),
@@ -24,14 +24,14 @@ impl<'k> Source<'k> {
         }
     }
 
-    pub fn len(self) -> usize {
+    pub(super) fn len(self) -> usize {
         match self {
             Source::Set(set) => set.len(),
             Source::ZSet(zset) => zset.len(),
         }
     }
 
-    pub fn is(self, other: Source<'_>) -> bool {
+    pub(super) fn is(self, other: Source<'_>) -> bool {
         match (self, other) {
             (Source::Set(set), Source::Set(other)) => std::ptr::eq(set.set, other.set),
             (Source::ZSet(zset), Source::ZSet(other)) => std::ptr::eq(zset, other),
@@ -39,7 +39,7 @@ impl<'k> Source<'k> {
         }
     }
 
-    pub fn score(self, member: Element<'_>) -> Option<f64> {
+    pub(super) fn score(self, member: Element<'_>) -> Option<f64> {
         match self {
             Source::Set(set) => set.contains_element(member).then_some(1.0),
             Source::ZSet(zset) => zset.score(member.text(&mut itoa::Buffer::new())),
@@ -68,7 +68,7 @@ impl<'k> Source<'k> {
     }
 
     /// Calls `show` for each member and its score, until it returns `Break`.
-    pub fn each(self, show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>) {
+    pub(super) fn each(self, show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>) {
         let _ = match self {
             Source::Set(set) => set.iter().map(|member| (member, 1.0)).try_for_each(show),
             Source::ZSet(zset) => zset.iter().try_for_each(show),
@@ -76,7 +76,7 @@ impl<'k> Source<'k> {
     }
 
     /// Like [`Source::each`], for members that `show` looks up in `other`. Prefetches their memory there.
-    pub fn each_for_lookup(
+    pub(super) fn each_for_lookup(
         self,
         other: Option<Source<'_>>,
         mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
@@ -97,7 +97,7 @@ impl<'k> Source<'k> {
 /// Returns the members of the first source that are in no other one, in their order. `None` stands for a missing key.
 ///
 /// The time for each other source follows its size or the number of members that are left, whichever is less.
-pub fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<Scored<'k>> {
+pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<Scored<'k>> {
     /// Collecting a member of a small source takes about as long as this many lookups.
     const COLLECTING_COST: usize = 2;
     let Some((Some(first), others)) = sources.split_first() else { return Vec::new() };

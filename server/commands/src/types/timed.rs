@@ -15,13 +15,13 @@ const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
 /// A kind of change: the command in the log, and the keyspace event.
-pub struct Action {
+pub(super) struct Action {
     pub command: &'static [u8],
     pub event: &'static str,
 }
 
 /// The words that a type has for the expiry of its fields.
-pub trait TimedCommands: Timed + TypeCommands {
+pub(super) trait TimedCommands: Timed + TypeCommands {
     const FEATURE: &'static Feature;
     /// The word before the number of fields.
     const KEYWORD: &'static [u8];
@@ -31,14 +31,14 @@ pub trait TimedCommands: Timed + TypeCommands {
 }
 
 /// The arguments of HEXPIRE, SEXPIRE and their variants, after the key.
-pub struct ExpireArgs<'a> {
+pub(super) struct ExpireArgs<'a> {
     pub at_ms: i64,
     pub conditions: Conditions,
     pub fields: Argv<'a>,
 }
 
 /// Whether a field with this new expiry is removed at once. The master and the AOF send a command of their own for that.
-pub fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
+pub(super) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.session.must_obey() && !cx.settings.import_mode
 }
 
@@ -64,7 +64,7 @@ fn publish<'f, T: TimedCommands>(
 }
 
 /// Records the removal of fields whose new expiry [`is_past`], and removes the key if it is empty.
-pub fn publish_expired<'f, T: TimedCommands>(
+pub(super) fn publish_expired<'f, T: TimedCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
     changes: usize,
@@ -101,7 +101,7 @@ fn log<'n, T: TimedCommands>(
 }
 
 /// Logs the new expiry of `count` fields as an absolute time. `name` returns the field with an index.
-pub fn log_times<'n, T: TimedCommands>(
+pub(super) fn log_times<'n, T: TimedCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
     at_ms: i64,
@@ -117,7 +117,7 @@ pub fn log_times<'n, T: TimedCommands>(
 }
 
 /// Logs the expiry of each field of a key that has one.
-pub fn log_all_times<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8]) {
+pub(super) fn log_all_times<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(timed) = cx.keys.held(key).and_then(Entry::timed_fields) else { return };
     let mut by_time = BTreeMap::<_, Vec<_>>::new();
     for field in timed.fields() {
@@ -131,11 +131,11 @@ pub fn log_all_times<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8]) {
 }
 
 /// Logs that fields have lost their expiry.
-pub fn log_persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
+pub(super) fn log_persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }
 
-pub fn expire<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_>) -> HandlerResult {
+pub(super) fn expire<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_>) -> HandlerResult {
     let ExpireArgs { at_ms, conditions, fields } = args;
     let removes = is_past(cx, at_ms);
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
@@ -174,7 +174,7 @@ pub fn expire<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], args: ExpireArgs<'_
 }
 
 /// Replies with the expiry of each field.
-pub fn reply_expiry<T: Timed>(
+pub(super) fn reply_expiry<T: Timed>(
     cx: &mut Cx<'_>,
     key: &[u8],
     fields: Argv<'_>,
@@ -195,7 +195,7 @@ pub fn reply_expiry<T: Timed>(
     Ok(())
 }
 
-pub fn persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
+pub(super) fn persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
     let mut persisted = cx.keys.no_changed_fields();
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
     cx.reply.array(fields.len());

@@ -5,7 +5,7 @@ use super::{Analysis, KEYS};
 use crate::value::Str;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Builtin {
+pub(super) enum Builtin {
     /// The table `redis`.
     Api,
     /// `redis.call` or `redis.pcall`.
@@ -27,7 +27,7 @@ pub enum Builtin {
 }
 
 impl Builtin {
-    pub fn leads_to_commands(self) -> bool {
+    pub(super) fn leads_to_commands(self) -> bool {
         matches!(self, Builtin::Api | Builtin::CallCommand)
     }
 }

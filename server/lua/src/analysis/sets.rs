@@ -11,7 +11,7 @@ const CONSTANTS_MAX: usize = 32;
 
 /// A member of a set. Nil and the booleans need none: they cannot be called, indexed or sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Atom {
+pub(super) enum Atom {
     /// Any string or number, any value that has escaped, or a part of the library that cannot call commands.
     Unknown,
     DeclaredKey,
@@ -28,17 +28,17 @@ pub enum Atom {
 
 /// The handle of a set. Equal sets have equal handles.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Set(u32);
+pub(super) struct Set(u32);
 
 impl Set {
-    pub const EMPTY: Set = Set(0);
-    pub const UNKNOWN: Set = Set(1);
-    pub const DECLARED_KEY: Set = Set(2);
+    pub(super) const EMPTY: Set = Set(0);
+    pub(super) const UNKNOWN: Set = Set(1);
+    pub(super) const DECLARED_KEY: Set = Set(2);
 }
 
 /// Arguments or results.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct List {
+pub(super) struct List {
     pub first: Vec<Set>,
     /// Each of the values that can follow.
     pub rest: Set,
@@ -47,30 +47,30 @@ pub struct List {
 }
 
 impl List {
-    pub fn of(values: impl IntoIterator<Item = Set>) -> List {
+    pub(super) fn of(values: impl IntoIterator<Item = Set>) -> List {
         List { first: Vec::from_iter(values), rest: Set::EMPTY, is_exact: true }
     }
 
-    pub fn any_number_of(rest: Set) -> List {
+    pub(super) fn any_number_of(rest: Set) -> List {
         List { rest, ..List::default() }
     }
 
-    pub fn get(&self, position: usize) -> Set {
+    pub(super) fn get(&self, position: usize) -> Set {
         self.first.get(position).copied().unwrap_or(self.rest)
     }
 
-    pub fn skip(&self, count: usize) -> List {
+    pub(super) fn skip(&self, count: usize) -> List {
         List { first: self.first.iter().skip(count).copied().collect(), ..*self }
     }
 
-    pub fn followed_by(mut self, other: List) -> List {
+    pub(super) fn followed_by(mut self, other: List) -> List {
         debug_assert!(self.is_exact);
         self.first.extend(other.first);
         List { first: self.first, ..other }
     }
 }
 
-pub struct Sets {
+pub(super) struct Sets {
     members: Vec<Rc<[Atom]>>,
     handles: HashMap<Rc<[Atom]>, Set>,
     steps: usize,
@@ -79,7 +79,7 @@ pub struct Sets {
 }
 
 impl Sets {
-    pub fn new() -> Sets {
+    pub(super) fn new() -> Sets {
         let mut sets = Sets { members: Vec::new(), handles: HashMap::default(), steps: 0, has_grown: false };
         for atoms in [&[][..], &[Atom::Unknown], &[Atom::DeclaredKey]] {
             sets.handle_of(atoms);
@@ -88,7 +88,7 @@ impl Sets {
     }
 
     /// Counts work. Returns `None` if there has been too much.
-    pub fn spend(&mut self, steps: usize) -> Option<()> {
+    pub(super) fn spend(&mut self, steps: usize) -> Option<()> {
         self.steps += steps;
         (self.steps <= STEPS_MAX).then_some(())
     }
@@ -106,21 +106,21 @@ impl Sets {
         set
     }
 
-    pub fn single(&mut self, atom: Atom) -> Set {
+    pub(super) fn single(&mut self, atom: Atom) -> Set {
         self.handle_of(&[atom])
     }
 
-    pub fn atoms(&self, set: Set) -> &[Atom] {
+    pub(super) fn atoms(&self, set: Set) -> &[Atom] {
         &self.members[set.0 as usize]
     }
 
     /// Like [`Sets::atoms`], but counts the work and borrows nothing.
-    pub fn each(&mut self, set: Set) -> Option<impl Iterator<Item = Atom> + use<>> {
+    pub(super) fn each(&mut self, set: Set) -> Option<impl Iterator<Item = Atom> + use<>> {
         let atoms = self.members[set.0 as usize].clone();
         self.spend(atoms.len()).map(|()| (0..atoms.len()).map(move |at| atoms[at]))
     }
 
-    pub fn union(&mut self, one: Set, other: Set) -> Set {
+    pub(super) fn union(&mut self, one: Set, other: Set) -> Set {
         self.steps += 1;
         if one == other || other == Set::EMPTY {
             return one;
@@ -139,23 +139,23 @@ impl Sets {
         self.handle_of(&atoms)
     }
 
-    pub fn union_of_lists(&mut self, one: &List, other: &List) -> List {
+    pub(super) fn union_of_lists(&mut self, one: &List, other: &List) -> List {
         let positions = 0..one.first.len().max(other.first.len());
         let first = positions.map(|at| self.union(one.get(at), other.get(at))).collect();
         List { first, rest: self.union(one.rest, other.rest), is_exact: false }
     }
 
     /// Returns what any value of a list can be.
-    pub fn any_of(&mut self, list: &List) -> Set {
+    pub(super) fn any_of(&mut self, list: &List) -> Set {
         list.first.iter().fold(list.rest, |all, &value| self.union(all, value))
     }
 
-    pub fn grow(&mut self, set: &mut Set, more: Set) {
+    pub(super) fn grow(&mut self, set: &mut Set, more: Set) {
         let grown = self.union(*set, more);
         self.has_grown |= std::mem::replace(set, grown) != grown;
     }
 
-    pub fn grow_list(&mut self, list: &mut List, more: &List) {
+    pub(super) fn grow_list(&mut self, list: &mut List, more: &List) {
         let grown = self.union_of_lists(list, more);
         self.has_grown |= *list != grown;
         *list = grown;

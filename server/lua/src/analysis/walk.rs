@@ -6,7 +6,7 @@ use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
 use crate::value::{Str, Value, View};
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Register {
+pub(super) struct Register {
     values: Set,
     /// A closure may share it. Then it can also hold all values of its [variable](super::Variable).
     is_captured: bool,

@@ -20,13 +20,13 @@ struct Constructor {
 }
 
 impl Compiler<'_> {
-    pub fn expression(&mut self) -> Result<Expr> {
+    pub(super) fn expression(&mut self) -> Result<Expr> {
         self.subexpression(0)
     }
 
     /// Parses expressions with commas between them. Puts all but the last into registers, and returns the last and
     /// their number.
-    pub fn expression_list(&mut self) -> Result<(Expr, usize)> {
+    pub(super) fn expression_list(&mut self) -> Result<(Expr, usize)> {
         let (mut last, mut count) = (self.expression()?, 1);
         while self.accept(Token::Sign(b','))? {
             self.put_into_next(&mut last)?;
@@ -86,13 +86,13 @@ impl Compiler<'_> {
         self.emit(Op::Vararg, 0, 1, 0).map(Place::Vararg)
     }
 
-    pub fn variable(&mut self) -> Result<Expr> {
+    pub(super) fn variable(&mut self) -> Result<Expr> {
         let name = self.expect_name()?;
         self.resolve(name).map(Expr::from)
     }
 
     /// Parses a name or an expression in parentheses, and the indexes and calls after it.
-    pub fn suffixed_expression(&mut self) -> Result<Expr> {
+    pub(super) fn suffixed_expression(&mut self) -> Result<Expr> {
         let mut expr = match self.token() {
             Token::Name(_) => self.variable(),
             Token::Sign(b'(') => self.parenthesized(),
@@ -139,7 +139,7 @@ impl Compiler<'_> {
     }
 
     /// Parses `.name` or `:name` after a table.
-    pub fn field(&mut self, mut table: Expr) -> Result<Expr> {
+    pub(super) fn field(&mut self, mut table: Expr) -> Result<Expr> {
         let table = self.put_into_any(&mut table)?;
         self.lexer.advance()?;
         let mut key = self.name_as_key()?;
@@ -284,7 +284,7 @@ impl Compiler<'_> {
     }
 
     /// Parses a function from its parameters to its `end`.
-    pub fn function_body(&mut self, is_method: bool, line: u32) -> Result<Expr> {
+    pub(super) fn function_body(&mut self, is_method: bool, line: u32) -> Result<Expr> {
         self.open_function(line)?;
         self.parameters(is_method)?;
         self.statements()?;

@@ -18,7 +18,7 @@ const UPVALUES_MAX: usize = 60;
 /// The most constants, and the most children, of a function.
 const CONSTANTS_MAX: usize = (1 << 18) - 1;
 
-pub struct Block {
+pub(super) struct Block {
     /// The number of variables outside the block.
     pub outer_locals: u8,
     /// Whether a closure uses one of its variables.
@@ -27,7 +27,7 @@ pub struct Block {
     pub breaks: JumpList,
 }
 
-pub struct FunctionState {
+pub(super) struct FunctionState {
     pub prototype: Prototype,
     /// Maps each constant to its index.
     constant_indexes: Table,
@@ -44,7 +44,7 @@ pub struct FunctionState {
 }
 
 impl FunctionState {
-    pub fn new(lexer: &mut Lexer<'_>, line_defined: u32) -> Result<FunctionState> {
+    pub(super) fn new(lexer: &mut Lexer<'_>, line_defined: u32) -> Result<FunctionState> {
         let meter = lexer.meter;
         let mut reservation = Reservation::new(meter);
         // The rest is for the counters of the `Rc`, and for the place among the parent's children.
@@ -86,16 +86,16 @@ impl FunctionState {
 
 impl Compiler<'_> {
     /// Returns the position of the next instruction.
-    pub fn pc(&self) -> usize {
+    pub(super) fn pc(&self) -> usize {
         self.function.prototype.code.len()
     }
 
-    pub fn instruction(&mut self, pc: usize) -> &mut Instruction {
+    pub(super) fn instruction(&mut self, pc: usize) -> &mut Instruction {
         &mut self.function.prototype.code[pc]
     }
 
     /// Appends an instruction, and returns its position.
-    pub fn emit_instruction(&mut self, instruction: Instruction) -> Result<usize> {
+    pub(super) fn emit_instruction(&mut self, instruction: Instruction) -> Result<usize> {
         let pc = self.pc();
         if pc >= i32::MAX as usize {
             return Err(self.lexer.raise(b"code size overflow"));
@@ -106,22 +106,22 @@ impl Compiler<'_> {
         Ok(pc)
     }
 
-    pub fn emit(&mut self, op: Op, a: u8, b: u8, c: u8) -> Result<usize> {
+    pub(super) fn emit(&mut self, op: Op, a: u8, b: u8, c: u8) -> Result<usize> {
         self.emit_instruction(Instruction::new(op, a, b, c))
     }
 
-    pub fn emit_x(&mut self, op: Op, a: u8, x: i32) -> Result<usize> {
+    pub(super) fn emit_x(&mut self, op: Op, a: u8, x: i32) -> Result<usize> {
         self.emit_instruction(Instruction::with_x(op, a, x))
     }
 
     /// Changes the line of the last instruction.
-    pub fn set_line(&mut self, line: u32) {
+    pub(super) fn set_line(&mut self, line: u32) {
         let last = self.pc() - 1;
         self.function.prototype.lines[last] = line;
     }
 
     /// Sets registers to nil, with an existing instruction or at the start of the call if possible.
-    pub fn emit_nil(&mut self, first: u8, count: u8) -> Result<()> {
+    pub(super) fn emit_nil(&mut self, first: u8, count: u8) -> Result<()> {
         let last = first + count - 1;
         if self.function.last_target != Some(self.pc()) {
             let prototype = &mut self.function.prototype;
@@ -143,7 +143,7 @@ impl Compiler<'_> {
     }
 
     /// Returns the index of a constant.
-    pub fn constant(&mut self, value: Value) -> Result<i32> {
+    pub(super) fn constant(&mut self, value: Value) -> Result<i32> {
         let (heap, indexes) = (&mut *self.lexer.heap, self.function.constant_indexes);
         // Nil cannot be a key.
         let key = if value.is_nil() { indexes.into() } else { value };
@@ -160,7 +160,7 @@ impl Compiler<'_> {
     }
 
     /// Makes sure that `count` registers exist after those in use.
-    pub fn need_registers(&mut self, count: usize) -> Result<()> {
+    pub(super) fn need_registers(&mut self, count: usize) -> Result<()> {
         let needed = usize::from(self.function.free_register) + count;
         if needed > REGISTERS_MAX {
             return self.fail("function or expression too complex");
@@ -170,7 +170,7 @@ impl Compiler<'_> {
     }
 
     /// Takes the next registers into use, and returns the first.
-    pub fn reserve_registers(&mut self, count: usize) -> Result<u8> {
+    pub(super) fn reserve_registers(&mut self, count: usize) -> Result<u8> {
         self.need_registers(count)?;
         let first = self.function.free_register;
         self.function.free_register += count as u8;
@@ -178,14 +178,14 @@ impl Compiler<'_> {
     }
 
     /// Frees the last register in use, unless the operand is a variable or a constant.
-    pub fn release(&mut self, operand: Operand) {
+    pub(super) fn release(&mut self, operand: Operand) {
         if matches!(operand, Operand::Register(register) if register >= self.function.active) {
             self.function.free_register -= 1;
         }
     }
 
     /// Fails because the function that is defined in this line exceeds a limit.
-    pub fn fail_limit<T>(&mut self, line_defined: u32, limit: usize, what: &str) -> Result<T> {
+    pub(super) fn fail_limit<T>(&mut self, line_defined: u32, limit: usize, what: &str) -> Result<T> {
         let problem = match line_defined {
             0 => format!("main function has more than {limit} {what}"),
             line => format!("function at line {line} has more than {limit} {what}"),
@@ -194,7 +194,7 @@ impl Compiler<'_> {
     }
 
     /// Declares a variable, which is not in scope until [`Compiler::activate`].
-    pub fn declare(&mut self, name: Str) -> Result<()> {
+    pub(super) fn declare(&mut self, name: Str) -> Result<()> {
         let function = &mut self.function;
         if function.declared.len() >= ACTIVE_LOCALS_MAX {
             return self.fail_limit(
@@ -209,7 +209,7 @@ impl Compiler<'_> {
         function.prototype.locals.push(Local { name, start: 0, end: 0 })
     }
 
-    pub fn declare_hidden(&mut self, names: &[&str]) -> Result<()> {
+    pub(super) fn declare_hidden(&mut self, names: &[&str]) -> Result<()> {
         for name in names {
             let name = self.lexer.heap.strings.intern(name.as_bytes())?;
             self.declare(name)?;
@@ -218,7 +218,7 @@ impl Compiler<'_> {
     }
 
     /// Brings the next declared variables into scope.
-    pub fn activate(&mut self, count: usize) {
+    pub(super) fn activate(&mut self, count: usize) {
         for _ in 0..count {
             self.function.active += 1;
             self.restart_last_local();
@@ -226,13 +226,13 @@ impl Compiler<'_> {
     }
 
     /// Lets the innermost variable begin at the next instruction, for a debugger and for messages.
-    pub fn restart_last_local(&mut self) {
+    pub(super) fn restart_last_local(&mut self) {
         let index = self.function.declared[usize::from(self.function.active) - 1];
         self.function.prototype.locals[index].start = self.pc() as u32;
     }
 
     /// Ends the scope of all variables but the first `kept`.
-    pub fn deactivate(&mut self, kept: u8) {
+    pub(super) fn deactivate(&mut self, kept: u8) {
         let pc = self.pc() as u32;
         for index in self.function.declared.drain(usize::from(kept)..) {
             self.function.prototype.locals[index].end = pc;
@@ -241,7 +241,7 @@ impl Compiler<'_> {
     }
 
     /// Returns the variable that a name refers to.
-    pub fn resolve(&mut self, name: Str) -> Result<Place> {
+    pub(super) fn resolve(&mut self, name: Str) -> Result<Place> {
         if let Some(register) = self.function.find_local(name) {
             return Ok(Place::Local(register));
         }
@@ -279,14 +279,14 @@ impl Compiler<'_> {
     }
 
     /// Begins a function inside the current one.
-    pub fn open_function(&mut self, line: u32) -> Result<()> {
+    pub(super) fn open_function(&mut self, line: u32) -> Result<()> {
         let inner = FunctionState::new(&mut self.lexer, line)?;
         self.enclosing.push(std::mem::replace(&mut self.function, inner));
         Ok(())
     }
 
     /// Ends a function that [`Compiler::open_function`] has begun, and returns its index among the children.
-    pub fn close_function(&mut self) -> Result<i32> {
+    pub(super) fn close_function(&mut self) -> Result<i32> {
         self.finish_function()?;
         let outer = self.enclosing.pop().expect("an opened function has an enclosing one");
         let inner = std::mem::replace(&mut self.function, outer);
@@ -299,7 +299,7 @@ impl Compiler<'_> {
     }
 
     /// Emits the last return, and gives the instructions their fastest forms.
-    pub fn finish_function(&mut self) -> Result<()> {
+    pub(super) fn finish_function(&mut self) -> Result<()> {
         self.deactivate(0);
         self.emit(Op::Return, 0, 1, 0)?;
         let Prototype { code, lines, constants, locals, captures, .. } = &mut self.function.prototype;

@@ -8,16 +8,16 @@ use crate::code::{Instruction, Op};
 use crate::value::Result;
 
 /// The position of the first jump.
-pub type JumpList = Option<usize>;
+pub(super) type JumpList = Option<usize>;
 
 /// The distance of the last jump of a list.
-pub const LIST_END: i32 = -1;
+pub(super) const LIST_END: i32 = -1;
 
 const DISTANCE_MAX: usize = (1 << 17) - 1;
 
 impl Compiler<'_> {
     /// Emits a jump without a target. The jumps that would lead to it join its list.
-    pub fn emit_jump(&mut self) -> Result<usize> {
+    pub(super) fn emit_jump(&mut self) -> Result<usize> {
         let pending = self.function.pending_jumps.take();
         let jump = self.emit_x(Op::Jump, 0, LIST_END)?;
         self.join_jumps(Some(jump), pending)?;
@@ -25,19 +25,19 @@ impl Compiler<'_> {
     }
 
     /// Emits a test and its jump, and returns the jump.
-    pub fn emit_test(&mut self, test: Instruction) -> Result<usize> {
+    pub(super) fn emit_test(&mut self, test: Instruction) -> Result<usize> {
         self.emit_instruction(test)?;
         self.emit_jump()
     }
 
     /// Returns the position of the next instruction, which will be the target of a jump.
-    pub fn label(&mut self) -> usize {
+    pub(super) fn label(&mut self) -> usize {
         let pc = self.pc();
         self.function.last_target = Some(pc);
         pc
     }
 
-    pub fn set_target(&mut self, jump: usize, target: usize) -> Result<()> {
+    pub(super) fn set_target(&mut self, jump: usize, target: usize) -> Result<()> {
         if target.abs_diff(jump + 1) > DISTANCE_MAX {
             return self.fail("control structure too long");
         }
@@ -52,7 +52,7 @@ impl Compiler<'_> {
     }
 
     /// Returns a list of the jumps of both lists.
-    pub fn join_jumps(&mut self, first: JumpList, second: JumpList) -> Result<JumpList> {
+    pub(super) fn join_jumps(&mut self, first: JumpList, second: JumpList) -> Result<JumpList> {
         let (Some(mut last), Some(second)) = (first, second) else { return Ok(first.or(second)) };
         while let Some(next) = self.next_jump(last)? {
             last = next;
@@ -62,13 +62,13 @@ impl Compiler<'_> {
     }
 
     /// Returns the test that decides about a jump, or the jump if it is unconditional.
-    pub fn test_of(&mut self, jump: usize) -> &mut Instruction {
+    pub(super) fn test_of(&mut self, jump: usize) -> &mut Instruction {
         let is_conditional = jump > 0 && self.instruction(jump - 1).op.is_test();
         self.instruction(jump - usize::from(is_conditional))
     }
 
     /// Whether a list has a jump that carries no value.
-    pub fn lacks_value(&mut self, mut list: JumpList) -> Result<bool> {
+    pub(super) fn lacks_value(&mut self, mut list: JumpList) -> Result<bool> {
         while let Some(jump) = list {
             if self.test_of(jump).op != Op::TestSet {
                 return Ok(true);
@@ -91,7 +91,7 @@ impl Compiler<'_> {
         true
     }
 
-    pub fn drop_values(&mut self, mut list: JumpList) -> Result<()> {
+    pub(super) fn drop_values(&mut self, mut list: JumpList) -> Result<()> {
         while let Some(jump) = list {
             self.deliver_value(jump, None);
             list = self.next_jump(jump)?;
@@ -100,7 +100,7 @@ impl Compiler<'_> {
     }
 
     /// Leads the jumps that carry a value to `with_value`, and the others to `without_value`.
-    pub fn patch_with_values(
+    pub(super) fn patch_with_values(
         &mut self,
         mut list: JumpList,
         register: Option<u8>,
@@ -115,7 +115,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    pub fn patch(&mut self, list: JumpList, target: usize) -> Result<()> {
+    pub(super) fn patch(&mut self, list: JumpList, target: usize) -> Result<()> {
         if target == self.pc() {
             self.patch_to_here(list)
         } else {
@@ -124,13 +124,13 @@ impl Compiler<'_> {
     }
 
     /// Leads jumps to the next instruction.
-    pub fn patch_to_here(&mut self, list: JumpList) -> Result<()> {
+    pub(super) fn patch_to_here(&mut self, list: JumpList) -> Result<()> {
         self.label();
         self.function.pending_jumps = self.join_jumps(self.function.pending_jumps, list)?;
         Ok(())
     }
 
-    pub fn resolve_pending_jumps(&mut self) -> Result<()> {
+    pub(super) fn resolve_pending_jumps(&mut self) -> Result<()> {
         let pending = self.function.pending_jumps.take();
         self.patch_with_values(pending, None, self.pc(), self.pc())
     }

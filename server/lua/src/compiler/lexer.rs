@@ -12,7 +12,7 @@ use std::rc::Rc;
 const TOKEN_STEPS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Word {
+pub(super) enum Word {
     And,
     Break,
     Do,
@@ -66,7 +66,7 @@ impl Word {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Token {
+pub(super) enum Token {
     /// A byte that begins no longer token.
     Sign(u8),
     /// A reserved word.
@@ -102,7 +102,7 @@ impl fmt::Display for Token {
 /// Stands for the text of a token that is not complete, in an error.
 const PARTIAL: Option<Token> = Some(Token::Number(0.0));
 
-pub struct Lexer<'a> {
+pub(super) struct Lexer<'a> {
     pub heap: &'a mut Heap,
     pub meter: &'a Rc<Meter>,
     pub chunk_name: Str,
@@ -119,7 +119,12 @@ pub struct Lexer<'a> {
 }
 
 impl<'a> Lexer<'a> {
-    pub fn new(source: &'a [u8], chunk_name: Str, heap: &'a mut Heap, meter: &'a Rc<Meter>) -> Lexer<'a> {
+    pub(super) fn new(
+        source: &'a [u8],
+        chunk_name: Str,
+        heap: &'a mut Heap,
+        meter: &'a Rc<Meter>,
+    ) -> Lexer<'a> {
         let (token, text) = (Token::End, Buffer::new(meter));
         Lexer {
             heap,
@@ -134,7 +139,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    pub fn advance(&mut self) -> Result<()> {
+    pub(super) fn advance(&mut self) -> Result<()> {
         self.previous_line = self.line;
         self.token = match self.lookahead.take() {
             Some(token) => token,
@@ -144,14 +149,14 @@ impl<'a> Lexer<'a> {
     }
 
     /// Returns the token after the current one. Requires: it is called once for a token.
-    pub fn look_ahead(&mut self) -> Result<Token> {
+    pub(super) fn look_ahead(&mut self) -> Result<Token> {
         let token = self.read_token()?;
         Ok(*self.lookahead.insert(token))
     }
 
     /// Returns a syntax error in the current line.
     #[cold]
-    pub fn error(&mut self, problem: &str, near: Option<Token>) -> Error {
+    pub(super) fn error(&mut self, problem: &str, near: Option<Token>) -> Error {
         let mut message = short_source(self.heap.strings.text(self.chunk_name), true);
         message.extend_from_slice(format!(":{}: {problem}", self.line).as_bytes());
         let near = match near {
@@ -168,7 +173,7 @@ impl<'a> Lexer<'a> {
         self.raise(&message)
     }
 
-    pub fn raise(&mut self, message: &[u8]) -> Error {
+    pub(super) fn raise(&mut self, message: &[u8]) -> Error {
         self.heap.strings.intern(message).map_or_else(|error| error, |message| Error::Raised(message.into()))
     }
 

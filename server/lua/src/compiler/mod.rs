@@ -32,7 +32,7 @@ struct Compiler<'a> {
 }
 
 /// Compiles a chunk. `depth` is the number of calls on the stack of Rust.
-pub fn compile(
+pub(crate) fn compile(
     source: &[u8],
     name: &[u8],
     depth: usize,
@@ -52,13 +52,13 @@ pub fn compile(
 }
 
 /// Returns the text that C would see. Names and messages are cut after a length that takes no noticeable time.
-pub fn until_nul(text: &[u8]) -> &[u8] {
+pub(crate) fn until_nul(text: &[u8]) -> &[u8] {
     let text = &text[..text.len().min(32 * PIECE)];
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
 /// Returns the name of a chunk as messages show it. Syntax errors have more room for it.
-pub fn short_source(name: &[u8], is_syntax_error: bool) -> Vec<u8> {
+pub(crate) fn short_source(name: &[u8], is_syntax_error: bool) -> Vec<u8> {
     let room = if is_syntax_error { 80 } else { 60 };
     match name {
         [b'=', name @ ..] => name[..name.len().min(room - 1)].to_vec(),

@@ -7,7 +7,7 @@ use crate::value::{Result, Value};
 
 /// Where the value of an expression is.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Place {
+pub(super) enum Place {
     /// An empty list of expressions.
     Nowhere,
     Nil,
@@ -35,7 +35,7 @@ pub enum Place {
 }
 
 #[derive(Clone, Copy)]
-pub struct Expr {
+pub(super) struct Expr {
     pub place: Place,
     /// The jumps that leave the expression early because it is true.
     pub if_true: JumpList,
@@ -49,11 +49,11 @@ impl From<Place> for Expr {
 }
 
 impl Expr {
-    pub fn has_jumps(&self) -> bool {
+    pub(super) fn has_jumps(&self) -> bool {
         self.if_true.is_some() || self.if_false.is_some()
     }
 
-    pub fn numeral(&self) -> Option<f64> {
+    pub(super) fn numeral(&self) -> Option<f64> {
         match self.place {
             Place::Number(number) if !self.has_jumps() => Some(number),
             _ => None,
@@ -61,21 +61,21 @@ impl Expr {
     }
 
     /// Whether the expression can have any number of values.
-    pub fn is_multiple(&self) -> bool {
+    pub(super) fn is_multiple(&self) -> bool {
         matches!(self.place, Place::Call(_) | Place::Vararg(_))
     }
 }
 
 impl Compiler<'_> {
     /// Frees the register of a temporary value.
-    pub fn release_expr(&mut self, expr: &Expr) {
+    pub(super) fn release_expr(&mut self, expr: &Expr) {
         if let Place::Register(register) = expr.place {
             self.release(Operand::Register(register));
         }
     }
 
     /// Chooses the number of values of a call or of `...`; `None` is all.
-    pub fn set_value_count(&mut self, expr: &Expr, count: Option<u8>) -> Result<()> {
+    pub(super) fn set_value_count(&mut self, expr: &Expr, count: Option<u8>) -> Result<()> {
         let encoded = count.map_or(0, |count| count + 1);
         match expr.place {
             Place::Call(pc) => self.instruction(pc).c = encoded,
@@ -89,7 +89,7 @@ impl Compiler<'_> {
     }
 
     /// Turns a variable into its value, and several values into the first.
-    pub fn read(&mut self, expr: &mut Expr) -> Result<()> {
+    pub(super) fn read(&mut self, expr: &mut Expr) -> Result<()> {
         expr.place = match expr.place {
             Place::Local(register) => Place::Register(register),
             Place::Upvalue(index) => Place::Result(self.emit(Op::GetUpvalue, 0, index, 0)?),
@@ -136,7 +136,7 @@ impl Compiler<'_> {
     }
 
     /// Like [`Compiler::load_into`], for any register, which it frees for the next instruction and returns.
-    pub fn load_for_test(&mut self, expr: &mut Expr) -> Result<u8> {
+    pub(super) fn load_for_test(&mut self, expr: &mut Expr) -> Result<u8> {
         let register = match expr.place {
             Place::Register(register) => register,
             _ => self.reserve_registers(1)?,
@@ -172,7 +172,7 @@ impl Compiler<'_> {
     }
 
     /// Puts the value into the first free register, and returns that.
-    pub fn put_into_next(&mut self, expr: &mut Expr) -> Result<u8> {
+    pub(super) fn put_into_next(&mut self, expr: &mut Expr) -> Result<u8> {
         self.read(expr)?;
         self.release_expr(expr);
         let register = self.reserve_registers(1)?;
@@ -181,7 +181,7 @@ impl Compiler<'_> {
     }
 
     /// Puts the value into a register unless it is in one, and returns that.
-    pub fn put_into_any(&mut self, expr: &mut Expr) -> Result<u8> {
+    pub(super) fn put_into_any(&mut self, expr: &mut Expr) -> Result<u8> {
         self.read(expr)?;
         match expr.place {
             Place::Register(register) if !expr.has_jumps() => Ok(register),
@@ -194,12 +194,12 @@ impl Compiler<'_> {
     }
 
     /// Turns the expression into one value without jumps.
-    pub fn settle(&mut self, expr: &mut Expr) -> Result<()> {
+    pub(super) fn settle(&mut self, expr: &mut Expr) -> Result<()> {
         if expr.has_jumps() { self.put_into_any(expr).map(drop) } else { self.read(expr) }
     }
 
     /// Returns the value as a constant if an instruction can address that, and otherwise in a register.
-    pub fn operand(&mut self, expr: &mut Expr) -> Result<Operand> {
+    pub(super) fn operand(&mut self, expr: &mut Expr) -> Result<Operand> {
         self.settle(expr)?;
         let literal = match expr.place {
             Place::Nil => Some(Value::NIL),
@@ -217,7 +217,7 @@ impl Compiler<'_> {
     }
 
     /// Assigns a value. Requires: `variable` is a variable or a field.
-    pub fn store(&mut self, variable: Place, value: &mut Expr) -> Result<()> {
+    pub(super) fn store(&mut self, variable: Place, value: &mut Expr) -> Result<()> {
         let instruction = match variable {
             Place::Local(register) => {
                 self.release_expr(value);

@@ -8,10 +8,10 @@ use crate::code::{Instruction, Op};
 use crate::value::Result;
 
 /// How tightly `not`, `-` and `#` bind.
-pub const UNARY_PRIORITY: u8 = 8;
+pub(super) const UNARY_PRIORITY: u8 = 8;
 
 #[derive(Clone, Copy)]
-pub enum Binary {
+pub(super) enum Binary {
     Arithmetic(Op),
     Concat,
     /// A test, and whether it must hold.
@@ -24,7 +24,7 @@ pub enum Binary {
 
 impl Binary {
     /// Returns the operator of a token, and how tightly it binds to the left and to the right.
-    pub fn of(token: Token) -> Option<(Binary, u8, u8)> {
+    pub(super) fn of(token: Token) -> Option<(Binary, u8, u8)> {
         Some(match token {
             Token::Sign(b'^') => (Binary::Arithmetic(Op::Pow), 10, 9),
             Token::Sign(b'*') => (Binary::Arithmetic(Op::Mul), 7, 7),
@@ -65,7 +65,7 @@ impl Compiler<'_> {
     }
 
     /// Continues with the next instruction if the expression is true, and jumps otherwise.
-    pub fn continue_if_true(&mut self, expr: &mut Expr) -> Result<()> {
+    pub(super) fn continue_if_true(&mut self, expr: &mut Expr) -> Result<()> {
         self.read(expr)?;
         let jump = match expr.place {
             Place::Constant(_) | Place::Number(_) | Place::Bool(true) => None,
@@ -91,7 +91,7 @@ impl Compiler<'_> {
     }
 
     /// Applies [`Op::Not`], [`Op::Negate`] or [`Op::Length`].
-    pub fn apply_unary(&mut self, op: Op, expr: &mut Expr) -> Result<()> {
+    pub(super) fn apply_unary(&mut self, op: Op, expr: &mut Expr) -> Result<()> {
         expr.place = match (op, expr.numeral()) {
             (Op::Not, _) => return self.apply_not(expr),
             (Op::Negate, Some(number)) => Place::Number(-number),
@@ -121,7 +121,7 @@ impl Compiler<'_> {
     }
 
     /// Prepares the left operand, before the right one is parsed.
-    pub fn begin_binary(&mut self, operator: Binary, left: &mut Expr) -> Result<()> {
+    pub(super) fn begin_binary(&mut self, operator: Binary, left: &mut Expr) -> Result<()> {
         match operator {
             Binary::And => self.continue_if_true(left),
             Binary::Or => self.continue_if_false(left),
@@ -131,7 +131,12 @@ impl Compiler<'_> {
         }
     }
 
-    pub fn finish_binary(&mut self, operator: Binary, mut left: Expr, mut right: Expr) -> Result<Expr> {
+    pub(super) fn finish_binary(
+        &mut self,
+        operator: Binary,
+        mut left: Expr,
+        mut right: Expr,
+    ) -> Result<Expr> {
         match operator {
             Binary::And => {
                 self.read(&mut right)?;

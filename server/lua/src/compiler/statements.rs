@@ -19,7 +19,7 @@ impl Compiler<'_> {
     }
 
     /// Parses the statements up to the end of a block.
-    pub fn statements(&mut self) -> Result<()> {
+    pub(super) fn statements(&mut self) -> Result<()> {
         self.descend()?;
         let mut is_last = false;
         while !is_last && !self.is_block_end() {

@@ -4,7 +4,7 @@ use crate::value::Value;
 use crate::{Lua, Result, Table};
 use std::cell::Cell;
 
-pub fn library(lua: &mut Lua) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua) -> Result<Table> {
     let bit = lua.table(0, 0)?;
     // Each operation has a shortcut for arguments that are numbers.
     macro_rules! register {
@@ -35,18 +35,18 @@ mod shortcuts {
         arg.get().as_number().map(bits_of)
     }
 
-    pub fn unary(args: &[Cell<Value>], f: impl Fn(u32) -> u32) -> Option<u32> {
+    pub(super) fn unary(args: &[Cell<Value>], f: impl Fn(u32) -> u32) -> Option<u32> {
         bits(args.first()?).map(f)
     }
 
-    pub fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
+    pub(super) fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
         // The work for more arguments must be counted.
         const ARGS_MAX: usize = 8;
         let (first, others) = args.split_first().filter(|_| args.len() <= ARGS_MAX)?;
         others.iter().try_fold(bits(first)?, |result, arg| Some(f(result, bits(arg)?)))
     }
 
-    pub fn shift(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
+    pub(super) fn shift(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
         let [value, count] = args else { return None };
         Some(f(bits(value)?, bits(count)? & 31))
     }

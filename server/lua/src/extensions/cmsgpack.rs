@@ -7,7 +7,7 @@ use crate::{Buffer, Lua, Result, Table, Value, View};
 /// Tables that are nested deeper are packed as nil.
 const NESTING_MAX: usize = 16;
 
-pub fn library(lua: &mut Lua) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua) -> Result<Table> {
     let library = lua.table(0, 0)?;
     lua.register(library, "pack", pack)?;
     lua.register(library, "unpack", |lua| unpack(lua, 0, 0))?;

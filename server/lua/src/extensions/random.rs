@@ -47,7 +47,7 @@ fn next() -> i64 {
 }
 
 /// math.random
-pub fn random(lua: &mut Lua) -> Result<usize> {
+pub(super) fn random(lua: &mut Lua) -> Result<usize> {
     let fraction = (next() % RANDOM_END) as f64 / RANDOM_END as f64;
     let (lower, upper) = match lua.arg_count() {
         0 => return lua.give(fraction),
@@ -63,7 +63,7 @@ pub fn random(lua: &mut Lua) -> Result<usize> {
 }
 
 /// math.randomseed
-pub fn randomseed(lua: &mut Lua) -> Result<usize> {
+pub(super) fn randomseed(lua: &mut Lua) -> Result<usize> {
     seed(lua.check_int(1)?);
     Ok(0)
 }

@@ -9,7 +9,7 @@ use crate::{Buffer, Lua, Result, Table, Text, Value};
 const INTEGER_MAX: usize = 32;
 const NATIVE_ALIGN: usize = 8;
 
-pub fn library(lua: &mut Lua) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua) -> Result<Table> {
     let library = lua.table(0, 0)?;
     lua.register(library, "pack", pack)?;
     lua.register(library, "unpack", unpack)?;

@@ -12,7 +12,7 @@ const SPARE_BLOCKS: usize = 128;
 
 /// Objects that are addressed by an index. They lie in blocks, so growing copies none of them. A free slot holds
 /// the default object.
-pub struct Arena<T> {
+pub(crate) struct Arena<T> {
     blocks: Vec<Box<[T; BLOCK_SLOTS]>>,
     used: Vec<u64>,
     marked: Vec<u64>,
@@ -23,13 +23,13 @@ pub struct Arena<T> {
 impl<T: Default> Arena<T> {
     const BLOCK_BYTES: usize = size_of::<[T; BLOCK_SLOTS]>() + 3 * size_of::<u64>();
 
-    pub fn new() -> Arena<T> {
+    pub(crate) fn new() -> Arena<T> {
         Arena { blocks: Vec::new(), used: Vec::new(), marked: Vec::new(), first_free: 0 }
     }
 
     /// Occupies a slot, and returns its index and the default object in it.
     #[inline]
-    pub fn allocate(&mut self, meter: &Meter) -> Result<(u32, &mut T)> {
+    pub(crate) fn allocate(&mut self, meter: &Meter) -> Result<(u32, &mut T)> {
         if self.used.get(self.first_free).is_none_or(|&word| word == u64::MAX) {
             self.find_free_block(meter)?;
         }
@@ -61,13 +61,13 @@ impl<T: Default> Arena<T> {
         Ok(())
     }
 
-    pub fn clear_marks(&mut self) {
+    pub(crate) fn clear_marks(&mut self) {
         self.marked.fill(0);
     }
 
     /// Marks an object as reachable. Returns whether the mark is new.
     #[inline]
-    pub fn mark(&mut self, index: u32) -> bool {
+    pub(crate) fn mark(&mut self, index: u32) -> bool {
         let (word, bit) =
             (&mut self.marked[index as usize / BLOCK_SLOTS], 1 << (index as usize % BLOCK_SLOTS));
         let is_new = *word & bit == 0;
@@ -75,12 +75,12 @@ impl<T: Default> Arena<T> {
         is_new
     }
 
-    pub fn is_marked(&self, index: u32) -> bool {
+    pub(crate) fn is_marked(&self, index: u32) -> bool {
         self.marked[index as usize / BLOCK_SLOTS] & 1 << (index as usize % BLOCK_SLOTS) != 0
     }
 
     /// Frees the objects without a mark. `forget` is called for each, and returns the bytes that it owns.
-    pub fn sweep(&mut self, meter: &Meter, mut forget: impl FnMut(u32, &T) -> usize) -> Result<()> {
+    pub(crate) fn sweep(&mut self, meter: &Meter, mut forget: impl FnMut(u32, &T) -> usize) -> Result<()> {
         self.first_free = 0;
         for (number, block) in self.blocks.iter_mut().enumerate() {
             let mut dead = self.used[number] & !self.marked[number];
@@ -108,7 +108,7 @@ impl<T: Default> Arena<T> {
     }
 
     /// Returns the memory of the free slots.
-    pub fn free_bytes(&self, meter: &Meter) -> usize {
+    pub(crate) fn free_bytes(&self, meter: &Meter) -> usize {
         meter.spend(self.used.len());
         self.used.iter().map(|word| word.count_zeros() as usize).sum::<usize>() * size_of::<T>()
     }

@@ -31,7 +31,7 @@ struct Marker<'a> {
 
 impl Heap {
     /// Frees everything that is not reachable from the running stack or a root.
-    pub fn collect(&mut self, stack: &mut Stack) -> Result<()> {
+    pub(crate) fn collect(&mut self, stack: &mut Stack) -> Result<()> {
         self.collections += 1;
         self.strings.arena.clear_marks();
         self.tables.clear_marks();

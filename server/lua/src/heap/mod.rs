@@ -1,12 +1,12 @@
 //! The objects of a Lua state, and their collector.
 
-pub mod arena;
-pub mod string_hash;
-pub mod strings;
-pub mod table;
-pub mod objects;
-pub mod stack;
-pub mod roots;
+pub(crate) mod arena;
+pub(crate) mod string_hash;
+pub(crate) mod strings;
+pub(crate) mod table;
+pub(crate) mod objects;
+pub(crate) mod stack;
+pub(crate) mod roots;
 mod collector;
 
 use crate::meter::Meter;
@@ -23,7 +23,7 @@ use table::TableData;
 
 /// A field of metatables.
 #[derive(Clone, Copy)]
-pub enum Event {
+pub(crate) enum Event {
     Index,
     NewIndex,
     Call,
@@ -67,7 +67,7 @@ const EVENT_NAMES: [&str; 18] = [
 
 /// Objects that the interpreter itself needs, and that are never freed.
 #[derive(Default)]
-pub struct Fixed {
+pub(crate) struct Fixed {
     /// The name of each [`Event`], and its Lua hash.
     events: [(Value, u32); EVENT_NAMES.len()],
     pub type_names: [Value; TYPE_NAMES.len()],
@@ -79,7 +79,7 @@ pub struct Fixed {
     pub next_item: Value,
 }
 
-pub struct Heap {
+pub(crate) struct Heap {
     pub strings: Strings,
     pub tables: Arena<TableData>,
     pub functions: Arena<FunctionData>,
@@ -94,7 +94,7 @@ pub struct Heap {
 
 impl Heap {
     /// Returns a heap, and the stack of its main thread.
-    pub fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
+    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
         let mut heap = Heap {
             strings: Strings::new(seed, string_hash, meter)?,
             tables: Arena::new(),
@@ -123,14 +123,14 @@ impl Heap {
     }
 
     #[inline]
-    pub fn new_table(&mut self, array_len: usize, nodes_len: usize) -> Result<Table> {
+    pub(crate) fn new_table(&mut self, array_len: usize, nodes_len: usize) -> Result<Table> {
         let (table, data) = self.tables.allocate(&self.meter)?;
         data.presize(array_len, nodes_len, &self.meter)?;
         Ok(Table(table))
     }
 
     #[inline]
-    pub fn new_function(&mut self, data: FunctionData) -> Result<Function> {
+    pub(crate) fn new_function(&mut self, data: FunctionData) -> Result<Function> {
         let (function, slot) = self.functions.allocate(&self.meter)?;
         self.meter.reserve(data.bytes())?;
         *slot = data;
@@ -138,7 +138,7 @@ impl Heap {
     }
 
     /// Returns a suspended coroutine that will call `function`.
-    pub fn new_thread(&mut self, function: Function, globals: Table) -> Result<Thread> {
+    pub(crate) fn new_thread(&mut self, function: Function, globals: Table) -> Result<Thread> {
         let (thread, slot) = self.threads.allocate(&self.meter)?;
         let mut stack = Stack::new(Thread(thread), globals, &self.meter);
         stack.push(function.into())?;
@@ -148,19 +148,19 @@ impl Heap {
     }
 
     #[inline]
-    pub fn metatable(&self, value: Value) -> Option<Table> {
+    pub(crate) fn metatable(&self, value: Value) -> Option<Table> {
         self.fixed.metatable(value, &self.tables)
     }
 
     /// Returns a field of a value's metatable, or nil.
     #[inline]
-    pub fn metamethod(&self, value: Value, event: Event) -> Value {
+    pub(crate) fn metamethod(&self, value: Value, event: Event) -> Value {
         let Some(metatable) = self.metatable(value) else { return Value::NIL };
         self.fixed.handler(&self.tables[metatable.0], event, &self.strings)
     }
 
     /// Returns the memory of all objects, including garbage.
-    pub fn occupied_bytes(&self) -> usize {
+    pub(crate) fn occupied_bytes(&self) -> usize {
         let free = self.strings.arena.free_bytes(&self.meter)
             + self.tables.free_bytes(&self.meter)
             + self.functions.free_bytes(&self.meter)
@@ -170,7 +170,7 @@ impl Heap {
     }
 
     /// Lets the objects grow to twice their size before the next collection, and less near the limit.
-    pub fn schedule_collection(&self) {
+    pub(crate) fn schedule_collection(&self) {
         /// Short scripts mostly pay for their own garbage, and a heap of this size stays in the cache.
         const GROWTH_MIN_BYTES: usize = 256 << 10;
         let (used, limit) = (self.meter.used_bytes(), self.meter.limit_bytes.get());
@@ -183,7 +183,7 @@ impl Heap {
 
 impl Fixed {
     #[inline]
-    pub fn metatable(&self, value: Value, tables: &Arena<TableData>) -> Option<Table> {
+    pub(crate) fn metatable(&self, value: Value, tables: &Arena<TableData>) -> Option<Table> {
         match value.as_table() {
             Some(table) => tables[table.0].metatable,
             None => value.as_str().map(|_| self.string_metatable),
@@ -191,7 +191,7 @@ impl Fixed {
     }
 
     #[inline]
-    pub fn handler(&self, metatable: &TableData, event: Event, strings: &Strings) -> Value {
+    pub(crate) fn handler(&self, metatable: &TableData, event: Event, strings: &Strings) -> Value {
         let (name, hash) = self.events[event as usize];
         metatable.get_field(name, hash, strings)
     }

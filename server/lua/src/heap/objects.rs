@@ -10,20 +10,20 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// A function in Rust. It pushes its results and returns their number.
-pub type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
+pub(crate) type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
 
 /// Computes the only result of a native function from its arguments, for the usual ones. This needs no frame, so the
 /// inner loop of the interpreter can call it. For other arguments it returns `None`, and the function is called.
-pub type Shortcut = fn(&[Cell<Value>], &Strings, &Fixed) -> Option<Value>;
+pub(crate) type Shortcut = fn(&[Cell<Value>], &Strings, &Fixed) -> Option<Value>;
 
-pub struct Closure {
+pub(crate) struct Closure {
     pub prototype: Rc<Prototype>,
     pub environment: Table,
     pub upvalues: Box<[u32]>,
 }
 
 #[derive(Default)]
-pub enum FunctionData {
+pub(crate) enum FunctionData {
     #[default]
     Free,
     Lua(Closure),
@@ -37,11 +37,11 @@ pub enum FunctionData {
 
 impl FunctionData {
     #[inline]
-    pub fn closure(&self) -> Option<&Closure> {
+    pub(crate) fn closure(&self) -> Option<&Closure> {
         if let FunctionData::Lua(closure) = self { Some(closure) } else { None }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match self {
             FunctionData::Free => 0,
             FunctionData::Lua(closure) => size_of_val(&*closure.upvalues),
@@ -55,7 +55,7 @@ impl FunctionData {
 
 /// A local variable that a closure uses.
 #[derive(Clone, Copy)]
-pub enum Upvalue {
+pub(crate) enum Upvalue {
     Open { thread: Thread, position: u32 },
     Closed(Value),
 }
@@ -70,7 +70,7 @@ impl Default for Upvalue {
 /// Suspended ◀── yield, resume ──▶ Active ── return, error ──▶ Dead
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub enum Status {
+pub(crate) enum Status {
     Suspended,
     /// It runs, or waits for a coroutine that it has resumed.
     Active,
@@ -79,7 +79,7 @@ pub enum Status {
 }
 
 #[derive(Default)]
-pub struct Coroutine {
+pub(crate) struct Coroutine {
     /// `None` while the coroutine runs, and when it is dead.
     pub stack: Option<Box<Stack>>,
     pub status: Status,
@@ -88,7 +88,7 @@ pub struct Coroutine {
 impl Coroutine {
     /// Returns the variable of an open upvalue. Requires: the coroutine waits.
     #[cold]
-    pub fn variable(&mut self, position: u32) -> &mut Value {
+    pub(crate) fn variable(&mut self, position: u32) -> &mut Value {
         &mut self.stack.as_mut().expect("a waiting coroutine has a stack").values[position as usize]
     }
 }

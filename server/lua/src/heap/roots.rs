@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 #[derive(Default)]
-pub struct Roots {
+pub(crate) struct Roots {
     pub values: Vec<Value>,
     free: Vec<usize>,
 }

@@ -7,10 +7,10 @@ use crate::value::{Function, Result, Table, Thread, Value};
 use std::rc::Rc;
 
 /// This many values exist from the base of every Lua frame on, so that no register can be out of bounds.
-pub const WINDOW: usize = 256;
+pub(crate) const WINDOW: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Caller {
+pub(crate) enum Caller {
     /// An instruction of the frame below.
     Lua,
     /// Rust code, which waits for the results.
@@ -20,7 +20,7 @@ pub enum Caller {
 /// A call that has not returned.
 #[derive(Clone, Copy)]
 #[repr(align(16))]
-pub struct Frame {
+pub(crate) struct Frame {
     pub function: Function,
     /// The position of the function on the stack, where the results go.
     pub start: u32,
@@ -39,12 +39,12 @@ pub struct Frame {
 
 /// The upvalue of a variable that is still on the stack.
 #[derive(Clone, Copy)]
-pub struct OpenUpvalue {
+pub(crate) struct OpenUpvalue {
     pub position: u32,
     pub upvalue: u32,
 }
 
-pub struct Stack {
+pub(crate) struct Stack {
     pub values: Buffer<Value>,
     /// The position after the last value. While Lua code runs, it is valid only after an instruction that produces
     /// a variable number of values.
@@ -59,14 +59,14 @@ pub struct Stack {
 }
 
 impl Stack {
-    pub fn new(thread: Thread, globals: Table, meter: &Rc<Meter>) -> Stack {
+    pub(crate) fn new(thread: Thread, globals: Table, meter: &Rc<Meter>) -> Stack {
         let (values, frames, open) = (Buffer::new(meter), Buffer::new(meter), Buffer::new(meter));
         Stack { values, top: 0, frames, open, globals, thread, resumer: None }
     }
 
     /// Makes the positions below `end` exist.
     #[inline]
-    pub fn ensure(&mut self, end: usize) -> Result<()> {
+    pub(crate) fn ensure(&mut self, end: usize) -> Result<()> {
         if end > self.values.len() { self.grow(end) } else { Ok(()) }
     }
 
@@ -77,7 +77,7 @@ impl Stack {
     }
 
     #[inline]
-    pub fn push(&mut self, value: Value) -> Result<()> {
+    pub(crate) fn push(&mut self, value: Value) -> Result<()> {
         match self.values.get_mut(self.top) {
             Some(slot) => *slot = value,
             None => self.values.push(value)?,
@@ -88,12 +88,17 @@ impl Stack {
 
     /// Requires: a function runs.
     #[inline]
-    pub fn frame(&mut self) -> &mut Frame {
+    pub(crate) fn frame(&mut self) -> &mut Frame {
         self.frames.last_mut().expect("a running function has a frame")
     }
 
     /// Returns the upvalue for a position, and creates it if necessary.
-    pub fn upvalue_at(&mut self, position: u32, upvalues: &mut Arena<Upvalue>, meter: &Meter) -> Result<u32> {
+    pub(crate) fn upvalue_at(
+        &mut self,
+        position: u32,
+        upvalues: &mut Arena<Upvalue>,
+        meter: &Meter,
+    ) -> Result<u32> {
         let above = self.open.iter().rev().take_while(|open| open.position >= position).count();
         let index = self.open.len() - above;
         if let Some(open) = self.open.get(index).filter(|open| open.position == position) {
@@ -110,12 +115,12 @@ impl Stack {
 
     /// Moves the variables from a position on into their upvalues.
     #[inline]
-    pub fn close_upvalues(&mut self, from: usize, upvalues: &mut Arena<Upvalue>) {
+    pub(crate) fn close_upvalues(&mut self, from: usize, upvalues: &mut Arena<Upvalue>) {
         close_upvalues(&mut self.open, from, upvalues, |position| self.values[position]);
     }
 
     /// Clears the values above the top, whose objects a collection may free, and frees what a deep recursion left.
-    pub fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         let needed = self.top + WINDOW;
         if self.values.len() > needed {
             self.values.truncate(needed);
@@ -130,7 +135,7 @@ impl Stack {
 
 /// Closes the open upvalues from a position on. `value_at` reads the stack.
 #[inline]
-pub fn close_upvalues(
+pub(crate) fn close_upvalues(
     open: &mut Buffer<OpenUpvalue>,
     from: usize,
     upvalues: &mut Arena<Upvalue>,

@@ -74,7 +74,7 @@ impl Deref for Text {
 }
 
 #[derive(Default)]
-pub struct Entry {
+pub(crate) struct Entry {
     text: Text,
     seeded_hash: u32,
     /// 0 until it is needed.
@@ -96,7 +96,7 @@ impl Bucket {
     }
 }
 
-pub struct Strings {
+pub(crate) struct Strings {
     pub arena: Arena<Entry>,
     /// A hash table with linear probing, which is at most half full.
     index: Vec<Bucket>,
@@ -108,7 +108,7 @@ pub struct Strings {
 }
 
 impl Strings {
-    pub fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<Strings> {
+    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<Strings> {
         Ok(Strings {
             arena: Arena::new(),
             index: meter.vector(&[], INDEX_MIN_LEN, Bucket::EMPTY)?,
@@ -121,12 +121,12 @@ impl Strings {
     }
 
     #[inline]
-    pub fn text(&self, string: Str) -> &Text {
+    pub(crate) fn text(&self, string: Str) -> &Text {
         &self.arena[string.0].text
     }
 
     /// Returns the string with these bytes, and creates it if necessary.
-    pub fn intern(&mut self, bytes: &[u8]) -> Result<Str> {
+    pub(crate) fn intern(&mut self, bytes: &[u8]) -> Result<Str> {
         if bytes.len() > PIECE {
             let mut buffer = Buffer::new(&self.meter);
             buffer.extend(bytes)?;
@@ -142,7 +142,7 @@ impl Strings {
         self.insert(hash, || Text::new(bytes)).inspect_err(|_| self.meter.release(allocated))
     }
 
-    pub fn intern_buffer(&mut self, mut buffer: Buffer) -> Result<Str> {
+    pub(crate) fn intern_buffer(&mut self, mut buffer: Buffer) -> Result<Str> {
         if buffer.len() <= PIECE {
             return self.intern(&buffer);
         }
@@ -167,7 +167,7 @@ impl Strings {
     }
 
     /// Returns the string with these bytes, if it exists. Requires: it is short.
-    pub fn find(&self, bytes: &[u8]) -> Option<Str> {
+    pub(crate) fn find(&self, bytes: &[u8]) -> Option<Str> {
         self.candidates(self.hash_piece(self.seed, bytes) as u32)
             .find(|&string| **self.text(string) == *bytes)
     }
@@ -223,7 +223,7 @@ impl Strings {
 
     /// Returns Lua's hash of a string.
     #[inline]
-    pub fn lua_hash(&self, string: Str) -> u32 {
+    pub(crate) fn lua_hash(&self, string: Str) -> u32 {
         let entry = &self.arena[string.0];
         match entry.lua_hash.get() {
             0 => self.compute_lua_hash(entry),
@@ -246,12 +246,12 @@ impl Strings {
     }
 
     /// Returns a hash of any key that a script cannot predict.
-    pub fn seeded_hash(&self, key: Value) -> u32 {
+    pub(crate) fn seeded_hash(&self, key: Value) -> u32 {
         self.hash_piece(self.seed, &key.bits().to_le_bytes()) as u32
     }
 
     /// Frees the strings without a mark.
-    pub fn sweep(&mut self) -> Result<()> {
+    pub(crate) fn sweep(&mut self) -> Result<()> {
         let before = self.count;
         self.arena.sweep(&self.meter, |string, entry| {
             remove(&mut self.index, Bucket { hash: entry.seeded_hash, string });
@@ -307,7 +307,7 @@ fn remove(index: &mut [Bucket], bucket: Bucket) {
 }
 
 /// Compares two texts by their bytes.
-pub fn compare(meter: &Meter, left: &[u8], right: &[u8]) -> Result<Ordering> {
+pub(crate) fn compare(meter: &Meter, left: &[u8], right: &[u8]) -> Result<Ordering> {
     for (left, right) in left.chunks(PIECE).zip(right.chunks(PIECE)) {
         meter.charge(1 + left.len() / BYTES_PER_STEP)?;
         let order = left.cmp(right);

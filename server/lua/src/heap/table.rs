@@ -21,7 +21,7 @@ const CHAIN_MAX: usize = 48;
 const END: u32 = u32::MAX;
 
 #[derive(Clone, Copy)]
-pub struct Node {
+pub(crate) struct Node {
     /// Stays when the value becomes nil, so that a traversal can continue.
     pub key: Value,
     pub value: Value,
@@ -40,7 +40,7 @@ enum Obstacle {
 
 /// The part of a table that is a hash table.
 #[derive(Default)]
-pub struct Nodes {
+pub(crate) struct Nodes {
     /// None, or a power of two.
     pub slots: Box<[Node]>,
     /// The nodes from here on have keys.
@@ -155,7 +155,7 @@ impl Nodes {
 }
 
 #[derive(Default)]
-pub struct TableData {
+pub(crate) struct TableData {
     pub array: Box<[Value]>,
     pub nodes: Nodes,
     pub metatable: Option<Table>,
@@ -164,7 +164,7 @@ pub struct TableData {
 
 /// Returns the position that a key has in an array that is long enough, or a position beyond every array.
 #[inline]
-pub fn array_position(key: Value) -> usize {
+pub(crate) fn array_position(key: Value) -> usize {
     key.to_u32().map_or(usize::MAX, |index| (index as usize).wrapping_sub(1))
 }
 
@@ -177,7 +177,7 @@ fn normalize(key: Value) -> Value {
 impl TableData {
     /// Gives an empty table room for entries.
     #[inline]
-    pub fn presize(&mut self, array_len: usize, nodes_len: usize, meter: &Meter) -> Result<()> {
+    pub(crate) fn presize(&mut self, array_len: usize, nodes_len: usize, meter: &Meter) -> Result<()> {
         if array_len > 0 {
             self.array = meter.vector(&[], array_len, Value::NIL)?.into_boxed_slice();
         }
@@ -187,12 +187,12 @@ impl TableData {
         Ok(())
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         size_of_val(&*self.array) + self.nodes.bytes()
     }
 
     #[inline]
-    pub fn get(&self, key: Value, strings: &Strings) -> Value {
+    pub(crate) fn get(&self, key: Value, strings: &Strings) -> Value {
         match self.array.get(array_position(key)) {
             Some(&value) => value,
             None => self.get_from_nodes(key, strings),
@@ -204,7 +204,7 @@ impl TableData {
     }
 
     #[inline]
-    pub fn get_index(&self, index: usize, strings: &Strings) -> Value {
+    pub(crate) fn get_index(&self, index: usize, strings: &Strings) -> Value {
         match self.array.get(index.wrapping_sub(1)) {
             Some(&value) => value,
             None => self.get_from_nodes(index.into(), strings),
@@ -213,13 +213,13 @@ impl TableData {
 
     /// Returns the value of a string whose Lua hash is known.
     #[inline]
-    pub fn get_field(&self, key: Value, hash: u32, strings: &Strings) -> Value {
+    pub(crate) fn get_field(&self, key: Value, hash: u32, strings: &Strings) -> Value {
         self.nodes.find_field(key, hash, strings).map_or(Value::NIL, |node| self.nodes.slots[node].value)
     }
 
     /// Returns the place of a key's value, if the table has one.
     #[inline]
-    pub fn slot(&mut self, key: Value, strings: &Strings) -> Option<&mut Value> {
+    pub(crate) fn slot(&mut self, key: Value, strings: &Strings) -> Option<&mut Value> {
         let position = array_position(key);
         if position < self.array.len() {
             Some(&mut self.array[position])
@@ -234,13 +234,13 @@ impl TableData {
     }
 
     #[inline]
-    pub fn field_slot(&mut self, key: Value, hash: u32, strings: &Strings) -> Option<&mut Value> {
+    pub(crate) fn field_slot(&mut self, key: Value, hash: u32, strings: &Strings) -> Option<&mut Value> {
         self.nodes.find_field(key, hash, strings).map(|node| &mut self.nodes.slots[node].value)
     }
 
     /// Requires: the key is neither nil nor NaN.
     #[inline]
-    pub fn set(&mut self, key: Value, value: Value, strings: &Strings, meter: &Meter) -> Result<()> {
+    pub(crate) fn set(&mut self, key: Value, value: Value, strings: &Strings, meter: &Meter) -> Result<()> {
         match self.slot(key, strings) {
             Some(slot) => *slot = value,
             None => self.insert(key, value, strings, meter)?,
@@ -249,7 +249,13 @@ impl TableData {
     }
 
     /// Requires: the table has no place for the key, which is neither nil nor NaN.
-    pub fn insert(&mut self, key: Value, value: Value, strings: &Strings, meter: &Meter) -> Result<()> {
+    pub(crate) fn insert(
+        &mut self,
+        key: Value,
+        value: Value,
+        strings: &Strings,
+        meter: &Meter,
+    ) -> Result<()> {
         let key = normalize(key);
         loop {
             match self.nodes.insert(key, value, strings) {
@@ -308,7 +314,7 @@ impl TableData {
     }
 
     /// Makes the array at least `len` long.
-    pub fn grow_array(&mut self, len: usize, strings: &Strings, meter: &Meter) -> Result<()> {
+    pub(crate) fn grow_array(&mut self, len: usize, strings: &Strings, meter: &Meter) -> Result<()> {
         if len <= self.array.len() {
             return Ok(());
         }
@@ -370,7 +376,7 @@ impl TableData {
     }
 
     /// Returns the result of `#`: an index with a value after which nil follows.
-    pub fn border(&self, strings: &Strings, meter: &Meter) -> usize {
+    pub(crate) fn border(&self, strings: &Strings, meter: &Meter) -> usize {
         let len = self.array.len();
         if self.array.last().is_some_and(|last| last.is_nil()) {
             return bisect(0, len, |index| self.array[index - 1].is_nil());
@@ -395,7 +401,7 @@ impl TableData {
 
     /// Returns the cursor for the entries after a key, or `None` if the table has no such key.
     #[inline]
-    pub fn cursor_after(&self, key: Value, strings: &Strings) -> Option<usize> {
+    pub(crate) fn cursor_after(&self, key: Value, strings: &Strings) -> Option<usize> {
         let position = array_position(key);
         if position < self.array.len() {
             return Some(position + 1);
@@ -413,7 +419,7 @@ impl TableData {
 
     /// Returns the first entry from a cursor on, and moves the cursor behind it.
     #[inline]
-    pub fn next(&self, cursor: &mut usize, meter: &Meter) -> Result<Option<(Value, Value)>> {
+    pub(crate) fn next(&self, cursor: &mut usize, meter: &Meter) -> Result<Option<(Value, Value)>> {
         while let Some(&value) = self.array.get(*cursor) {
             *cursor += 1;
             if !value.is_nil() {

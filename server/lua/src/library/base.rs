@@ -34,7 +34,7 @@ const FUNCTIONS: Functions = &[
     ("type", type_of),
 ];
 
-pub fn open(lua: &mut Lua) -> Result<()> {
+pub(crate) fn open(lua: &mut Lua) -> Result<()> {
     let globals = lua.globals();
     lua.set_field(globals, "_G", globals)?;
     FUNCTIONS.iter().try_for_each(|&(name, body)| lua.register(globals, name, body))?;
@@ -63,7 +63,7 @@ fn error(lua: &mut Lua) -> Result<usize> {
 }
 
 /// Calls the first argument with the others. After a failure, the error is the last result.
-pub fn pcall(lua: &mut Lua) -> Result<usize> {
+pub(crate) fn pcall(lua: &mut Lua) -> Result<usize> {
     lua.check_any(1)?;
     let mark = Mark { top: lua.stack.frame().base as usize, ..lua.mark() };
     let outcome = lua.call_at(mark.top, None);
@@ -109,7 +109,7 @@ fn give_outcome(lua: &mut Lua, mark: Mark, outcome: Result<()>) -> Result<usize>
 }
 
 /// Removes what a failed call has left, and returns the value of its error. An interruption is not caught.
-pub fn catch(lua: &mut Lua, mark: Mark, error: Error) -> Result<Value> {
+pub(crate) fn catch(lua: &mut Lua, mark: Mark, error: Error) -> Result<Value> {
     if error == Error::Interrupted {
         return Err(error);
     }

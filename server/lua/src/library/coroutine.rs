@@ -5,7 +5,7 @@ use super::base::catch;
 use crate::Lua;
 use crate::value::{Error, Result, Thread, Value};
 
-pub const FUNCTIONS: Functions = &[
+pub(super) const FUNCTIONS: Functions = &[
     ("create", |lua| new_thread(lua).and_then(|thread| lua.give(thread))),
     ("resume", resume),
     ("running", |lua| lua.give(lua.stack.resumer.map_or(Value::NIL, |_| lua.stack.thread.into()))),

@@ -16,7 +16,7 @@ struct Spec<'a> {
     precision: Option<usize>,
 }
 
-pub fn format(lua: &mut Lua) -> Result<usize> {
+pub(super) fn format(lua: &mut Lua) -> Result<usize> {
     let template = lua.check_text(1)?;
     let (mut rest, mut out, mut number) = (&*template, lua.buffer(), 1);
     while let Some(percent) = find_byte(&lua.meter, b'%', rest)? {

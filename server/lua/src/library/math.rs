@@ -40,7 +40,7 @@ const FUNCTIONS: Functions = &[
     ("tan", |lua| unary(lua, f64::tan)),
 ];
 
-pub fn open(lua: &mut Lua) -> Result<()> {
+pub(super) fn open(lua: &mut Lua) -> Result<()> {
     let library = open_library(lua, "math", FUNCTIONS)?;
     lua.set_field(library, "pi", PI)?;
     lua.set_field(library, "huge", f64::INFINITY)?;

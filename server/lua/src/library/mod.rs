@@ -1,6 +1,6 @@
 //! The standard libraries, without what reaches files or the process.
 
-pub mod base;
+pub(crate) mod base;
 mod coroutine;
 mod format;
 mod math;
@@ -15,7 +15,7 @@ use crate::value::{Result, Table, Value};
 
 type Functions = &'static [(&'static str, fn(&mut Lua) -> Result<usize>)];
 
-pub fn open(lua: &mut Lua) -> Result<()> {
+pub(crate) fn open(lua: &mut Lua) -> Result<()> {
     base::open(lua)?;
     open_library(lua, "coroutine", coroutine::FUNCTIONS)?;
     open_library(lua, "table", table::FUNCTIONS)?;

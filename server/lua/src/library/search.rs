@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// Converts a position that counts from 1, or from the end if it is negative. Before the beginning, it is 0.
 #[inline]
-pub fn position(position: i64, len: usize) -> usize {
+pub(super) fn position(position: i64, len: usize) -> usize {
     (if position < 0 { position + len as i64 + 1 } else { position }).max(0) as usize
 }
 
@@ -78,7 +78,7 @@ fn start(lua: &mut Lua, len: usize) -> Result<usize> {
     Ok(position(lua.opt_integer(3, 1)?, len).saturating_sub(1).min(len))
 }
 
-pub fn find(lua: &mut Lua) -> Result<usize> {
+pub(super) fn find(lua: &mut Lua) -> Result<usize> {
     let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
     let from = start(lua, subject.len())?;
     if lua.arg(4).is_truthy() || is_plain(&lua.meter, &pattern)? {
@@ -93,7 +93,7 @@ pub fn find(lua: &mut Lua) -> Result<usize> {
         + found.push_captures(lua, 0)?)
 }
 
-pub fn first_match(lua: &mut Lua) -> Result<usize> {
+pub(super) fn first_match(lua: &mut Lua) -> Result<usize> {
     let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
     let (from, pattern) = (start(lua, subject.len())?, parse(lua, &pattern, true)?);
     match search(lua, &subject, pattern, from)? {
@@ -102,7 +102,7 @@ pub fn first_match(lua: &mut Lua) -> Result<usize> {
     }
 }
 
-pub fn gmatch(lua: &mut Lua) -> Result<usize> {
+pub(super) fn gmatch(lua: &mut Lua) -> Result<usize> {
     let state = [lua.check_str(1)?.into(), lua.check_str(2)?.into(), 0.0.into()];
     let iterator = lua.function_with_state(next_match, &state)?;
     lua.give(iterator)
@@ -122,7 +122,7 @@ fn next_match(lua: &mut Lua) -> Result<usize> {
     found.push_captures(lua, 1)
 }
 
-pub fn gsub(lua: &mut Lua) -> Result<usize> {
+pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
     let (subject, pattern) = (lua.check_text(1)?, lua.check_text(2)?);
     let max = lua.opt_int(4, (subject.len() + 1).min(i32::MAX as usize) as i32)?;
     let template = match lua.arg(3).view() {

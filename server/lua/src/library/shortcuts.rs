@@ -21,7 +21,7 @@ const SHORTCUTS: [(&str, &str, Shortcut); 8] = [
     ("string", "byte", byte),
 ];
 
-pub fn install(lua: &mut Lua) {
+pub(super) fn install(lua: &mut Lua) {
     for (library, name, faster) in SHORTCUTS {
         if let Some(library) = lua.field(lua.globals(), library).as_table() {
             lua.set_shortcut(library, name, faster);

@@ -13,7 +13,7 @@ struct Sorter<'a> {
     comparator: Option<Function>,
 }
 
-pub fn sort(lua: &mut Lua) -> Result<usize> {
+pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
     let (table, len) = check_list(lua)?;
     let comparator = if lua.arg(2).is_nil() { None } else { Some(lua.check_function(2)?) };
     let mut sorter = Sorter { lua, table, comparator };

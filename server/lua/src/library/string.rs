@@ -27,7 +27,7 @@ const FUNCTIONS: Functions = &[
     ("upper", |lua| convert(lua, <[u8]>::make_ascii_uppercase)),
 ];
 
-pub fn open(lua: &mut Lua) -> Result<()> {
+pub(super) fn open(lua: &mut Lua) -> Result<()> {
     let library = open_library(lua, "string", FUNCTIONS)?;
     lua.set_field(library, "gfind", lua.field(library, "gmatch"))?;
     lua.set_field(lua.string_metatable(), "__index", library)

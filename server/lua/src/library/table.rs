@@ -5,7 +5,7 @@ use crate::Lua;
 use crate::meter::PIECE;
 use crate::value::{Result, Table, Value};
 
-pub const FUNCTIONS: Functions = &[
+pub(super) const FUNCTIONS: Functions = &[
     ("concat", concat),
     ("foreach", foreach),
     ("foreachi", foreachi),
@@ -18,18 +18,18 @@ pub const FUNCTIONS: Functions = &[
 ];
 
 #[inline]
-pub fn item(lua: &Lua, table: Table, index: i64) -> Value {
+pub(super) fn item(lua: &Lua, table: Table, index: i64) -> Value {
     // A negative index is beyond every array, and becomes the same number again.
     lua.raw_get_index(table, index as usize)
 }
 
 #[inline]
-pub fn set_item(lua: &mut Lua, table: Table, index: i64, value: Value) -> Result<()> {
+pub(super) fn set_item(lua: &mut Lua, table: Table, index: i64, value: Value) -> Result<()> {
     lua.raw_set_index(table, index as usize, value)
 }
 
 /// Returns what `next` returns.
-pub fn entry_after(lua: &mut Lua, table: Table, key: Value) -> Result<Option<(Value, Value)>> {
+pub(super) fn entry_after(lua: &mut Lua, table: Table, key: Value) -> Result<Option<(Value, Value)>> {
     let cursor = lua.heap.tables[table.0].cursor_after(key, &lua.heap.strings);
     let mut cursor = cursor.ok_or_else(|| lua.runtime_error("invalid key to 'next'"))?;
     lua.next_entry(table, &mut cursor)
@@ -37,7 +37,7 @@ pub fn entry_after(lua: &mut Lua, table: Table, key: Value) -> Result<Option<(Va
 
 /// Returns the first argument and its length.
 #[inline]
-pub fn check_list(lua: &mut Lua) -> Result<(Table, i64)> {
+pub(super) fn check_list(lua: &mut Lua) -> Result<(Table, i64)> {
     let table = lua.check_table(1)?;
     Ok((table, (lua.raw_len(table) as i32).into()))
 }

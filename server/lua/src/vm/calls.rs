@@ -8,13 +8,13 @@ use crate::heap::stack::{Caller, Frame, WINDOW};
 use crate::value::{Function, Result, Value};
 
 /// The most calls that can nest.
-pub const FRAMES_MAX: usize = 20_000;
+pub(crate) const FRAMES_MAX: usize = 20_000;
 
 /// The most values on a stack: enough for the most frames with the most registers.
 const VALUES_MAX: usize = FRAMES_MAX * WINDOW;
 
 /// The most calls that can nest on the stack of Rust.
-pub const NATIVE_DEPTH_MAX: usize = 200;
+pub(crate) const NATIVE_DEPTH_MAX: usize = 200;
 
 /// The most arguments and results of a native function together, if it asks.
 const NATIVE_VALUES_MAX: usize = 8000;

@@ -3,11 +3,11 @@
 //! [`dispatch`] runs the usual cases of the instructions. It leaves to [`execute`] what calls Rust code or a
 //! metamethod, collects, or fails. Calls from Lua to Lua do not use the stack of Rust.
 
-pub mod inspect;
+pub(crate) mod inspect;
 mod stateful;
 mod errors;
-pub mod calls;
+pub(crate) mod calls;
 mod operators;
 mod dispatch;
 mod execute;
-pub mod coroutines;
+pub(crate) mod coroutines;

@@ -16,23 +16,27 @@ use std::net::IpAddr;
 use std::os::fd::RawFd;
 use std::sync::atomic::Ordering::Relaxed;
 
-pub const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max number of clients reached");
+pub(super) const TOO_MANY_CLIENTS: ReplyError = ReplyError::fixed("ERR max number of clients reached");
 
 /// A connection that may be opened.
-pub struct Admission {
+pub(super) struct Admission {
     pub address_count: Option<AddressCount>,
     /// Only an administrator may keep the connection.
     pub is_reserved: bool,
 }
 
 /// Whether a new connection must be refused because threads and other nodes have used up the file descriptors.
-pub fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool {
+pub(super) fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool {
     // The limit is greater than `maxclients`, so most connections need no system call.
     descriptor as usize >= settings.maxclients && limits::is_among_last_files(descriptor)
 }
 
 /// Decides about a new connection. `ip` is `None` for a Unix socket. The error is sent to the client.
-pub fn admit(server: &Server, settings: &Settings, ip: Option<IpAddr>) -> Result<Admission, ReplyError> {
+pub(super) fn admit(
+    server: &Server,
+    settings: &Settings,
+    ip: Option<IpAddr>,
+) -> Result<Admission, ReplyError> {
     let count = server.stats.connected.load(Relaxed);
     let is_reserved = count >= settings.maxclients as i64;
     if count >= settings.connections_max() as i64 {

@@ -12,7 +12,7 @@ use session::Reassignment;
 use std::time::Duration;
 
 /// The minimum time over which the load is measured.
-pub const WINDOW: Duration = Duration::from_millis(200);
+pub(super) const WINDOW: Duration = Duration::from_millis(200);
 
 /// A thread is busy if it works for this part of a window.
 const BUSY: f64 = 0.85;
@@ -40,7 +40,7 @@ const PAUSE_WINDOWS: u32 = 50;
 const MAX_DOUBLINGS: u32 = 4;
 
 /// What the threads in use have done in a window.
-pub struct Load {
+pub(super) struct Load {
     /// For each thread, the part of the time in which it has worked.
     pub threads: Vec<f64>,
     /// Commands per second.
@@ -58,10 +58,10 @@ impl Load {
 }
 
 /// An order, and the thread that gets it.
-pub type Order = (usize, Reassignment);
+pub(super) type Order = (usize, Reassignment);
 
 #[derive(Default)]
-pub struct Balancer {
+pub(super) struct Balancer {
     /// For each thread, the number of busy windows in a row.
     busy_windows: Vec<u32>,
     calm_windows: u32,
@@ -91,7 +91,7 @@ struct Pause {
 
 impl Balancer {
     /// Returns the orders after a window. At most `max` threads may be used.
-    pub fn decide(&mut self, load: &Load, max: usize) -> Vec<Order> {
+    pub(super) fn decide(&mut self, load: &Load, max: usize) -> Vec<Order> {
         let in_use = load.threads.len();
         self.count_windows(load);
         self.judge_trial(load);

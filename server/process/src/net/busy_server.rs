@@ -27,7 +27,7 @@ thread_local! {
     static SPARE: Cell<Option<Worker>> = const { Cell::new(None) };
 }
 
-pub struct ClientServer<'t> {
+pub(super) struct ClientServer<'t> {
     server: &'t Arc<Server>,
     thread: usize,
     /// The connections of this thread, unless the script has exclusive access.
@@ -46,7 +46,11 @@ struct Work {
 }
 
 impl<'t> ClientServer<'t> {
-    pub fn new(server: &'t Arc<Server>, thread: usize, own: Option<&'t mut IoState>) -> ClientServer<'t> {
+    pub(super) fn new(
+        server: &'t Arc<Server>,
+        thread: usize,
+        own: Option<&'t mut IoState>,
+    ) -> ClientServer<'t> {
         ClientServer { server, thread, own, work: None }
     }
 }
@@ -120,7 +124,12 @@ impl Work {
 /// Serves a connection that its thread was working on when a slow script of another thread took the gate, until the thread
 /// can begin a batch again.
 #[cold]
-pub fn serve_until_script_ends(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn, is_open: bool) {
+pub(super) fn serve_until_script_ends(
+    worker: &mut Worker,
+    turn: &mut Turn<'_>,
+    conn: &mut Conn,
+    is_open: bool,
+) {
     *turn = loop {
         if let Some(turn) = Turn::begin_unless_busy(turn.server, turn.index) {
             break turn;

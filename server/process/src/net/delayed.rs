@@ -10,7 +10,7 @@ const CHECK_MS: i64 = 100;
 
 /// The delayed clients of the thread, by user.
 #[derive(Default)]
-pub struct DelayedClients(Vec<DelayedUser>);
+pub(super) struct DelayedClients(Vec<DelayedUser>);
 
 struct DelayedUser {
     usage: Arc<Usage>,
@@ -23,17 +23,17 @@ struct DelayedUser {
 
 impl DelayedClients {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the milliseconds until a client may continue; `None` if none is delayed.
-    pub fn next_ms(&self) -> Option<u64> {
+    pub(super) fn next_ms(&self) -> Option<u64> {
         let resume_ms = self.0.iter().map(|user| user.resume_ms).min()?;
         Some(u64::try_from(resume_ms - clock::steady_ms()).unwrap_or(0))
     }
 
-    pub fn add(&mut self, usage: &Arc<Usage>, client: u64) {
+    pub(super) fn add(&mut self, usage: &Arc<Usage>, client: u64) {
         match self.0.iter_mut().find(|user| Arc::ptr_eq(&user.usage, usage)) {
             Some(user) => user.clients.push_back(client),
             None => {
@@ -44,12 +44,12 @@ impl DelayedClients {
     }
 
     /// Begins a round, in which each client continues at most once.
-    pub fn begin_round(&mut self) {
+    pub(super) fn begin_round(&mut self) {
         self.0.iter_mut().for_each(|user| user.left_in_round = user.clients.len());
     }
 
     /// Removes the next client whose user has something left of its budgets. Returns `None` at the end of the round.
-    pub fn pop(&mut self) -> Option<u64> {
+    pub(super) fn pop(&mut self) -> Option<u64> {
         let client = self.0.iter_mut().find_map(DelayedUser::pop);
         if client.is_none() {
             self.0.retain(|user| !user.clients.is_empty());

@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex};
 const THREADS_MAX: usize = 4;
 
 /// Threads that take jobs from one queue, and wake the acceptor for each result.
-pub struct HandshakePool<Job, Done> {
+pub(super) struct HandshakePool<Job, Done> {
     jobs: Sender<Job>,
     results: Receiver<Done>,
 }
 
 impl<Job: Send + 'static, Done: Send + 'static> HandshakePool<Job, Done> {
     /// Starts the threads. A result causes an event with `token`.
-    pub fn start(registry: &Registry, token: Token, work: fn(Job) -> Done) -> io::Result<Self> {
+    pub(super) fn start(registry: &Registry, token: Token, work: fn(Job) -> Done) -> io::Result<Self> {
         let ((jobs, queue), (done, results)) = (channel(), channel());
         let (queue, waker) = (Arc::new(Mutex::new(queue)), Arc::new(Waker::new(registry, token)?));
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -35,11 +35,11 @@ impl<Job: Send + 'static, Done: Send + 'static> HandshakePool<Job, Done> {
         Ok(HandshakePool { jobs, results })
     }
 
-    pub fn submit(&self, job: Job) {
+    pub(super) fn submit(&self, job: Job) {
         self.jobs.send(job).expect("the threads run as long as the pool exists");
     }
 
-    pub fn next_result(&self) -> Option<Done> {
+    pub(super) fn next_result(&self) -> Option<Done> {
         self.results.try_recv().ok()
     }
 }

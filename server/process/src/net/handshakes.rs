@@ -26,14 +26,14 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 const STEP_DONE: Token = Token(1 << 40);
 
 /// The addresses of both ends of a new connection.
-pub struct Ends {
+pub(super) struct Ends {
     pub peer: String,
     pub local: String,
     pub ip: Option<IpAddr>,
 }
 
 /// A handshake counts for its address until this value is dropped.
-pub struct Counts {
+pub(super) struct Counts {
     _among_connections: Option<AddressCount>,
     _among_handshakes: AddressCount,
 }
@@ -52,7 +52,7 @@ type Stepped = (Box<Handshake>, io::Result<bool>);
 
 /// The clients that have not finished their handshake.
 #[derive(Default)]
-pub struct Handshakes {
+pub(super) struct Handshakes {
     /// In the order in which the clients have connected.
     waiting: BTreeMap<Token, Box<Handshake>>,
     pool: Option<HandshakePool<Box<Handshake>, Stepped>>,
@@ -62,21 +62,21 @@ pub struct Handshakes {
 }
 
 /// A client after its handshake.
-pub type Ready = (Socket, Ends);
+pub(super) type Ready = (Socket, Ends);
 
 impl Handshakes {
     /// Whether an event is about a handshake, and not about a listening socket.
-    pub fn is_about(event: &Event) -> bool {
+    pub(super) fn is_about(event: &Event) -> bool {
         (STEP_DONE.0..usize::MAX).contains(&event.token().0)
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.waiting.len() + self.in_pool
     }
 
     /// Counts a new handshake for `maxclients-per-address`. Returns `None` if it must be refused. An address that has
     /// reached the limit and has no other handshake may have this one, so that the client can read the error.
-    pub fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<Counts> {
+    pub(super) fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<Counts> {
         let among_connections = connections.connect(ip?, max);
         let among_handshakes =
             self.addresses.connect(ip?, if among_connections.is_some() { 0 } else { 1 })?;
@@ -84,7 +84,7 @@ impl Handshakes {
     }
 
     /// Begins a handshake. The first one starts the threads.
-    pub fn begin(
+    pub(super) fn begin(
         &mut self,
         registry: &Registry,
         config: &Arc<ServerConfig>,
@@ -110,7 +110,7 @@ impl Handshakes {
     }
 
     /// Gives the handshake that an event is about, if any, to the pool.
-    pub fn handle(&mut self, registry: &Registry, event: &Event) -> io::Result<()> {
+    pub(super) fn handle(&mut self, registry: &Registry, event: &Event) -> io::Result<()> {
         if let (Some(pool), Some(mut handshake)) = (&self.pool, self.waiting.remove(&event.token())) {
             registry.deregister(&mut handshake.stream)?;
             pool.submit(handshake);
@@ -120,7 +120,7 @@ impl Handshakes {
     }
 
     /// Takes handshakes back from the pool, and returns the next one that has finished or failed.
-    pub fn next_ended(&mut self, registry: &Registry) -> io::Result<Option<Ready>> {
+    pub(super) fn next_ended(&mut self, registry: &Registry) -> io::Result<Option<Ready>> {
         while let Some((handshake, result)) = self.pool.as_ref().and_then(HandshakePool::next_result) {
             self.in_pool -= 1;
             let peer = &handshake.ends.peer;
@@ -133,7 +133,7 @@ impl Handshakes {
     }
 
     /// Disconnects clients whose time is over. Returns the time until the next one.
-    pub fn expire(&mut self) -> Option<Duration> {
+    pub(super) fn expire(&mut self) -> Option<Duration> {
         let now = clock::monotonic();
         while let Some(first) = self.waiting.first_entry() {
             if first.get().deadline > now {

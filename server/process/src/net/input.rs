@@ -18,7 +18,7 @@ const MOST_WAITING_BYTES: usize = 1 << 20;
 
 /// The buffers with which a thread reads and parses, and the connections that have more for it.
 #[derive(Default)]
-pub struct Input {
+pub(super) struct Input {
     pub buffer: Box<[u8]>,
     /// `None` while it is in use.
     parser: Option<Box<Parser>>,
@@ -29,7 +29,7 @@ pub struct Input {
 
 /// The state of parsing the input of one connection.
 #[derive(Default)]
-pub struct Parser {
+pub(super) struct Parser {
     pub progress: Progress,
     pub ahead: Lookahead,
 }
@@ -37,7 +37,7 @@ pub struct Parser {
 impl Input {
     /// Returns the buffer for a read. The first one creates it.
     #[inline]
-    pub fn room(&mut self) -> &mut [u8] {
+    pub(super) fn room(&mut self) -> &mut [u8] {
         if self.buffer.is_empty() {
             self.buffer = vec![0; READ_BYTES].into();
         }
@@ -47,7 +47,7 @@ impl Input {
     /// Reads once. Returns the number of new bytes in `buffer`. If the connection has input left, they are appended to
     /// that instead, and the result is 0.
     #[inline]
-    pub fn receive(
+    pub(super) fn receive(
         &mut self,
         conn: &mut Conn,
         stats: &ThreadStats,
@@ -87,7 +87,7 @@ impl Input {
 
     /// Returns a parser that continues where the last one for this connection has stopped.
     #[inline]
-    pub fn begin_parsing(&mut self, conn: &mut Conn) -> Box<Parser> {
+    pub(super) fn begin_parsing(&mut self, conn: &mut Conn) -> Box<Parser> {
         let mut parser = self.parser.take().unwrap_or_default();
         parser.ahead.clear();
         if let Some(progress) = conn.resume_parsing() {
@@ -98,7 +98,7 @@ impl Input {
 
     /// Takes the parser back. The connection keeps the progress of an incomplete command.
     #[inline]
-    pub fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<Parser>) {
+    pub(super) fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<Parser>) {
         if parser.progress.is_fresh() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) {
             parser.progress.reset();
             parser.progress.give_back_room();
@@ -111,7 +111,7 @@ impl Input {
 
 /// Whether a client's socket is not read until its wait has ended.
 #[inline]
-pub fn is_suspended(conn: &Conn) -> bool {
+pub(super) fn is_suspended(conn: &Conn) -> bool {
     let has_sent_much = || conn.input().len() >= MOST_WAITING_BYTES;
     conn.wait().is_some_and(|wait| {
         wait.stops_reading() || has_sent_much() || conn.peer_closed() && matches!(wait, Wait::Search)

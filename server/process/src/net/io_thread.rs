@@ -22,7 +22,7 @@ const WAKER: Token = Token(usize::MAX);
 /// The longest time for which [`IoThread::catch_up`] makes clients wait.
 const MAX_CATCH_UP: Duration = Duration::from_millis(100);
 
-pub struct IoThread {
+pub(super) struct IoThread {
     pub(super) index: usize,
     pub(super) poll: Poll,
     pub(super) mailbox: Arc<Mailbox>,
@@ -41,7 +41,7 @@ pub(super) struct PostedReply<'a> {
 }
 
 impl IoThread {
-    pub fn new(server: Arc<Server>, index: usize) -> io::Result<IoThread> {
+    pub(super) fn new(server: Arc<Server>, index: usize) -> io::Result<IoThread> {
         let poll = Poll::new()?;
         let mailbox = Arc::new(Mailbox::new(Waker::new(poll.registry(), WAKER)?));
         let (worker, waits) = (Worker::new(server), Waits::default());
@@ -49,7 +49,7 @@ impl IoThread {
     }
 
     /// Runs the thread until the process ends.
-    pub fn run(mut self) -> io::Result<()> {
+    pub(super) fn run(mut self) -> io::Result<()> {
         let server = self.worker.executor.server.clone();
         let mut events = Events::with_capacity(1024);
         let mut mail = Vec::new();

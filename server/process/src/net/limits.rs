@@ -21,7 +21,7 @@ const SEARCH_LINGER_MS: i64 = 1_000;
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
 
 /// Whether the output buffer of a client exceeds its limits.
-pub fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
+pub(super) fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
     if !conn.session().is(SessionFlags::AUTHENTICATED) && conn.output().len() > UNAUTHENTICATED_OUTPUT_BYTES {
         return true;
     }
@@ -29,21 +29,21 @@ pub fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
 }
 
 /// Whether this much output exceeds the hard limit. Then none of it is sent.
-pub fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
+pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
     let limit_bytes = limit_of(&batch.settings, conn).hard_bytes;
     limit_bytes > 0 && bytes as u64 > limit_bytes
 }
 
 /// Logs and counts the end of a client that does not read its replies fast enough.
 #[cold]
-pub fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
+pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
     note_disconnection(stats, &View::of(conn), batch.now_ms);
     Closed
 }
 
 /// Logs and counts the end of a client whose query buffer is too large.
 #[cold]
-pub fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
+pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
     const SHOWN_BYTES: usize = 64;
     stats.query_limit_disconnections.add(1);
     let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
@@ -57,7 +57,7 @@ pub fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Close
 
 /// Whether a client has sent more than it may, without a complete command.
 #[inline]
-pub fn is_query_too_large(conn: &Conn, limit_bytes: usize) -> bool {
+pub(super) fn is_query_too_large(conn: &Conn, limit_bytes: usize) -> bool {
     let bytes = conn.unread_bytes();
     bytes > UNAUTHENTICATED_INPUT_BYTES && (bytes > limit_bytes || conn.session().is_anonymous())
 }
@@ -67,7 +67,7 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
 }
 
 /// Whether a client must be disconnected, because it has done nothing for too long.
-pub fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
+pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
     is_idle(conn, batch.now_ms, idle_ms)
         || is_in_the_way(conn, batch.now_ms, is_full)
@@ -88,7 +88,7 @@ fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
 
 /// Whether a waiting client has closed its side, and its remaining commands are dropped. They are kept during short waits that
 /// Redis does not have, for clients like `printf … | nc`.
-pub fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
+pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()
         && match conn.wait() {
@@ -123,6 +123,6 @@ fn is_in_the_way(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
 }
 
 /// Frees the spare room in the buffers of an idle connection, and in any case the sent part of a long reply.
-pub fn shrink_if_idle(conn: &mut Conn, now_ms: i64) {
+pub(super) fn shrink_if_idle(conn: &mut Conn, now_ms: i64) {
     conn.shrink(now_ms - conn.session().last_used_ms() > SPARE_ROOM_MS);
 }

@@ -14,7 +14,7 @@ const KEPT_RANGES: usize = 64;
 
 /// Complete commands at the beginning of the input that have not run yet.
 #[derive(Default)]
-pub struct Lookahead {
+pub(super) struct Lookahead {
     commands: Vec<ParsedCommand>,
     /// The slots and hashes of the keys to prefetch.
     keys: Vec<(Slot, u64)>,
@@ -24,7 +24,7 @@ pub struct Lookahead {
 
 /// A command that was parsed ahead.
 #[derive(Default)]
-pub struct ParsedCommand {
+pub(super) struct ParsedCommand {
     pub consumed: usize,
     /// The offset in the input of [`Lookahead::fill`].
     start: usize,
@@ -36,7 +36,7 @@ pub struct ParsedCommand {
 impl ParsedCommand {
     /// Returns the arguments. `data` must begin with the command.
     #[inline]
-    pub fn argv<'a>(&'a self, data: &'a [u8]) -> Argv<'a> {
+    pub(super) fn argv<'a>(&'a self, data: &'a [u8]) -> Argv<'a> {
         Argv::new(data, &self.progress.ranges)
     }
 
@@ -51,7 +51,7 @@ impl ParsedCommand {
 impl Lookahead {
     /// Returns the next command. If the caller cannot run it, it must call [`Lookahead::clear`].
     #[inline]
-    pub fn pop(&mut self) -> Option<&ParsedCommand> {
+    pub(super) fn pop(&mut self) -> Option<&ParsedCommand> {
         let command = self.commands[..self.len].get(self.next)?;
         self.next += 1;
         Some(command)
@@ -59,13 +59,13 @@ impl Lookahead {
 
     /// Forgets all commands that have not run. They will be parsed again.
     #[inline]
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         (self.next, self.len) = (0, 0);
     }
 
     /// Parses the complete commands at the beginning of `data`. Stops at anything else. The argument at `key_index` is
     /// probably a key.
-    pub fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
+    pub(super) fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
         self.clear();
         let mut at = 0;
         while self.len < DEPTH && at < data.len() {

@@ -17,7 +17,7 @@ const RETRY_MS: i64 = 100;
 
 /// A thread's state for `maxmemory-clients` and for the limits of users.
 #[derive(Default)]
-pub struct ClientEviction {
+pub(super) struct ClientEviction {
     /// The last value of the limit. After a change, it is enforced immediately.
     bytes: u64,
     /// The time before which no other attempt is made.
@@ -31,7 +31,7 @@ pub struct ClientEviction {
 impl ClientEviction {
     /// Counts the memory of a connection, if a limit applies to it.
     #[inline]
-    pub fn count(&mut self, turn: &Turn<'_>, conn: &mut Conn) {
+    pub(super) fn count(&mut self, turn: &Turn<'_>, conn: &mut Conn) {
         let is_user_limited = turn.limits_user_of(conn)
             && conn.session().membership().is_some_and(|own| own.usage.limit(Resource::Memory) > 0);
         if is_user_limited || turn.batch.settings.client_memory_limit_bytes > 0 {
@@ -43,7 +43,7 @@ impl ClientEviction {
     }
 
     /// Remembers the user of a client if it exceeds its limit of memory.
-    pub fn note_user(&mut self, session: &Session) {
+    pub(super) fn note_user(&mut self, session: &Session) {
         let Some(membership) = session.membership() else { return };
         let is_known = |usage: &Arc<Usage>| Arc::ptr_eq(usage, &membership.usage);
         if membership.usage.is_over_memory() && !self.over_memory.iter().any(is_known) {
@@ -53,7 +53,7 @@ impl ClientEviction {
 
     /// Whether all clients, or those of this client's user, exceed their limit. Called between the commands of a pipeline:
     /// the client is interrupted then, and continues after clients were disconnected, unless it is one of them.
-    pub fn is_reached(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> bool {
+    pub(super) fn is_reached(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> bool {
         self.count(turn, conn);
         let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
         limit_bytes > 0 && turn.server.client_memory.is_over(limit_bytes)
@@ -63,7 +63,7 @@ impl ClientEviction {
 
     /// Disconnects clients while a limit is exceeded.
     #[inline]
-    pub fn enforce(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn enforce(&mut self, turn: &mut Turn<'_>) {
         let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
         if limit_bytes > 0 || self.bytes > 0 {
             self.enforce_client_limit(turn, limit_bytes);

@@ -30,7 +30,7 @@ const PROBES_PER_SECOND: u8 = 5;
 const PROBE_BYTES_MAX: usize = 512;
 
 /// The user for whom the thread works, and what it had done before.
-pub struct Meter {
+pub(super) struct Meter {
     stats: Arc<ThreadStats>,
     /// The thread's counters do not include the time after this.
     counted_until: Instant,
@@ -51,7 +51,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    pub fn new(stats: Arc<ThreadStats>) -> Meter {
+    pub(super) fn new(stats: Arc<ThreadStats>) -> Meter {
         Meter {
             stats,
             counted_until: clock::monotonic(),
@@ -67,20 +67,20 @@ impl Meter {
     }
 
     /// Must be called when a batch begins.
-    pub fn start_batch(&mut self, now: Instant, threads: usize) {
+    pub(super) fn start_batch(&mut self, now: Instant, threads: usize) {
         self.has_other_threads = threads > 1;
         self.counted_until = now;
     }
 
     /// Adds the time of a batch to the thread's counters.
-    pub fn end_batch(&mut self, now: Instant) {
+    pub(super) fn end_batch(&mut self, now: Instant) {
         self.stats.cycles.end(&self.stats, now.duration_since(self.counted_until));
         self.counted_until = now;
     }
 
     /// Must be called before the thread works for a client: what it does from now on counts for the client's user.
     #[inline]
-    pub fn work_for(&mut self, session: &Session) {
+    pub(super) fn work_for(&mut self, session: &Session) {
         let usage = session.metered_usage().map(Arc::as_ptr);
         if usage != self.usage.as_ref().map(Arc::as_ptr) {
             self.change_user(session);
@@ -101,7 +101,7 @@ impl Meter {
 
     /// Adds what the thread has done for the present user to the user's counters and budgets. The rates are checked
     /// before the next command.
-    pub fn report_usage(&mut self) {
+    pub(super) fn report_usage(&mut self) {
         let uncounted = clock::monotonic().saturating_duration_since(self.counted_until);
         let total = Work {
             commands: self.commands(),
@@ -121,7 +121,7 @@ impl Meter {
     }
 
     /// Whether a client with limits is delayed. If its user has used up a rate, the delay begins now.
-    pub fn is_delayed(&mut self, conn: &mut Conn) -> bool {
+    pub(super) fn is_delayed(&mut self, conn: &mut Conn) -> bool {
         match conn.waiting() {
             Some(waiting) => matches!(waiting.wait, Wait::Delayed),
             None => self.is_check_due() && self.delay_if_over_rate(conn),
@@ -129,12 +129,12 @@ impl Meter {
     }
 
     /// Whether a client with limits may be served now. Its new input is read in any case, because it can be a probe.
-    pub fn may_serve(&mut self, conn: &mut Conn) -> bool {
+    pub(super) fn may_serve(&mut self, conn: &mut Conn) -> bool {
         !conn.is_waiting() && conn.input().is_empty() && conn.is_sent() || !self.is_delayed(conn)
     }
 
     /// Whether a client with limits may run the command at the beginning of `input` now. If not, it is delayed.
-    pub fn may_run(&mut self, conn: &mut Conn, input: &[u8]) -> bool {
+    pub(super) fn may_run(&mut self, conn: &mut Conn, input: &[u8]) -> bool {
         if input.is_empty() || !self.is_check_due() {
             return true;
         }
@@ -170,7 +170,7 @@ impl Meter {
     }
 
     /// Delays a client if its user has used up a rate. Returns whether it has.
-    pub fn delay_if_over_rate(&mut self, conn: &mut Conn) -> bool {
+    pub(super) fn delay_if_over_rate(&mut self, conn: &mut Conn) -> bool {
         self.report_usage();
         let Some(usage) = conn.session().metered_usage() else { return false };
         let now_ms = clock::steady_ms();

@@ -42,7 +42,7 @@ const COLLECTED_BYTES: usize = 1024;
 
 /// What the thread is doing. It decides whether output can be left for later.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Phase {
+pub(super) enum Phase {
     /// The thread runs commands, and will send deferred output at the end of the batch.
     Serving,
     /// Like `Serving`, and several clients have sent commands, so small replies are deferred. A client on the same machine
@@ -80,7 +80,7 @@ enum Until {
     EndOfDelay,
 }
 
-pub struct Outbox {
+pub(super) struct Outbox {
     /// The new replies to the present client. Empty between clients.
     pub replies: Replies,
     /// The room that a long reply has left in that buffer. No key is evicted for it.
@@ -106,7 +106,7 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub fn new(stats: Arc<ThreadStats>) -> Outbox {
+    pub(super) fn new(stats: Arc<ThreadStats>) -> Outbox {
         Outbox {
             replies: Replies { bytes: Vec::new(), show_keys: false },
             spare: QUEUED.charge(0),
@@ -126,12 +126,12 @@ impl Outbox {
 
     /// Returns the size of the new replies if they must be sent before the next command.
     #[inline]
-    pub fn overflow(&self) -> Option<usize> {
+    pub(super) fn overflow(&self) -> Option<usize> {
         Some(self.replies.bytes.len() + self.string_bytes).filter(|&bytes| bytes >= FLUSH_BYTES)
     }
 
     /// Inserts large strings into the replies, without a copy. Each belongs before the byte with its index.
-    pub fn insert_strings(&mut self, conn: &mut Conn, strings: Vec<(usize, SharedString)>) {
+    pub(super) fn insert_strings(&mut self, conn: &mut Conn, strings: Vec<(usize, SharedString)>) {
         let mut moved = 0;
         for (at, string) in strings {
             self.string_bytes += at - moved + string.range.len();
@@ -143,7 +143,7 @@ impl Outbox {
     }
 
     /// Appends output that is not a reply. It is sent with the deferred output, or when `ticket` is committed.
-    pub fn push(
+    pub(super) fn push(
         &mut self,
         turn: &Turn<'_>,
         conn: &mut Conn,
@@ -168,7 +168,7 @@ impl Outbox {
 
     /// Sends the replies to the commands that a client has just run, as far as they may leave now.
     #[inline]
-    pub fn send_replies(
+    pub(super) fn send_replies(
         &mut self,
         turn: &Turn<'_>,
         meter: &mut Meter,
@@ -209,7 +209,12 @@ impl Outbox {
     }
 
     /// Sends as much of a connection's output as may leave now, keeps the rest, and checks its limits.
-    pub fn flush(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn flush(
+        &mut self,
+        turn: &Turn<'_>,
+        meter: &mut Meter,
+        conn: &mut Conn,
+    ) -> Result<(), Closed> {
         let bytes = conn.output().len() + self.replies.bytes.len();
         if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&turn.batch, conn, bytes) {
             self.replies.bytes = Vec::with_capacity(REPLIES_BYTES);
@@ -350,7 +355,7 @@ impl Outbox {
     }
 
     /// Discards the new replies to a client whose connection is being closed.
-    pub fn discard_replies(&mut self) {
+    pub(super) fn discard_replies(&mut self) {
         self.replies.bytes.clear();
         self.replies.show_keys = false;
         self.string_bytes = 0;
@@ -358,7 +363,7 @@ impl Outbox {
 
     /// Forgets a connection that is being closed. Sends the output that has not been offered to its socket yet: a peer
     /// that has closed only its sending half, like `printf … | nc`, still reads.
-    pub fn close(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) {
+    pub(super) fn close(&mut self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) {
         self.hold_uncommitted(conn);
         self.discard_replies();
         let is_unwritten = self.unwritten.remove(&conn.token());
@@ -379,7 +384,7 @@ impl Outbox {
     }
 
     /// Ends the commands of a batch: passes the log to the AOF and the replicas, so that the replies can follow.
-    pub fn end_batch(&mut self, turn: &Turn<'_>, has_log_grown: bool) {
+    pub(super) fn end_batch(&mut self, turn: &Turn<'_>, has_log_grown: bool) {
         self.phase = Phase::Flushing;
         let (disk, settings) = (&turn.server.disk, &turn.batch.settings);
         let has_log_grown =
@@ -393,51 +398,51 @@ impl Outbox {
     }
 
     /// Returns the connections that wait for the end of the batch. The caller must flush them.
-    pub fn take_deferred(&mut self) -> Vec<usize> {
+    pub(super) fn take_deferred(&mut self) -> Vec<usize> {
         mem::take(&mut self.deferred)
     }
 
     /// Returns whether output was held for invalidation messages since the last call.
     #[inline]
-    pub fn take_awaits_mail(&mut self) -> bool {
+    pub(super) fn take_awaits_mail(&mut self) -> bool {
         mem::take(&mut self.awaits_mail)
     }
 
     /// Returns the connections that wait for the AOF. The caller must flush them, and then call [`Outbox::await_disk`].
-    pub fn take_held(&mut self) -> Vec<usize> {
+    pub(super) fn take_held(&mut self) -> Vec<usize> {
         (self.held_from, self.held_until) = (u64::MAX, 0);
         mem::take(&mut self.held)
     }
 
     #[inline]
-    pub fn has_held(&self) -> bool {
+    pub(super) fn has_held(&self) -> bool {
         !self.held.is_empty()
     }
 
     /// If several connections wait for the AOF, returns the offset that releases the first one.
     #[inline]
-    pub fn first_of_several_held(&self) -> Option<u64> {
+    pub(super) fn first_of_several_held(&self) -> Option<u64> {
         (self.held.len() > 1).then_some(self.held_from)
     }
 
     /// Asks for a message when more held output can be sent. Returns false if that is the case already.
-    pub fn await_disk(&self, gate: &ReplyGate) -> bool {
+    pub(super) fn await_disk(&self, gate: &ReplyGate) -> bool {
         gate.wait_for(self.held_until)
     }
 
     /// Returns the connections in the middle of a long reply.
     #[inline]
-    pub fn unwritten(&self) -> &BTreeSet<usize> {
+    pub(super) fn unwritten(&self) -> &BTreeSet<usize> {
         &self.unwritten
     }
 
     /// Allows the next part of a long reply. The caller must flush the connection.
-    pub fn allow_next_part(&mut self, token: usize) {
+    pub(super) fn allow_next_part(&mut self, token: usize) {
         self.unwritten.remove(&token);
     }
 
     /// Forgets all connections that wait, because another outbox is responsible for them.
-    pub fn forget_all(&mut self, commits: &Commits) {
+    pub(super) fn forget_all(&mut self, commits: &Commits) {
         self.commits.forget_all(commits);
         self.deferred.clear();
         self.take_held();

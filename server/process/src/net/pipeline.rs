@@ -12,7 +12,7 @@ const MAX_TIME: Duration = Duration::from_micros(500);
 const CHECK_BYTES: usize = 16 * 1024;
 
 /// How much of a pipeline runs in one batch.
-pub struct PipelineLimit {
+pub(super) struct PipelineLimit {
     reply_bytes: usize,
     deadline: Option<Instant>,
     /// The offset in the input at which the limit is checked next.
@@ -21,14 +21,14 @@ pub struct PipelineLimit {
 
 impl PipelineLimit {
     #[inline]
-    pub fn new(conn: &Conn, input_bytes: usize) -> PipelineLimit {
+    pub(super) fn new(conn: &Conn, input_bytes: usize) -> PipelineLimit {
         // There is no time limit for the master, because clients may know of its writes already.
         let is_timed = input_bytes > CHECK_BYTES && !conn.is_master();
         let deadline = is_timed.then(|| clock::monotonic() + MAX_TIME);
         PipelineLimit { reply_bytes: 0, deadline, check_at: CHECK_BYTES }
     }
 
-    pub fn count_replies(&mut self, bytes: usize) {
+    pub(super) fn count_replies(&mut self, bytes: usize) {
         self.reply_bytes += bytes;
         if self.reply_bytes >= MAX_REPLY_BYTES {
             self.check_at = 0;
@@ -37,7 +37,7 @@ impl PipelineLimit {
 
     /// Whether the command at this offset of the input must wait for the next batch.
     #[inline]
-    pub fn is_reached(&mut self, at: usize) -> bool {
+    pub(super) fn is_reached(&mut self, at: usize) -> bool {
         if at < self.check_at {
             return false;
         }

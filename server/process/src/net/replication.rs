@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Handles such a reply, which begins at `start`. An error in it means that this node lacks a write of its master.
 #[cold]
-pub fn check_unwanted_reply(
+pub(super) fn check_unwanted_reply(
     server: &Server,
     conn: &mut Conn,
     argv: Argv<'_>,

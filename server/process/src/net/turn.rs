@@ -10,7 +10,7 @@ use threads::Locked;
 /// A batch that has run for longer than this will probably not end soon.
 const SLOW_BATCH_MS: i64 = 20;
 
-pub struct Turn<'s> {
+pub(super) struct Turn<'s> {
     pub server: &'s Arc<Server>,
     /// The number of the thread.
     pub index: usize,
@@ -20,12 +20,12 @@ pub struct Turn<'s> {
 }
 
 impl<'s> Turn<'s> {
-    pub fn begin(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
+    pub(super) fn begin(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
         Turn::begin_in(server, index, server.gate.enter(index))
     }
 
     /// Like [`Turn::begin`], but returns `None` if a slow script of another thread keeps the gate.
-    pub fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<Turn<'s>> {
+    pub(super) fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<Turn<'s>> {
         loop {
             match server.gate.try_enter(index) {
                 Some(cell) => return Some(Turn::begin_in(server, index, cell)),
@@ -42,17 +42,20 @@ impl<'s> Turn<'s> {
     }
 
     /// Begins a batch beside a slow script, without the gate.
-    pub fn beside_script(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
+    pub(super) fn beside_script(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
         Turn { server, index, cell: None, batch: Batch::begin_busy(server) }
     }
 
     #[inline]
-    pub fn state(&mut self) -> &mut IoState {
+    pub(super) fn state(&mut self) -> &mut IoState {
         self.cell.as_mut().expect("the thread's own loop has the lock")
     }
 
     /// Runs `f` with exclusive access, then begins a new batch. Returns `None` if a slow script prevents it.
-    pub fn with_exclusive<R>(&mut self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
+    pub(super) fn with_exclusive<R>(
+        &mut self,
+        f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
+    ) -> Option<R> {
         drop(self.cell.take()?);
         let result = self.run_exclusively(f);
         *self = Turn::begin(self.server, self.index);
@@ -61,7 +64,7 @@ impl<'s> Turn<'s> {
 
     /// Like [`Turn::with_exclusive`], while the thread serves a connection. If a slow script of another thread has taken the
     /// gate meanwhile, the new batch is one beside it, because that thread cannot reach this connection.
-    pub fn with_exclusive_for_client<R>(
+    pub(super) fn with_exclusive_for_client<R>(
         &mut self,
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
     ) -> Option<R> {
@@ -79,7 +82,7 @@ impl<'s> Turn<'s> {
 
     /// Runs `f` with exclusive access, unless all clients would have to wait for a slow command of another thread. Then
     /// begins a new batch. Returns whether `f` has run.
-    pub fn try_with_exclusive(&mut self, f: impl FnOnce(&mut Exclusive<'s>)) -> bool {
+    pub(super) fn try_with_exclusive(&mut self, f: impl FnOnce(&mut Exclusive<'s>)) -> bool {
         let server = self.server;
         self.cell = None;
         let is_any_slow = server.stalls.has_long_batch(SLOW_BATCH_MS, Some(self.index));
@@ -91,19 +94,19 @@ impl<'s> Turn<'s> {
 
     /// Whether the limits of a client's user apply. Beside a slow script, they do not, so that SCRIPT KILL gets through.
     #[inline]
-    pub fn limits_user_of(&self, conn: &Conn) -> bool {
+    pub(super) fn limits_user_of(&self, conn: &Conn) -> bool {
         conn.session().is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
     }
 
     /// Whether a client's output waits for the invalidation messages of its writes. During a slow script, they may not be
     /// sent for long, and SCRIPT KILL must get through.
     #[inline]
-    pub fn holds_for_receipt(&self, conn: &Conn) -> bool {
+    pub(super) fn holds_for_receipt(&self, conn: &Conn) -> bool {
         conn.session().awaits_receipt() && !self.server.data.busy().is_any()
     }
 
     /// Sends the write log to all replicas.
-    pub fn feed_replicas(&self, stats: &ThreadStats) {
+    pub(super) fn feed_replicas(&self, stats: &ThreadStats) {
         let server = self.server;
         if server.replication.has_replicas() {
             server.replication.feed(server.data.log(), &self.batch.settings, self.batch.now_ms, stats);

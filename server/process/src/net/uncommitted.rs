@@ -6,7 +6,7 @@ use std::mem;
 use store::{Commits, Fate};
 
 #[derive(Default)]
-pub struct CommitWaits {
+pub(super) struct CommitWaits {
     tokens: BTreeSet<usize>,
     /// The version of the commits before they were last looked at.
     version: u64,
@@ -22,7 +22,7 @@ pub struct CommitWaits {
 
 impl CommitWaits {
     /// Holds the output of a connection that follows its first `free_bytes`.
-    pub fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: Ticket) {
+    pub(super) fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: Ticket) {
         conn.hold_for_commit(free_bytes, ticket);
         self.tokens.insert(conn.token());
         (self.needs_acks, self.is_in_use) = (true, true);
@@ -30,20 +30,20 @@ impl CommitWaits {
 
     /// Holds the new replies to a client, of which `moved_bytes` are in its output already.
     #[inline(never)]
-    pub fn hold_replies(&mut self, conn: &mut Conn, moved_bytes: usize) {
+    pub(super) fn hold_replies(&mut self, conn: &mut Conn, moved_bytes: usize) {
         let ticket = conn.take_ticket();
         self.hold(conn, conn.output().len().saturating_sub(moved_bytes), ticket);
     }
 
     /// Keeps the receipts of a message until its ticket has released it.
-    pub fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts) {
+    pub(super) fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts) {
         self.receipts.push_back((ticket, receipts));
         (self.needs_acks, self.is_in_use) = (true, true);
     }
 
     /// Releases the output whose writes are committed. `replies` are the end of that output.
     #[inline(never)]
-    pub fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
+    pub(super) fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
         while let Some(ticket) = conn.uncommitted().first() {
             match commits.fate(ticket) {
                 Fate::Committed => conn.note_commit(),
@@ -61,18 +61,18 @@ impl CommitWaits {
     }
 
     #[inline]
-    pub fn take_needs_acks(&mut self) -> bool {
+    pub(super) fn take_needs_acks(&mut self) -> bool {
         mem::take(&mut self.needs_acks)
     }
 
     #[inline]
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         !self.is_in_use
     }
 
     /// Returns the connections whose wait may be over, and the receipts of their messages. The caller must flush the
     /// connections, drop the receipts afterwards, and call [`CommitWaits::count`].
-    pub fn take_due(&mut self, commits: &Commits) -> (BTreeSet<usize>, Vec<Receipts>) {
+    pub(super) fn take_due(&mut self, commits: &Commits) -> (BTreeSet<usize>, Vec<Receipts>) {
         let version = commits.version();
         if mem::replace(&mut self.version, version) == version {
             return Default::default();
@@ -83,7 +83,7 @@ impl CommitWaits {
     }
 
     /// Updates the number of waiting clients.
-    pub fn count(&mut self, commits: &Commits) {
+    pub(super) fn count(&mut self, commits: &Commits) {
         self.is_in_use = !self.tokens.is_empty() || !self.receipts.is_empty();
         let before = mem::replace(&mut self.counted, self.tokens.len());
         if before != self.counted {
@@ -92,7 +92,7 @@ impl CommitWaits {
     }
 
     /// Forgets all connections, because another thread or worker is responsible for them.
-    pub fn forget_all(&mut self, commits: &Commits) {
+    pub(super) fn forget_all(&mut self, commits: &Commits) {
         self.tokens.clear();
         self.receipts.clear();
         self.count(commits);
@@ -101,7 +101,7 @@ impl CommitWaits {
 
 /// Replaces the output that waits by one error, and ends the connection.
 #[cold]
-pub fn give_up(commits: &Commits, conn: &mut Conn) {
+pub(super) fn give_up(commits: &Commits, conn: &mut Conn) {
     conn.give_up_commits();
     commits.count_error();
 }

@@ -24,7 +24,7 @@ const TICK_MS: u64 = 100;
 
 /// The waiting clients of one thread, by the event that ends their wait.
 #[derive(Default)]
-pub struct Waits {
+pub(super) struct Waits {
     /// Tokens of connections that wait for the end of a pause, in the order of arrival. They are not checked until then.
     paused: VecDeque<usize>,
     /// Tokens of the other connections whose wait is [polled](Wait::is_polled), in the order of arrival.
@@ -36,7 +36,7 @@ pub struct Waits {
 
 impl Waits {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.paused.is_empty()
             && self.polled.is_empty()
             && self.deadlines.is_empty()
@@ -45,7 +45,7 @@ impl Waits {
 
     /// Adds a client that has begun to wait. Does nothing for other clients.
     #[inline]
-    pub fn watch(&mut self, stats: &Stats, conn: &mut Conn) {
+    pub(super) fn watch(&mut self, stats: &Stats, conn: &mut Conn) {
         if conn.note_watched(true)
             && let Some(&Waiting { wait, deadline_ms, .. }) = conn.waiting()
         {
@@ -72,13 +72,13 @@ impl Waits {
     }
 
     /// Ends the wait of a client, if it waits.
-    pub fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<Waiting> {
+    pub(super) fn end(&mut self, stats: &Stats, conn: &mut Conn) -> Option<Waiting> {
         self.unwatch(stats, conn);
         conn.end_wait()
     }
 
     /// Removes a client from the lists of this thread. It still waits, until a thread watches it again.
-    pub fn unwatch(&mut self, stats: &Stats, conn: &mut Conn) {
+    pub(super) fn unwatch(&mut self, stats: &Stats, conn: &mut Conn) {
         let was_watched = conn.note_watched(false);
         let Some(waiting) = conn.waiting() else { return };
         if let Some(deadline_ms) = waiting.deadline_ms {
@@ -96,7 +96,7 @@ impl Waits {
     }
 
     /// Returns the milliseconds until a waiting client must be checked.
-    pub fn next_check_ms(&self) -> Option<u64> {
+    pub(super) fn next_check_ms(&self) -> Option<u64> {
         let tick_ms = (!self.paused.is_empty() || !self.polled.is_empty()).then_some(TICK_MS);
         let deadline_ms = self.deadlines.first().map(|(deadline_ms, _)| {
             u64::try_from(deadline_ms.saturating_sub(clock::steady_ms())).unwrap_or(0)
@@ -105,7 +105,7 @@ impl Waits {
     }
 
     /// Returns the tokens of the polled clients whose wait may be over.
-    pub fn to_poll(&self, data: &Dataset) -> Vec<usize> {
+    pub(super) fn to_poll(&self, data: &Dataset) -> Vec<usize> {
         let mut tokens: Vec<usize> = self.polled.iter().copied().collect();
         if !self.paused.is_empty() && !data.are_writes_paused() {
             tokens.extend(&self.paused);
@@ -114,14 +114,14 @@ impl Waits {
     }
 
     /// Removes the first timeout if it has been reached, and returns the ID of its client.
-    pub fn pop_timeout(&mut self, now_ms: i64) -> Option<u64> {
+    pub(super) fn pop_timeout(&mut self, now_ms: i64) -> Option<u64> {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= now_ms)?;
         self.deadlines.pop_first().map(|(_, client)| client)
     }
 }
 
 /// Whether its timeout ends the wait of a client. If it was blocked on keys, it cannot be served any more afterwards.
-pub fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
+pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
     match conn.wait() {
         Some(Wait::Keys) => {
             let Some(waiter) = conn.session().blocked().cloned() else { return false };
@@ -138,7 +138,7 @@ pub fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
 }
 
 /// Appends the reply for a wait that the client's own thread has ended.
-pub fn write_reply(
+pub(super) fn write_reply(
     replication: &Replication,
     batch: &Batch,
     waiting: &Waiting,
@@ -178,7 +178,7 @@ pub fn write_reply(
 }
 
 /// Checks the waits of many clients.
-pub struct WaitCheck<'s> {
+pub(super) struct WaitCheck<'s> {
     server: &'s Server,
     now_ms: i64,
     /// The last number of replicas and offset that were not reached. Waits for at least as much need no check.
@@ -186,12 +186,12 @@ pub struct WaitCheck<'s> {
 }
 
 impl<'s> WaitCheck<'s> {
-    pub fn new(server: &'s Server, now_ms: i64) -> WaitCheck<'s> {
+    pub(super) fn new(server: &'s Server, now_ms: i64) -> WaitCheck<'s> {
         WaitCheck { server, now_ms, unmet: None }
     }
 
     /// Whether a polled wait is over.
-    pub fn is_over(&mut self, wait: &Wait) -> bool {
+    pub(super) fn is_over(&mut self, wait: &Wait) -> bool {
         let server = self.server;
         match wait {
             Wait::Replicas { replicas, offset, deadline_ms, disks, .. } => {

@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The maximum length of an argument in the master's stream.
 const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 
-pub struct Worker {
+pub(super) struct Worker {
     pub executor: Executor,
     pub input: Input,
     pub outbox: Outbox,
@@ -51,7 +51,7 @@ impl<'a> Incoming<'a> {
 }
 
 impl Worker {
-    pub fn new(server: Arc<Server>) -> Worker {
+    pub(super) fn new(server: Arc<Server>) -> Worker {
         let executor = Executor::new(server, os::random::seed());
         Worker {
             input: Input::default(),
@@ -64,7 +64,7 @@ impl Worker {
     }
 
     /// Frees the room that a peak has needed. A thread without clients keeps no buffers.
-    pub fn shrink(&mut self, has_clients: bool) {
+    pub(super) fn shrink(&mut self, has_clients: bool) {
         self.executor.shrink();
         self.outbox.replies.bytes.shrink_to(if has_clients { REPLIES_BYTES } else { 0 });
         self.outbox.spare.set(0);
@@ -75,18 +75,18 @@ impl Worker {
 
     /// Sends as much of a connection's output as may leave now.
     #[inline]
-    pub fn flush(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn flush(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         self.outbox.flush(turn, &mut self.meter, conn)
     }
 
     /// Sends the new replies, as far as they may leave now.
     #[inline]
-    pub fn send_replies(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn send_replies(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         self.outbox.send_replies(turn, &mut self.meter, conn)
     }
 
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
-    pub fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
             return if is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
         }
@@ -122,7 +122,7 @@ impl Worker {
     }
 
     /// Runs the commands that the connection has kept, and sends the replies.
-    pub fn run_kept_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
+    pub(super) fn run_kept_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         conn.consume(|conn, input| self.run_input(turn, conn, input))?;
         self.end_input(turn, conn)
     }

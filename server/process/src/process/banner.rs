@@ -5,7 +5,7 @@ use os::log;
 use std::io::IsTerminal;
 
 /// Shows the mode and the port: with a picture on a terminal, on one line in a log file.
-pub fn show(settings: &Settings, mode: &str) {
+pub(super) fn show(settings: &Settings, mode: &str) {
     let port = settings.port;
     let is_terminal = settings.logfile.is_empty() && std::io::stdout().is_terminal();
     if !(is_terminal || settings.always_show_logo) || settings.log_format != LogFormat::Legacy {

@@ -10,12 +10,12 @@ use std::process::{Command, Stdio};
 const MARK: &str = "BALAS_DAEMON";
 
 /// Whether this is the new process.
-pub fn is_daemon() -> bool {
+pub(super) fn is_daemon() -> bool {
     std::env::var_os(MARK).is_some()
 }
 
 /// Starts the new process. `stdin` is the text that was read from standard input, which it reads again.
-pub fn start(stdin: Option<&str>) -> io::Result<()> {
+pub(super) fn start(stdin: Option<&str>) -> io::Result<()> {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
     let mut command = Command::new(std::env::current_exe()?);
@@ -30,7 +30,7 @@ pub fn start(stdin: Option<&str>) -> io::Result<()> {
 }
 
 /// Leaves the terminal's session, if this is the new process.
-pub fn detach() {
+pub(super) fn detach() {
     if is_daemon() {
         // This fails only for the leader of a process group, which has its own session already.
         let _ = nix::unistd::setsid();

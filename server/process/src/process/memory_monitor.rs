@@ -24,7 +24,7 @@ const IDLE_READING_INTERVAL: Duration = Duration::from_secs(1);
 const MEASURING_REST_FACTOR: u32 = 10;
 
 /// Runs until the process ends.
-pub fn run(server: &Server) {
+pub(super) fn run(server: &Server) {
     let mut monitor = MemoryMonitor::new(server);
     let mut policy = Policy::new(&monitor.sample(&server.settings()));
     let (mut check_at, mut work_at) = (clock::monotonic(), clock::monotonic());

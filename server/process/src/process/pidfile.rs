@@ -5,7 +5,7 @@ use os::log;
 use std::path::PathBuf;
 
 /// Returns the path; `None` if there must be no file.
-pub fn path(settings: &Settings) -> Option<PathBuf> {
+pub(super) fn path(settings: &Settings) -> Option<PathBuf> {
     match settings.pidfile.as_str() {
         "" if settings.daemonize => Some(PathBuf::from(format!("/var/run/{}.pid", settings.identity.name()))),
         "" => None,
@@ -14,7 +14,7 @@ pub fn path(settings: &Settings) -> Option<PathBuf> {
 }
 
 /// Writes the file. An error is logged, but does not prevent the start.
-pub fn write(settings: &Settings) {
+pub(super) fn write(settings: &Settings) {
     let Some(path) = path(settings) else { return };
     if let Err(error) = std::fs::write(path, format!("{}\n", std::process::id())) {
         log::warning(&format!("Failed to write PID file: {}", config::strerror(&error)));

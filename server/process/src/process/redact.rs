@@ -9,7 +9,7 @@ const REDACTED: &str = "(redacted)";
 
 /// Whether the values of a directive are passwords. This is assumed for unknown names that look like it, because a
 /// typing error must not reveal a password.
-pub fn is_secret(name: &str) -> bool {
+pub(super) fn is_secret(name: &str) -> bool {
     const PARTS: [&str; 3] = ["pas", "auth", "secret"];
     match row_of(name) {
         Some(row) => PARAMS[row].flags.sensitive,
@@ -18,7 +18,7 @@ pub fn is_secret(name: &str) -> bool {
 }
 
 /// Returns a line of the configuration as errors show it: without passwords.
-pub fn line(line: &[u8]) -> String {
+pub(super) fn line(line: &[u8]) -> String {
     let line = text_of(line).replace(|c| is_false_space(c) || c == '\x0b', " ");
     let line = &*bytes_of(&line);
     let shown = String::from_utf8_lossy(line).into_owned();

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 
 /// Handles signals on a thread of its own until the process ends.
-pub fn handle(server: Arc<Server>) -> io::Result<()> {
+pub(super) fn handle(server: Arc<Server>) -> io::Result<()> {
     // A signal is ignored if its handler does nothing. Without SIGXFSZ, a write beyond `ulimit -f` fails like any other.
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGALRM, SIGABRT, SIGXFSZ])?;
     std::thread::Builder::new().name("signals".into()).spawn(move || {

@@ -41,7 +41,7 @@ pub(super) enum Stage {
 
 impl Stage {
     /// Returns the name in the reply to SENTINEL MASTER.
-    pub fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Stage::WaitStart => "wait_start",
             Stage::SelectReplica => "select_slave",
@@ -76,12 +76,12 @@ pub(super) struct Failover {
 }
 
 impl Failover {
-    pub fn new(now_ms: i64, epoch: Epoch, kind: FailoverKind) -> Failover {
+    pub(super) fn new(now_ms: i64, epoch: Epoch, kind: FailoverKind) -> Failover {
         Failover { stage: Stage::WaitStart, stage_since_ms: now_ms, started_ms: now_ms, epoch, kind }
     }
 
     /// Returns the replica that was selected to become the master.
-    pub fn promoted(&self) -> Option<&Address> {
+    pub(super) fn promoted(&self) -> Option<&Address> {
         match &self.stage {
             Stage::WaitStart | Stage::SelectReplica => None,
             Stage::SendReplicaofNoOne(address)
@@ -91,7 +91,7 @@ impl Failover {
     }
 
     /// Returns the new master if it has accepted its role.
-    pub fn new_master(&self) -> Option<&Address> {
+    pub(super) fn new_master(&self) -> Option<&Address> {
         match &self.stage {
             Stage::ReconfigureReplicas(address) => Some(address),
             _ => None,

@@ -21,11 +21,11 @@ pub(super) struct Down {
 }
 
 impl Down {
-    pub fn mark(&mut self, now_ms: i64) {
+    pub(super) fn mark(&mut self, now_ms: i64) {
         *self = Down { is_down: true, last_ms: Some(now_ms) };
     }
 
-    pub fn was_up_for(&self, now_ms: i64, duration_ms: i64) -> bool {
+    pub(super) fn was_up_for(&self, now_ms: i64, duration_ms: i64) -> bool {
         self.last_ms.is_none_or(|at_ms| now_ms - at_ms > duration_ms)
     }
 }
@@ -58,7 +58,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub fn new(now_ms: i64, role: Role) -> Server {
+    pub(super) fn new(now_ms: i64, role: Role) -> Server {
         Server {
             link: Link::new(now_ms, true),
             run_id: None,
@@ -78,27 +78,27 @@ impl Server {
     }
 
     /// Returns whether `info` is that of the process that runs now.
-    pub fn is_current(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         self.has_info_of_link && self.link.is_connected()
     }
 
     /// Returns whether the server has the role of a master, and the Sentinels have not confirmed it or name another.
-    pub fn is_unconfirmed(&self) -> bool {
+    pub(super) fn is_unconfirmed(&self) -> bool {
         self.info.watch_state.is_some_and(|state| state.role != RoleState::Settled)
     }
 
     /// Returns whether the server is a master that asks for a successor.
-    pub fn is_leaving(&self) -> bool {
+    pub(super) fn is_leaving(&self) -> bool {
         self.role == Some(Role::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
     }
 
     /// Returns whether this is the other server, under another address.
-    pub fn is_same_process(&self, other: &Server) -> bool {
+    pub(super) fn is_same_process(&self, other: &Server) -> bool {
         self.run_id.is_some() && self.run_id == other.run_id
     }
 
     /// Stores a reply to INFO. Returns whether the server has restarted.
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         cx: &mut Cx<'_>,
         profile: &Profile,
@@ -163,7 +163,7 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub fn new(now_ms: i64) -> Replica {
+    pub(super) fn new(now_ms: i64) -> Replica {
         Replica {
             server: Server::new(now_ms, Role::Replica),
             priority: 100,
@@ -180,12 +180,12 @@ impl Replica {
     }
 
     /// Returns whether the master can hand over its role to this replica. One that is about to shut down has just handed it over.
-    pub fn can_take_over(&self) -> bool {
+    pub(super) fn can_take_over(&self) -> bool {
         self.master_link_up && !self.server.info.watch_state.is_some_and(|state| state.is_leaving)
     }
 
     /// Returns whether the server reports that it is a replica of this master.
-    pub fn follows(&self, cx: &Cx<'_>, master: &Address) -> bool {
+    pub(super) fn follows(&self, cx: &Cx<'_>, master: &Address) -> bool {
         let is_master = |reported: &Address| cx.hosts.are_same(reported, master);
         self.server.role == Some(Role::Replica) && self.reported_master.as_ref().is_some_and(is_master)
     }
@@ -213,7 +213,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub fn new(now_ms: i64) -> Watcher {
+    pub(super) fn new(now_ms: i64) -> Watcher {
         Watcher {
             down: Down::default(),
             published_ms: Some(now_ms),
@@ -226,7 +226,7 @@ impl Watcher {
     }
 
     /// Forgets what it said about the previous master.
-    pub fn forget_opinion(&mut self) {
+    pub(super) fn forget_opinion(&mut self) {
         self.says_down = false;
         self.asked_ms = None;
     }
@@ -276,13 +276,13 @@ pub(super) struct Master {
 
 impl Master {
     /// Returns the address that clients should use: that of the new master as soon as it has accepted its role.
-    pub fn current_address(&self) -> &Address {
+    pub(super) fn current_address(&self) -> &Address {
         let promoted = self.failover.as_ref().and_then(Failover::new_master);
         promoted.unwrap_or(&self.profile.address)
     }
 
     /// Returns the server at [`current_address`](Self::current_address).
-    pub fn current_server(&self) -> &Server {
+    pub(super) fn current_server(&self) -> &Server {
         let promoted = self.failover.as_ref().and_then(Failover::new_master);
         promoted
             .and_then(|address| self.replicas.get(address))
@@ -290,7 +290,7 @@ impl Master {
     }
 
     /// Returns whether the master is up and reports that it is a master. Only then are its replicas corrected.
-    pub fn looks_sane(&self, cx: &Cx<'_>) -> bool {
+    pub(super) fn looks_sane(&self, cx: &Cx<'_>) -> bool {
         self.server.role == Some(Role::Master)
             && !self.server.down.is_down
             && !self.objectively_down.is_down
@@ -298,7 +298,7 @@ impl Master {
     }
 
     /// Makes the next tick send hello messages to all instances.
-    pub fn announce_soon(&mut self) {
+    pub(super) fn announce_soon(&mut self) {
         self.server.published_ms = None;
         self.replicas.values_mut().for_each(|replica| replica.server.published_ms = None);
         self.sentinels.values_mut().for_each(|watcher| watcher.published_ms = None);

@@ -67,7 +67,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub fn new(now_ms: i64, subscribes: bool) -> Link {
+    pub(super) fn new(now_ms: i64, subscribes: bool) -> Link {
         Link {
             commands: None,
             subscription: None,
@@ -85,13 +85,13 @@ impl Link {
     }
 
     /// Returns whether all connections to this instance are established.
-    pub fn is_connected(&self) -> bool {
+    pub(super) fn is_connected(&self) -> bool {
         let is_up = |connection: &Option<Connection>| connection.as_ref().is_some_and(|c| c.is_up);
         is_up(&self.commands) && (!self.subscribes || is_up(&self.subscription))
     }
 
     /// Returns for how long the instance has not answered.
-    pub fn silence_ms(&self, now_ms: i64) -> i64 {
+    pub(super) fn silence_ms(&self, now_ms: i64) -> i64 {
         match self.unanswered_since_ms {
             Some(since_ms) => now_ms - since_ms,
             None if !self.is_connected() => now_ms - self.available_ms,
@@ -100,7 +100,12 @@ impl Link {
     }
 
     /// Opens missing connections. `new_id` returns an unused ID.
-    pub fn reconnect(&mut self, cx: &mut Cx<'_>, address: &Address, mut new_id: impl FnMut() -> LinkId) {
+    pub(super) fn reconnect(
+        &mut self,
+        cx: &mut Cx<'_>,
+        address: &Address,
+        mut new_id: impl FnMut() -> LinkId,
+    ) {
         let complete = self.commands.is_some() && (self.subscription.is_some() || !self.subscribes);
         let is_quick =
             self.subscribes && self.refused_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < QUICK_ATTEMPTS_MS);
@@ -133,7 +138,7 @@ impl Link {
     }
 
     /// Closes connections on which nothing has arrived for a long time.
-    pub fn close_silent(&mut self, cx: &mut Cx<'_>, down_after_ms: i64) {
+    pub(super) fn close_silent(&mut self, cx: &mut Cx<'_>, down_after_ms: i64) {
         let (now_ms, timing) = (cx.steady_ms, cx.timing);
         let is_old = |c: &Option<Connection>| {
             c.as_ref().is_some_and(|c| now_ms - c.opened_ms > timing.min_link_age_ms)
@@ -149,13 +154,13 @@ impl Link {
         }
     }
 
-    pub fn close(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         close(cx, &mut self.commands);
         close(cx, &mut self.subscription);
     }
 
     /// Returns the connection with this ID and its use.
-    pub fn find(&mut self, id: LinkId) -> Option<(&mut Connection, Purpose)> {
+    pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut Connection, Purpose)> {
         let is_it = |connection: &&mut Connection| connection.id == id;
         if let Some(connection) = self.commands.as_mut().filter(is_it) {
             return Some((connection, Purpose::Commands));
@@ -164,7 +169,7 @@ impl Link {
     }
 
     /// Forgets a connection that has ended.
-    pub fn lost(&mut self, id: LinkId, end: LinkEnd, now_ms: i64) {
+    pub(super) fn lost(&mut self, id: LinkId, end: LinkEnd, now_ms: i64) {
         if self.commands.take_if(|connection| connection.id == id).is_some_and(|lost| lost.is_up) {
             self.lost_ms = Some(now_ms);
         }
@@ -177,32 +182,32 @@ impl Link {
     }
 
     /// Returns how this Sentinel sees the subscription, after the server has answered all commands on it.
-    pub fn subscription_endpoints(&self) -> Option<Endpoints> {
+    pub(super) fn subscription_endpoints(&self) -> Option<Endpoints> {
         self.subscription.as_ref().filter(|connection| connection.expected.is_empty())?.endpoints
     }
 
     /// Notes how the server sees the subscription.
-    pub fn set_peers_endpoints(&mut self, endpoints: Option<Endpoints>) {
+    pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<Endpoints>) {
         self.subscription.iter_mut().for_each(|connection| connection.peers_endpoints = endpoints);
     }
 
     /// Returns when the process has ended, if there is evidence for that, and no other one has accepted a connection.
-    pub fn ended_ms(&self) -> Option<i64> {
+    pub(super) fn ended_ms(&self) -> Option<i64> {
         self.evidence_ms.filter(|_| !self.commands.as_ref().is_some_and(|connection| connection.is_up))
     }
 
     /// Notes that a connection was refused.
-    pub fn refused(&mut self, now_ms: i64) {
+    pub(super) fn refused(&mut self, now_ms: i64) {
         self.refused_ms.get_or_insert(now_ms);
     }
 
     /// Notes that a connection was established.
-    pub fn accepted(&mut self) {
+    pub(super) fn accepted(&mut self) {
         self.refused_ms = None;
     }
 
     /// Sends a command. Returns false if there is no connection.
-    pub fn send(&mut self, cx: &mut Cx<'_>, expected: Expected, command: &[&str]) -> bool {
+    pub(super) fn send(&mut self, cx: &mut Cx<'_>, expected: Expected, command: &[&str]) -> bool {
         let Some(connection) = self.commands.as_mut().filter(|connection| connection.is_up) else {
             return false;
         };
@@ -213,29 +218,35 @@ impl Link {
     }
 
     /// Sends the first commands on a subscription. The last one is SUBSCRIBE.
-    pub fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
+    pub(super) fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
         let Some(connection) = &mut self.subscription else { return };
         connection.expected.extend(vec![Expected::Ignored; commands.len() - 1]);
         connection.expected.push_back(Expected::Subscribed);
         cx.out.extend(commands.into_iter().map(|command| Action::Send { link: connection.id, command }));
     }
 
-    pub fn close_subscription(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn close_subscription(&mut self, cx: &mut Cx<'_>) {
         close(cx, &mut self.subscription);
     }
 
     /// Returns what the oldest command without a reply expects.
-    pub fn take_expected(&mut self, id: LinkId) -> Option<Expected> {
+    pub(super) fn take_expected(&mut self, id: LinkId) -> Option<Expected> {
         self.find(id)?.0.expected.pop_front()
     }
 
-    pub fn is_congested(&self) -> bool {
+    pub(super) fn is_congested(&self) -> bool {
         self.pending() >= MAX_PENDING
     }
 
     /// Sends PING if it is time. `ping` is the name of the command on this instance. If another command is sent now, PING
     /// is sent earlier, because both together cost little more than one.
-    pub fn ping_if_due(&mut self, cx: &mut Cx<'_>, ping: &str, down_after_ms: i64, with_another: bool) {
+    pub(super) fn ping_if_due(
+        &mut self,
+        cx: &mut Cx<'_>,
+        ping: &str,
+        down_after_ms: i64,
+        with_another: bool,
+    ) {
         let period_ms = down_after_ms.min(cx.timing.ping_ms);
         let wait_ms = if with_another { period_ms / 2 } else { period_ms };
         let pinged_ms_ago = self.pinged_ms.map_or(i64::MAX, |at_ms| cx.steady_ms - at_ms);
@@ -244,7 +255,7 @@ impl Link {
         }
     }
 
-    pub fn ping(&mut self, cx: &mut Cx<'_>, ping: &str) {
+    pub(super) fn ping(&mut self, cx: &mut Cx<'_>, ping: &str) {
         if self.send(cx, Expected::Ping, &[ping]) {
             self.pinged_ms = Some(cx.steady_ms);
             self.unanswered_since_ms.get_or_insert(cx.steady_ms);
@@ -252,7 +263,7 @@ impl Link {
     }
 
     /// Processes a reply to PING. `valid` means that the instance works.
-    pub fn pong(&mut self, now_ms: i64, valid: bool) {
+    pub(super) fn pong(&mut self, now_ms: i64, valid: bool) {
         self.ponged_ms = now_ms;
         if valid {
             self.available_ms = now_ms;
@@ -261,19 +272,19 @@ impl Link {
     }
 
     /// Returns the number of commands without a reply.
-    pub fn pending(&self) -> usize {
+    pub(super) fn pending(&self) -> usize {
         self.commands.as_ref().map_or(0, |connection| connection.expected.len())
     }
 
-    pub fn unanswered_since_ms(&self) -> Option<i64> {
+    pub(super) fn unanswered_since_ms(&self) -> Option<i64> {
         self.unanswered_since_ms
     }
 
-    pub fn ponged_ms(&self) -> i64 {
+    pub(super) fn ponged_ms(&self) -> i64 {
         self.ponged_ms
     }
 
-    pub fn message_arrived(&mut self, now_ms: i64) {
+    pub(super) fn message_arrived(&mut self, now_ms: i64) {
         self.last_message_ms = now_ms;
     }
 }

@@ -333,7 +333,7 @@ impl Server {
         }
     }
 
-    pub fn request_info(&mut self, cx: &mut Cx<'_>, info: &str) {
+    pub(super) fn request_info(&mut self, cx: &mut Cx<'_>, info: &str) {
         if self.link.send(cx, Expected::Info, &[info]) {
             self.info_requested_ms = Some(cx.steady_ms);
         }

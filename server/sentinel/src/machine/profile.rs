@@ -24,7 +24,7 @@ pub(super) struct Profile {
 impl Profile {
     /// Emits an event. Its text begins with the subject in the format of Redis, and ends with `details`. An event with
     /// the level Warning also runs the notification script.
-    pub fn emit(
+    pub(super) fn emit(
         &self,
         cx: &mut Cx<'_>,
         level: LogLevel,
@@ -57,23 +57,23 @@ impl Profile {
         }
     }
 
-    pub fn warn(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
+    pub(super) fn warn(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
         self.emit(cx, LogLevel::Warning, channel, subject, "");
     }
 
-    pub fn notice(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
+    pub(super) fn notice(&self, cx: &mut Cx<'_>, channel: &'static str, subject: Subject<'_>) {
         self.emit(cx, LogLevel::Notice, channel, subject, "");
     }
 
     /// Emits the event by which clients learn of a new master.
-    pub fn announce_switch(&self, cx: &mut Cx<'_>, old: &Address, new: &Address) {
+    pub(super) fn announce_switch(&self, cx: &mut Cx<'_>, old: &Address, new: &Address) {
         let (from, to) = (cx.hosts.shown(&old.host), cx.hosts.shown(&new.host));
         let details = format!("{} {from} {} {to} {}", self.name, old.port, new.port);
         self.emit(cx, LogLevel::Warning, "+switch-master", Subject::Unnamed, &details);
     }
 
     /// Runs the script that tells clients about a new master. `role` is `leader` or `observer`.
-    pub fn run_reconfig_script(&self, cx: &mut Cx<'_>, role: &str, from: &Address, to: &Address) {
+    pub(super) fn run_reconfig_script(&self, cx: &mut Cx<'_>, role: &str, from: &Address, to: &Address) {
         let Some(path) = self.options.client_reconfig_script.clone() else { return };
         let ports = (from.port.to_string(), to.port.to_string());
         let (old, new) = (cx.hosts.shown(&from.host), cx.hosts.shown(&to.host));

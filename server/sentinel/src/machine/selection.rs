@@ -14,14 +14,14 @@ const HISTORIES_MAX: usize = 8;
 pub(super) struct Histories(VecDeque<String>);
 
 impl Histories {
-    pub fn add(&mut self, replid: &String) {
+    pub(super) fn add(&mut self, replid: &String) {
         if !self.0.contains(replid) {
             self.0.push_front(replid.clone());
             self.0.truncate(HISTORIES_MAX);
         }
     }
 
-    pub fn contains(&self, replid: Option<&String>) -> bool {
+    pub(super) fn contains(&self, replid: Option<&String>) -> bool {
         replid.is_some_and(|replid| self.0.contains(replid))
     }
 }

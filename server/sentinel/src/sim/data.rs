@@ -5,35 +5,35 @@
 pub(super) struct Data(usize);
 
 impl Data {
-    pub const EMPTY: Data = Data(0);
+    pub(super) const EMPTY: Data = Data(0);
 }
 
 /// The predecessor of each write, and the number of writes up to it.
 pub(super) struct Writes(Vec<(Data, u64)>);
 
 impl Writes {
-    pub fn new() -> Writes {
+    pub(super) fn new() -> Writes {
         Writes(vec![(Data::EMPTY, 0)])
     }
 
     /// Returns the dataset after one more write.
-    pub fn append(&mut self, data: Data) -> Data {
+    pub(super) fn append(&mut self, data: Data) -> Data {
         self.0.push((data, self.offset(data) + 1));
         Data(self.0.len() - 1)
     }
 
     /// Returns the number of writes in a dataset, which serves as the replication offset.
-    pub fn offset(&self, data: Data) -> u64 {
+    pub(super) fn offset(&self, data: Data) -> u64 {
         self.0[data.0].1
     }
 
     /// Returns the dataset before the last `count` writes.
-    pub fn before(&self, data: Data, count: u64) -> Data {
+    pub(super) fn before(&self, data: Data, count: u64) -> Data {
         (0..count).fold(data, |data, _| self.0[data.0].0)
     }
 
     /// Returns whether `data` has all writes of `part`.
-    pub fn contains(&self, data: Data, part: Data) -> bool {
+    pub(super) fn contains(&self, data: Data, part: Data) -> bool {
         self.offset(data).checked_sub(self.offset(part)).is_some_and(|more| self.before(data, more) == part)
     }
 }

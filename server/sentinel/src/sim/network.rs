@@ -17,13 +17,13 @@ pub(super) enum Proxy {
 
 impl Proxy {
     /// Returns how the client and the server see the connection with this number.
-    pub fn endpoints(self, number: u64) -> (Endpoints, Endpoints) {
+    pub(super) fn endpoints(self, number: u64) -> (Endpoints, Endpoints) {
         let seen = |bits| Endpoints::from_bits(bits).expect("numbers begin at 1");
         (seen(number), seen(if self == Proxy::Changing { !number } else { number }))
     }
 
     /// Returns how one side sees the end that the other side has caused. Proxies do not pass resets on.
-    pub fn passes_on(self, end: LinkEnd) -> LinkEnd {
+    pub(super) fn passes_on(self, end: LinkEnd) -> LinkEnd {
         if self == Proxy::None { end } else { LinkEnd::Closed }
     }
 }
@@ -43,15 +43,15 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub fn proxy_of(&self, host: Host) -> Proxy {
+    pub(super) fn proxy_of(&self, host: Host) -> Proxy {
         self.proxies.get(&host).copied().unwrap_or_default()
     }
 
-    pub fn refuses(&self, host: Host) -> bool {
+    pub(super) fn refuses(&self, host: Host) -> bool {
         self.barriers.get(&host) == Some(&Barrier::Refuses)
     }
 
-    pub fn drops(&self, host: Host) -> bool {
+    pub(super) fn drops(&self, host: Host) -> bool {
         self.barriers.get(&host) == Some(&Barrier::Drops)
     }
 }

@@ -64,7 +64,7 @@ fn start_role(master: &Option<Address>) -> StartRole {
 }
 
 impl Server {
-    pub fn new(run_id: String, master: Option<Address>, now_ms: i64) -> Server {
+    pub(super) fn new(run_id: String, master: Option<Address>, now_ms: i64) -> Server {
         let mut watch = Watch::new(None);
         watch.loaded(now_ms, start_role(&master));
         Server {
@@ -92,7 +92,7 @@ impl Server {
     }
 
     /// Starts a new process, with the role in `self.master`.
-    pub fn restart(&mut self, run_id: String, now_ms: i64, folder: Folder, writes: &Writes) {
+    pub(super) fn restart(&mut self, run_id: String, now_ms: i64, folder: Folder, writes: &Writes) {
         self.data = match folder {
             Folder::Intact => self.data,
             Folder::Behind(count) => writes.before(self.data, count),
@@ -118,7 +118,13 @@ impl Server {
     }
 
     /// SLAVEOF of a Sentinel. `replid` is a new ID.
-    pub fn replicate(&mut self, master: Option<Address>, replid: String, now_ms: i64, writes: &Writes) {
+    pub(super) fn replicate(
+        &mut self,
+        master: Option<Address>,
+        replid: String,
+        now_ms: i64,
+        writes: &Writes,
+    ) {
         self.watch.role_was_set();
         if self.master != master {
             self.has_history |= self.master.is_none();
@@ -135,7 +141,7 @@ impl Server {
         }
     }
 
-    pub fn lineage(&self, writes: &Writes) -> Lineage {
+    pub(super) fn lineage(&self, writes: &Writes) -> Lineage {
         let mut lineage = Lineage { has_keys: self.data != Data::EMPTY, ..self.lineage.clone() };
         lineage.terms.last_mut().into_iter().for_each(|term| term.end = writes.offset(self.data));
         lineage
@@ -145,15 +151,15 @@ impl Server {
         self.previous = Some((std::mem::replace(&mut self.replid, replid), self.data));
     }
 
-    pub fn is_linked(&self) -> bool {
+    pub(super) fn is_linked(&self) -> bool {
         matches!(self.link, Link::Up { .. })
     }
 
-    pub fn accepts_writes(&self, now_ms: i64) -> bool {
+    pub(super) fn accepts_writes(&self, now_ms: i64) -> bool {
         self.master.is_none() && now_ms >= self.watch.holds_until_ms()
     }
 
-    pub fn watch_state(&self, now_ms: i64, writes: &Writes) -> WatchState {
+    pub(super) fn watch_state(&self, now_ms: i64, writes: &Writes) -> WatchState {
         let mut watch_state = self.watch.state(now_ms, self.saved);
         watch_state.allows_early_failover &= self.can_log_in;
         watch_state.may_lack_data =
@@ -171,7 +177,7 @@ impl Server {
         watch_state
     }
 
-    pub fn info(&self, now_ms: i64, writes: &Writes, replicas: &[Address]) -> String {
+    pub(super) fn info(&self, now_ms: i64, writes: &Writes, replicas: &[Address]) -> String {
         let offset = writes.offset(self.data);
         let mut lines = vec![
             format!("run_id:{}", self.run_id),

@@ -40,7 +40,7 @@ const FILES: &[(&str, &str)] = embedded![
 ];
 
 /// Returns the page or one of its files. They are the same for everybody, so they need no login.
-pub fn get(request: &Request) -> Result<Response, Error> {
+pub(super) fn get(request: &Request) -> Result<Response, Error> {
     if !request.only_reads() {
         return Err(Error::NotFound);
     }

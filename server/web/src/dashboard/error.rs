@@ -6,7 +6,7 @@ use client::{Address, ClientError};
 use hyper::StatusCode;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(super) enum Error {
     #[error("There is no such page.")]
     NotFound,
     #[error(
@@ -46,7 +46,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub fn of_node(address: Address, cause: ClientError) -> Error {
+    pub(super) fn of_node(address: Address, cause: ClientError) -> Error {
         match cause {
             ClientError::Reply(reply) => Error::Reply { address, reply: client::printable(reply) },
             cause => Error::NoAnswer { address, cause },
@@ -54,7 +54,7 @@ impl Error {
     }
 
     /// The response has no header WWW-Authenticate, because the page has a form of its own.
-    pub fn response(&self) -> Response {
+    pub(super) fn response(&self) -> Response {
         let status = match self {
             Error::NotFound | Error::UnknownNode => StatusCode::NOT_FOUND,
             Error::InvalidBody(_) => StatusCode::BAD_REQUEST,

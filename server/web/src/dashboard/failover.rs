@@ -7,14 +7,14 @@ use survey::Role;
 
 /// What the user has confirmed. Both are addresses.
 #[derive(Deserialize)]
-pub struct Failover {
+pub(super) struct Failover {
     master: String,
     /// `None` for Sentinels, which choose the replica themselves.
     replica: Option<String>,
 }
 
 /// Fails if the roles have changed since the user has seen them.
-pub async fn start(watch: &Watch, failover: Failover) -> Result<(), Error> {
+pub(super) async fn start(watch: &Watch, failover: Failover) -> Result<(), Error> {
     let overview = watch.overview(survey::Request::default()).await?;
     let is = |node: &survey::Node, role, address: &String| node.role == role && node.address == *address;
     let has_master =

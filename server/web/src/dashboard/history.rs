@@ -12,7 +12,7 @@ const FIELDS_MAX: usize = 32;
 type Fields = BTreeMap<String, f64>;
 
 /// Returns the samples of the node that has this address, oldest first. Stock nodes have none.
-pub async fn fetch(watch: &Watch, named: &str) -> Result<Vec<Fields>, Error> {
+pub(super) async fn fetch(watch: &Watch, named: &str) -> Result<Vec<Fields>, Error> {
     let overview = watch.overview(survey::Request::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;
     let address = node.target.clone().ok_or(Error::UnknownNode)?;

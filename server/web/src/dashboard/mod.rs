@@ -39,7 +39,7 @@ use watches::{Watch, Watches};
 
 const TRACK_KEYS: &[&str] = &["hotkeys", "start"];
 
-pub struct Dashboard {
+pub(crate) struct Dashboard {
     server: Arc<Server>,
     cookie: Cookie,
     sessions: Mutex<Sessions>,
@@ -69,7 +69,7 @@ enum MemoryAction {
 
 impl Dashboard {
     /// Requires: the caller runs in the runtime of the `http` thread.
-    pub fn start(server: Arc<Server>) -> Arc<Dashboard> {
+    pub(crate) fn start(server: Arc<Server>) -> Arc<Dashboard> {
         let cookie = Cookie::of_process(&server.run_id);
         let dashboard =
             Arc::new(Dashboard { server, cookie, sessions: Mutex::default(), watches: Mutex::default() });
@@ -88,7 +88,7 @@ impl Dashboard {
         }
     }
 
-    pub async fn answer(&self, request: &Request) -> Response {
+    pub(crate) async fn answer(&self, request: &Request) -> Response {
         let mut response = self.route(request).await.unwrap_or_else(|error| error.response());
         origin::add_policies(&mut response);
         response

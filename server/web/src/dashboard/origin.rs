@@ -7,7 +7,7 @@ use config::Settings;
 use hyper::header::HeaderValue;
 
 /// The page sends it with each request, also without a session.
-pub const KEY_HEADER: &str = "balas-key";
+pub(super) const KEY_HEADER: &str = "balas-key";
 
 const POLICIES: [(&str, &str); 5] = [
     (
@@ -22,14 +22,14 @@ const POLICIES: [(&str, &str); 5] = [
 ];
 
 /// Tells the browser to run only the page's own scripts, to parse no text as HTML, and to let no other site embed it.
-pub fn add_policies(response: &mut Response) {
+pub(super) fn add_policies(response: &mut Response) {
     for (name, value) in POLICIES {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
 }
 
 /// Refuses a request that another page has caused, also one from another port of the same host.
-pub fn check_sender(request: &Request, settings: &Settings) -> Result<(), Error> {
+pub(super) fn check_sender(request: &Request, settings: &Settings) -> Result<(), Error> {
     let is_own_site =
         request.header("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
     let is_own_origin = request.headers.get("origin").is_none_or(|origin| {
@@ -46,7 +46,7 @@ pub fn check_sender(request: &Request, settings: &Settings) -> Result<(), Error>
 }
 
 /// Whether the browser uses HTTPS, with the node or with a reverse proxy.
-pub fn is_https(request: &Request) -> bool {
+pub(super) fn is_https(request: &Request) -> bool {
     request.is_tls || request.header("origin").is_some_and(|origin| origin.starts_with("https://"))
 }
 

@@ -12,14 +12,14 @@ use survey::{MONITORING_COMMANDS, REDIRECTS};
 type Calls = BTreeMap<u64, u64>;
 
 #[derive(Default)]
-pub struct Recorder {
+pub(super) struct Recorder {
     /// At the last reading.
     calls: Option<Calls>,
 }
 
 impl Recorder {
     /// Takes a reading if the HTTP port is open. Reads only counters, so no command waits for it.
-    pub fn record(&mut self, server: &Server, now_ms: i64) {
+    pub(super) fn record(&mut self, server: &Server, now_ms: i64) {
         let (stats, settings) = (&server.stats, server.settings());
         if settings.http_port == 0 || server.sentinel.is_some() {
             self.calls = None;

@@ -13,14 +13,14 @@ const IDLE_MS_MAX: i64 = 8 * 3_600_000;
 const SECRET_DIGITS: usize = 32;
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Login {
+pub(super) struct Login {
     pub user: String,
     pub password: String,
 }
 
 /// What identifies a session. Browsers send a cookie to all ports of a host, so other servers there could use it. They do
 /// not get the key, which the page keeps and sends in a header. Scripts, in turn, cannot read the cookie.
-pub struct Secret {
+pub(super) struct Secret {
     token: String,
     pub key: String,
 }
@@ -40,10 +40,10 @@ struct Session {
 
 /// The one that was unused for the longest time comes first.
 #[derive(Default)]
-pub struct Sessions(Vec<Session>);
+pub(super) struct Sessions(Vec<Session>);
 
 impl Sessions {
-    pub fn begin(&mut self, login: Login, now_ms: i64) -> Secret {
+    pub(super) fn begin(&mut self, login: Login, now_ms: i64) -> Secret {
         let own: Vec<usize> = (0..self.0.len()).filter(|&at| self.0[at].login.user == login.user).collect();
         if own.len() == SESSIONS_PER_USER_MAX {
             self.0.remove(own[0]);
@@ -56,14 +56,14 @@ impl Sessions {
     }
 
     /// Returns the login of a session, and records its use.
-    pub fn find(&mut self, secret: &Secret, now_ms: i64) -> Option<Login> {
+    pub(super) fn find(&mut self, secret: &Secret, now_ms: i64) -> Option<Login> {
         let session = self.take(secret)?;
         let login = session.login.clone();
         self.0.push(Session { used_ms: now_ms, ..session });
         Some(login)
     }
 
-    pub fn end(&mut self, secret: &Secret) {
+    pub(super) fn end(&mut self, secret: &Secret) {
         self.take(secret);
     }
 
@@ -73,25 +73,25 @@ impl Sessions {
     }
 
     /// Ends the sessions that are idle, and those whose login is not valid.
-    pub fn retain(&mut self, now_ms: i64, is_valid: impl Fn(&Login) -> bool) {
+    pub(super) fn retain(&mut self, now_ms: i64, is_valid: impl Fn(&Login) -> bool) {
         self.0.retain(|session| now_ms - session.used_ms < IDLE_MS_MAX && is_valid(&session.login));
     }
 }
 
 /// The cookie of this process. It has no attribute Path, so the browser uses the folder of the login's address, with any
 /// prefix of a reverse proxy.
-pub struct Cookie {
+pub(super) struct Cookie {
     name: String,
 }
 
 impl Cookie {
     /// Nodes on one host need different names. Their ports do not suffice, because those in containers are equal.
-    pub fn of_process(run_id: &str) -> Cookie {
+    pub(super) fn of_process(run_id: &str) -> Cookie {
         Cookie { name: format!("balas-{}", &Hash::of(run_id.as_bytes()).text()[..8]) }
     }
 
     /// Returns what a request offers as its secret. A browser can have several cookies of one name.
-    pub fn secrets(&self, request: &Request) -> impl Iterator<Item = Secret> {
+    pub(super) fn secrets(&self, request: &Request) -> impl Iterator<Item = Secret> {
         const COOKIES_MAX: usize = 4;
         let key = request.header(KEY_HEADER).unwrap_or_default();
         // The cookies of other servers can contain any bytes.
@@ -105,11 +105,11 @@ impl Cookie {
         own.take(COOKIES_MAX).map(move |token| Secret { token: token.to_owned(), key: key.to_owned() })
     }
 
-    pub fn set(&self, secret: &Secret, is_https: bool) -> HeaderValue {
+    pub(super) fn set(&self, secret: &Secret, is_https: bool) -> HeaderValue {
         self.header(&secret.token, if is_https { "; Secure" } else { "" })
     }
 
-    pub fn remove(&self) -> HeaderValue {
+    pub(super) fn remove(&self) -> HeaderValue {
         self.header("", "; Max-Age=0")
     }
 

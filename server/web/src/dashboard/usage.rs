@@ -13,7 +13,7 @@ use survey::usage::{self, Options, Report};
 /// ```
 #[derive(Default, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub enum State {
+pub(super) enum State {
     #[default]
     Idle,
     /// `progress` goes from 0 to 1.
@@ -31,7 +31,7 @@ pub enum State {
 
 /// The last measurement of one login. It stops when this is dropped.
 #[derive(Default)]
-pub struct Measurement {
+pub(super) struct Measurement {
     pub state: Arc<Mutex<State>>,
     /// Each thread has a clone.
     threads: Arc<()>,
@@ -39,7 +39,7 @@ pub struct Measurement {
 
 impl Measurement {
     /// Does nothing while a measurement runs.
-    pub fn start(&mut self, overview: Arc<Overview>, auth: Auth, is_full: bool) {
+    pub(super) fn start(&mut self, overview: Arc<Overview>, auth: Auth, is_full: bool) {
         let mut state = self.state.lock();
         if matches!(*state, State::Running { .. }) {
             return;
@@ -62,7 +62,7 @@ impl Measurement {
         };
     }
 
-    pub fn stop(&mut self) {
+    pub(super) fn stop(&mut self) {
         self.state = Arc::default();
     }
 }

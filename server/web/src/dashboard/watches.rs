@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The user and the connection settings of a survey. If any of them changes, earlier results are discarded.
-pub struct Viewpoint {
+pub(super) struct Viewpoint {
     user: Box<[u8]>,
     password: Option<String>,
     rules: Arc<Rules>,
@@ -48,7 +48,7 @@ pub struct Viewpoint {
 
 impl Viewpoint {
     /// `ip` is the address at which the HTTP port was reached. The port for clients is bound to the same addresses.
-    pub fn new(
+    pub(super) fn new(
         settings: &Settings,
         tls: &NodeTls,
         ip: IpAddr,
@@ -106,11 +106,11 @@ impl Viewpoint {
 
 /// The watches, each with the time of its last use. The one that was unused for the longest time comes first.
 #[derive(Default)]
-pub struct Watches(Vec<(Arc<Watch>, i64)>);
+pub(super) struct Watches(Vec<(Arc<Watch>, i64)>);
 
 impl Watches {
     /// Returns the watch for a viewpoint, which is created if necessary.
-    pub fn of(&mut self, viewpoint: Viewpoint, now_ms: i64) -> Result<Arc<Watch>, Error> {
+    pub(super) fn of(&mut self, viewpoint: Viewpoint, now_ms: i64) -> Result<Arc<Watch>, Error> {
         let at = self.0.iter().position(|(watch, _)| watch.viewpoint.has_login_of(&viewpoint));
         let old =
             at.map(|at| self.0.remove(at).0).filter(|watch| watch.viewpoint.has_settings_of(&viewpoint));
@@ -126,12 +126,12 @@ impl Watches {
         Ok(watch)
     }
 
-    pub fn close_idle(&mut self, now_ms: i64) {
+    pub(super) fn close_idle(&mut self, now_ms: i64) {
         self.0.retain(|(_, used_ms)| now_ms - used_ms < IDLE_MS_MAX);
     }
 }
 
-pub struct Watch {
+pub(super) struct Watch {
     viewpoint: Viewpoint,
     polls: Arc<Mutex<Polls>>,
     /// For each [`Purpose`], locked while its command runs.
@@ -141,7 +141,7 @@ pub struct Watch {
 
 /// Why a single command is sent. A failover does not wait for the history of a slow node.
 #[derive(Clone, Copy)]
-pub enum Purpose {
+pub(super) enum Purpose {
     History,
     Failover,
 }
@@ -173,12 +173,12 @@ impl Watch {
         }
     }
 
-    pub fn seed(&self) -> &Address {
+    pub(super) fn seed(&self) -> &Address {
         &self.viewpoint.seed
     }
 
     /// Asks the nodes, unless that was done a moment ago.
-    pub async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
+    pub(super) async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
         let details = self.viewpoint.complete(details);
         let mut polls = self.polls.clone().lock_owned().await;
         let now_ms = clock::steady_ms();
@@ -189,7 +189,7 @@ impl Watch {
     }
 
     /// Lets all servers track their hot keys, or only the one with this ID.
-    pub async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
+    pub(super) async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
         let details = self.viewpoint.complete(survey::Request { hot_keys: true, node, ..Default::default() });
         // The survey must know the nodes.
         self.overview(survey::Request::default()).await?;
@@ -202,7 +202,7 @@ impl Watch {
     }
 
     /// Begins to measure a sample of the keys, or all.
-    pub async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
+    pub(super) async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
         let overview = self.overview(survey::Request::default()).await?;
         self.measurement.lock().start(overview, self.viewpoint.auth(), is_full);
         Ok(())
@@ -211,7 +211,12 @@ impl Watch {
     /// Sends one command, over a connection of its own.
     ///
     /// Requires: the address is the seed, or comes from an overview.
-    pub async fn call(&self, purpose: Purpose, address: Address, words: &[&str]) -> Result<Value, Error> {
+    pub(super) async fn call(
+        &self,
+        purpose: Purpose,
+        address: Address,
+        words: &[&str],
+    ) -> Result<Value, Error> {
         let turn = self.turns[purpose as usize].clone().lock_owned().await;
         let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
         let mut auth = self.viewpoint.auth();

@@ -7,7 +7,7 @@ use libc::{c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 
 #[unsafe(no_mangle)]
-pub extern "C" fn close(fd: c_int) -> c_int {
+pub(super) extern "C" fn close(fd: c_int) -> c_int {
     if !is_simulated(fd) {
         if is_server() {
             kernel::now(|kernel, process| kernel.processes[process].files.remove(&fd));
@@ -19,7 +19,7 @@ pub extern "C" fn close(fd: c_int) -> c_int {
 
 /// Servers find nothing about the real process, such as its memory, because it is different each time.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
+pub(super) unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int {
     let open = |path| call_original!(open64(path => *const c_char, flags => c_int, mode => c_uint) -> c_int);
     if !is_server() {
         return open(path);
@@ -37,7 +37,7 @@ pub unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: c_uint)
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn fcntl(fd: c_int, command: c_int, argument: c_long) -> c_int {
+pub(super) extern "C" fn fcntl(fd: c_int, command: c_int, argument: c_long) -> c_int {
     if !is_simulated(fd) {
         let is_lock = [libc::F_SETLK, libc::F_SETLKW, libc::F_OFD_SETLK].contains(&command);
         if is_lock && current().is_some() {
@@ -58,12 +58,12 @@ pub extern "C" fn fcntl(fd: c_int, command: c_int, argument: c_long) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn fcntl64(fd: c_int, command: c_int, argument: c_long) -> c_int {
+pub(super) extern "C" fn fcntl64(fd: c_int, command: c_int, argument: c_long) -> c_int {
     fcntl(fd, command, argument)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_void) -> c_int {
+pub(super) unsafe extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_void) -> c_int {
     if !is_simulated(fd) {
         return call_original!(ioctl(fd => c_int, request => c_ulong, argument => *mut c_void) -> c_int);
     }
@@ -76,7 +76,7 @@ pub unsafe extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_voi
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn flock(fd: c_int, operation: c_int) -> c_int {
+pub(super) extern "C" fn flock(fd: c_int, operation: c_int) -> c_int {
     if current().is_some() {
         return 0; // As for `fcntl`.
     }
@@ -101,7 +101,7 @@ fn sync(fd: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn fsync(fd: c_int) -> c_int {
+pub(super) extern "C" fn fsync(fd: c_int) -> c_int {
     if current().is_some() {
         return sync(fd);
     }
@@ -109,7 +109,7 @@ pub extern "C" fn fsync(fd: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn fdatasync(fd: c_int) -> c_int {
+pub(super) extern "C" fn fdatasync(fd: c_int) -> c_int {
     if current().is_some() {
         return sync(fd);
     }

@@ -6,7 +6,7 @@ use libc::{c_int, c_uint};
 use std::slice::from_raw_parts_mut;
 
 #[unsafe(no_mangle)]
-pub extern "C" fn eventfd(value: c_uint, flags: c_int) -> c_int {
+pub(super) extern "C" fn eventfd(value: c_uint, flags: c_int) -> c_int {
     if current().is_none() {
         return call_original!(eventfd(value => c_uint, flags => c_int) -> c_int);
     }
@@ -14,7 +14,7 @@ pub extern "C" fn eventfd(value: c_uint, flags: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn epoll_create1(flags: c_int) -> c_int {
+pub(super) extern "C" fn epoll_create1(flags: c_int) -> c_int {
     if current().is_none() {
         return call_original!(epoll_create1(flags => c_int) -> c_int);
     }
@@ -22,7 +22,7 @@ pub extern "C" fn epoll_create1(flags: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn epoll_ctl(
+pub(super) unsafe extern "C" fn epoll_ctl(
     poll: c_int,
     operation: c_int,
     fd: c_int,
@@ -46,7 +46,7 @@ fn deadline_after_ms(timeout_ms: c_int) -> Option<u64> {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn epoll_wait(
+pub(super) unsafe extern "C" fn epoll_wait(
     poll: c_int,
     events: *mut libc::epoll_event,
     most: c_int,
@@ -73,7 +73,11 @@ pub unsafe extern "C" fn epoll_wait(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn poll(fds: *mut libc::pollfd, count: libc::nfds_t, timeout_ms: c_int) -> c_int {
+pub(super) unsafe extern "C" fn poll(
+    fds: *mut libc::pollfd,
+    count: libc::nfds_t,
+    timeout_ms: c_int,
+) -> c_int {
     // SAFETY: the caller's array has this length.
     let fds_wanted = unsafe { from_raw_parts_mut(fds, count as usize) };
     if !fds_wanted.iter().any(|wanted| is_simulated(wanted.fd)) {

@@ -8,13 +8,13 @@ use libc::{c_char, c_int, c_long, c_uint, c_void, size_t, ssize_t, timespec};
 use std::slice::from_raw_parts_mut;
 
 /// Ends the process of the current thread, which never returns from this.
-pub fn end_process(state: ProcessState) -> ! {
+pub(crate) fn end_process(state: ProcessState) -> ! {
     call(|kernel, process| kernel.end_process(process, state));
     freeze_thread()
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn exit(code: c_int) -> ! {
+pub(super) extern "C" fn exit(code: c_int) -> ! {
     if is_server() {
         end_process(ProcessState::Exited(code));
     }
@@ -23,7 +23,7 @@ pub extern "C" fn exit(code: c_int) -> ! {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn _exit(code: c_int) -> ! {
+pub(super) extern "C" fn _exit(code: c_int) -> ! {
     if is_server() {
         end_process(ProcessState::Exited(code));
     }
@@ -31,7 +31,7 @@ pub extern "C" fn _exit(code: c_int) -> ! {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn abort() -> ! {
+pub(super) extern "C" fn abort() -> ! {
     if is_server() {
         end_process(ProcessState::Exited(128 + libc::SIGABRT));
     }
@@ -40,7 +40,7 @@ pub extern "C" fn abort() -> ! {
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn getpid() -> libc::pid_t {
+pub(super) extern "C" fn getpid() -> libc::pid_t {
     if current().is_none() {
         return call_original!(getpid() -> libc::pid_t);
     }
@@ -49,7 +49,7 @@ pub extern "C" fn getpid() -> libc::pid_t {
 
 /// Servers get no signals. A shutdown is a command, and a crash ends the process.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn sigaction(
+pub(super) unsafe extern "C" fn sigaction(
     signal: c_int,
     action: *const libc::sigaction,
     old: *mut libc::sigaction,
@@ -65,7 +65,7 @@ pub unsafe extern "C" fn sigaction(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn getrandom(buffer: *mut c_void, count: size_t, flags: c_uint) -> ssize_t {
+pub(super) unsafe extern "C" fn getrandom(buffer: *mut c_void, count: size_t, flags: c_uint) -> ssize_t {
     if current().is_none() {
         return call_original!(getrandom(buffer => *mut c_void, count => size_t, flags => c_uint) -> ssize_t);
     }
@@ -77,7 +77,7 @@ pub unsafe extern "C" fn getrandom(buffer: *mut c_void, count: size_t, flags: c_
 
 /// `syscall` has a variable number of arguments, all of them words. On Linux, they are passed like these.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn syscall(
+pub(super) unsafe extern "C" fn syscall(
     number: c_long,
     a: c_long,
     b: c_long,
@@ -104,7 +104,7 @@ pub unsafe extern "C" fn syscall(
 
 /// The real figures would differ in each run.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn getrusage(who: c_int, usage: *mut libc::rusage) -> c_int {
+pub(super) unsafe extern "C" fn getrusage(who: c_int, usage: *mut libc::rusage) -> c_int {
     if current().is_none() {
         return call_original!(getrusage(who => c_int, usage => *mut libc::rusage) -> c_int);
     }
@@ -115,7 +115,7 @@ pub unsafe extern "C" fn getrusage(who: c_int, usage: *mut libc::rusage) -> c_in
 
 /// Deny that this machine has other names, because a lookup waits for the real network.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn gethostname(name: *mut c_char, length: size_t) -> c_int {
+pub(super) unsafe extern "C" fn gethostname(name: *mut c_char, length: size_t) -> c_int {
     if current().is_none() {
         return call_original!(gethostname(name => *mut c_char, length => size_t) -> c_int);
     }

@@ -48,7 +48,7 @@ unsafe fn store_address(from: Address, into: *mut sockaddr, length: *mut socklen
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {
+pub(super) extern "C" fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {
     if current().is_none() {
         return call_original!(socket(family => c_int, kind => c_int, protocol => c_int) -> c_int);
     }
@@ -59,7 +59,12 @@ pub extern "C" fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn socketpair(family: c_int, kind: c_int, protocol: c_int, fds: *mut c_int) -> c_int {
+pub(super) unsafe extern "C" fn socketpair(
+    family: c_int,
+    kind: c_int,
+    protocol: c_int,
+    fds: *mut c_int,
+) -> c_int {
     if current().is_none() {
         return call_original!(socketpair(family => c_int, kind => c_int, protocol => c_int, fds => *mut c_int) -> c_int);
     }
@@ -70,7 +75,7 @@ pub unsafe extern "C" fn socketpair(family: c_int, kind: c_int, protocol: c_int,
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pipe2(fds: *mut c_int, flags: c_int) -> c_int {
+pub(super) unsafe extern "C" fn pipe2(fds: *mut c_int, flags: c_int) -> c_int {
     if current().is_none() {
         return call_original!(pipe2(fds => *mut c_int, flags => c_int) -> c_int);
     }
@@ -81,7 +86,7 @@ pub unsafe extern "C" fn pipe2(fds: *mut c_int, flags: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn bind(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
+pub(super) unsafe extern "C" fn bind(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
     if !is_simulated(fd) {
         return call_original!(bind(fd => c_int, address => *const sockaddr, length => socklen_t) -> c_int);
     }
@@ -91,7 +96,7 @@ pub unsafe extern "C" fn bind(fd: c_int, address: *const sockaddr, length: sockl
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn listen(fd: c_int, backlog: c_int) -> c_int {
+pub(super) extern "C" fn listen(fd: c_int, backlog: c_int) -> c_int {
     if !is_simulated(fd) {
         return call_original!(listen(fd => c_int, backlog => c_int) -> c_int);
     }
@@ -99,13 +104,13 @@ pub extern "C" fn listen(fd: c_int, backlog: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn accept(fd: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
+pub(super) unsafe extern "C" fn accept(fd: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
     // SAFETY: as for `accept4`.
     unsafe { accept4(fd, address, length, 0) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn accept4(
+pub(super) unsafe extern "C" fn accept4(
     fd: c_int,
     address: *mut sockaddr,
     length: *mut socklen_t,
@@ -124,7 +129,7 @@ pub unsafe extern "C" fn accept4(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
+pub(super) unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
     if !is_simulated(fd) {
         return call_original!(connect(fd => c_int, address => *const sockaddr, length => socklen_t) -> c_int);
     }
@@ -144,7 +149,11 @@ pub unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, length: so
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn getsockname(fd: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
+pub(super) unsafe extern "C" fn getsockname(
+    fd: c_int,
+    address: *mut sockaddr,
+    length: *mut socklen_t,
+) -> c_int {
     if !is_simulated(fd) {
         return call_original!(getsockname(fd => c_int, address => *mut sockaddr, length => *mut socklen_t) -> c_int);
     }
@@ -156,7 +165,11 @@ pub unsafe extern "C" fn getsockname(fd: c_int, address: *mut sockaddr, length: 
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn getpeername(fd: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
+pub(super) unsafe extern "C" fn getpeername(
+    fd: c_int,
+    address: *mut sockaddr,
+    length: *mut socklen_t,
+) -> c_int {
     if !is_simulated(fd) {
         return call_original!(getpeername(fd => c_int, address => *mut sockaddr, length => *mut socklen_t) -> c_int);
     }
@@ -170,7 +183,7 @@ pub unsafe extern "C" fn getpeername(fd: c_int, address: *mut sockaddr, length: 
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn setsockopt(
+pub(super) unsafe extern "C" fn setsockopt(
     fd: c_int,
     level: c_int,
     option: c_int,
@@ -198,7 +211,7 @@ pub unsafe extern "C" fn setsockopt(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn getsockopt(
+pub(super) unsafe extern "C" fn getsockopt(
     fd: c_int,
     level: c_int,
     option: c_int,
@@ -226,7 +239,7 @@ pub unsafe extern "C" fn getsockopt(
 }
 
 #[unsafe(no_mangle)]
-pub extern "C" fn shutdown(fd: c_int, how: c_int) -> c_int {
+pub(super) extern "C" fn shutdown(fd: c_int, how: c_int) -> c_int {
     if !is_simulated(fd) {
         return call_original!(shutdown(fd => c_int, how => c_int) -> c_int);
     }

@@ -6,7 +6,7 @@ use libc::{c_char, c_int, c_long, c_void, timespec};
 use nix::errno::Errno;
 
 #[unsafe(no_mangle)]
-pub extern "C" fn sched_yield() -> c_int {
+pub(super) extern "C" fn sched_yield() -> c_int {
     if current().is_none() {
         return call_original!(sched_yield() -> c_int);
     }
@@ -49,7 +49,7 @@ extern "C" fn begin(start: *mut c_void) -> *mut c_void {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pthread_create(
+pub(super) unsafe extern "C" fn pthread_create(
     thread: *mut libc::pthread_t,
     attributes: *const libc::pthread_attr_t,
     function: Function,
@@ -72,7 +72,7 @@ pub unsafe extern "C" fn pthread_create(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pthread_join(thread: libc::pthread_t, result: *mut *mut c_void) -> c_int {
+pub(super) unsafe extern "C" fn pthread_join(thread: libc::pthread_t, result: *mut *mut c_void) -> c_int {
     if current().is_some()
         && let Some(id) = call(|kernel, _| kernel.handles.remove(&thread))
     {
@@ -82,7 +82,7 @@ pub unsafe extern "C" fn pthread_join(thread: libc::pthread_t, result: *mut *mut
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pthread_setname_np(thread: libc::pthread_t, name: *const c_char) -> c_int {
+pub(super) unsafe extern "C" fn pthread_setname_np(thread: libc::pthread_t, name: *const c_char) -> c_int {
     if current().is_some() {
         // SAFETY: the caller's text ends with a zero byte. Rust names only the current thread.
         let name = unsafe { std::ffi::CStr::from_ptr(name) }.to_string_lossy();
@@ -101,7 +101,7 @@ extern "C" fn run_body(body: *mut c_void) -> *mut c_void {
 }
 
 /// Starts the first thread of another process.
-pub fn start_in(process: ProcessId, body: Body) {
+pub(crate) fn start_in(process: ProcessId, body: Body) {
     let argument = Box::into_raw(Box::new(body)).cast::<c_void>();
     let thread = kernel::add_thread(Some(process));
     let start = Box::into_raw(Box::new(Start { thread, function: run_body, argument })).cast::<c_void>();
@@ -112,7 +112,7 @@ pub fn start_in(process: ProcessId, body: Body) {
 }
 
 /// Locks of Rust's standard library and of parking_lot are built on this.
-pub fn futex(
+pub(super) fn futex(
     address: *const u32,
     operation: c_int,
     value: u32,

@@ -8,7 +8,7 @@ const STEADY_START_NS: u64 = 1000 * SECOND;
 /// What the wall clock shows then: 1 January 2030.
 const WALL_START_NS: u64 = 1_893_456_000 * SECOND;
 
-pub fn to_ns(time: &timespec) -> u64 {
+pub(super) fn to_ns(time: &timespec) -> u64 {
     time.tv_sec as u64 * SECOND + time.tv_nsec as u64
 }
 
@@ -16,7 +16,7 @@ fn from_ns(ns: u64) -> timespec {
     timespec { tv_sec: (ns / SECOND) as i64, tv_nsec: (ns % SECOND) as i64 }
 }
 
-pub fn clock_ns(kernel: &Kernel, process: ProcessId, clock: libc::clockid_t) -> u64 {
+pub(super) fn clock_ns(kernel: &Kernel, process: ProcessId, clock: libc::clockid_t) -> u64 {
     match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => {
             (WALL_START_NS + kernel.now_ns).saturating_add_signed(kernel.processes[process].clock_offset_ns)
@@ -26,7 +26,7 @@ pub fn clock_ns(kernel: &Kernel, process: ProcessId, clock: libc::clockid_t) -> 
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut timespec) -> c_int {
+pub(super) unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut timespec) -> c_int {
     if current().is_none() {
         return call_original!(clock_gettime(clock => libc::clockid_t, time => *mut timespec) -> c_int);
     }
@@ -36,7 +36,7 @@ pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut timesp
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn gettimeofday(time: *mut libc::timeval, zone: *mut c_void) -> c_int {
+pub(super) unsafe extern "C" fn gettimeofday(time: *mut libc::timeval, zone: *mut c_void) -> c_int {
     if current().is_none() {
         return call_original!(gettimeofday(time => *mut libc::timeval, zone => *mut c_void) -> c_int);
     }
@@ -47,7 +47,7 @@ pub unsafe extern "C" fn gettimeofday(time: *mut libc::timeval, zone: *mut c_voi
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn time(time: *mut libc::time_t) -> libc::time_t {
+pub(super) unsafe extern "C" fn time(time: *mut libc::time_t) -> libc::time_t {
     if current().is_none() {
         return call_original!(time(time => *mut libc::time_t) -> libc::time_t);
     }
@@ -59,12 +59,12 @@ pub unsafe extern "C" fn time(time: *mut libc::time_t) -> libc::time_t {
     now
 }
 
-pub fn sleep_until(deadline_ns: u64) {
+pub(super) fn sleep_until(deadline_ns: u64) {
     wait(|_, _| Wait::Time, Some(deadline_ns), |_, _| None::<()>);
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn nanosleep(duration: *const timespec, rest: *mut timespec) -> c_int {
+pub(super) unsafe extern "C" fn nanosleep(duration: *const timespec, rest: *mut timespec) -> c_int {
     if current().is_none() {
         return call_original!(nanosleep(duration => *const timespec, rest => *mut timespec) -> c_int);
     }
@@ -75,7 +75,7 @@ pub unsafe extern "C" fn nanosleep(duration: *const timespec, rest: *mut timespe
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn clock_nanosleep(
+pub(super) unsafe extern "C" fn clock_nanosleep(
     clock: libc::clockid_t,
     flags: c_int,
     duration: *const timespec,

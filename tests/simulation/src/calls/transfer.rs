@@ -72,7 +72,7 @@ fn room(count: usize) -> Result<usize, Errno> {
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, count: size_t) -> ssize_t {
+pub(super) unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, count: size_t) -> ssize_t {
     if !is_simulated(fd) {
         return call_original!(read(fd => c_int, buffer => *mut c_void, count => size_t) -> ssize_t);
     }
@@ -82,7 +82,7 @@ pub unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, count: size_t) -> 
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn readv(fd: c_int, buffers: *const libc::iovec, count: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn readv(fd: c_int, buffers: *const libc::iovec, count: c_int) -> ssize_t {
     if !is_simulated(fd) {
         return call_original!(readv(fd => c_int, buffers => *const libc::iovec, count => c_int) -> ssize_t);
     }
@@ -94,13 +94,13 @@ pub unsafe extern "C" fn readv(fd: c_int, buffers: *const libc::iovec, count: c_
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn recv(fd: c_int, buffer: *mut c_void, count: size_t, flags: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn recv(fd: c_int, buffer: *mut c_void, count: size_t, flags: c_int) -> ssize_t {
     // SAFETY: the caller's buffer has this size, and without an address, its length is not used.
     unsafe { recvfrom(fd, buffer, count, flags, std::ptr::null_mut(), std::ptr::null_mut()) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn recvfrom(
+pub(super) unsafe extern "C" fn recvfrom(
     fd: c_int,
     buffer: *mut c_void,
     count: size_t,
@@ -118,7 +118,7 @@ pub unsafe extern "C" fn recvfrom(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, count: size_t) -> ssize_t {
+pub(super) unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, count: size_t) -> ssize_t {
     if !is_simulated(fd) && !is_output(fd) {
         let write =
             |count| call_original!(write(fd => c_int, buffer => *const c_void, count => size_t) -> ssize_t);
@@ -133,7 +133,7 @@ pub unsafe extern "C" fn write(fd: c_int, buffer: *const c_void, count: size_t) 
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn writev(fd: c_int, buffers: *const libc::iovec, count: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn writev(fd: c_int, buffers: *const libc::iovec, count: c_int) -> ssize_t {
     if !is_simulated(fd) && !is_server() {
         return call_original!(writev(fd => c_int, buffers => *const libc::iovec, count => c_int) -> ssize_t);
     }
@@ -144,20 +144,30 @@ pub unsafe extern "C" fn writev(fd: c_int, buffers: *const libc::iovec, count: c
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pwrite64(fd: c_int, buffer: *const c_void, count: size_t, offset: i64) -> ssize_t {
+pub(super) unsafe extern "C" fn pwrite64(
+    fd: c_int,
+    buffer: *const c_void,
+    count: size_t,
+    offset: i64,
+) -> ssize_t {
     reply(room(count).map(|count| {
         call_original!(pwrite64(fd => c_int, buffer => *const c_void, count => size_t, offset => i64) -> ssize_t)
     }))
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn send(fd: c_int, buffer: *const c_void, count: size_t, flags: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn send(
+    fd: c_int,
+    buffer: *const c_void,
+    count: size_t,
+    flags: c_int,
+) -> ssize_t {
     // SAFETY: the caller's buffer has this size.
     unsafe { sendto(fd, buffer, count, flags, std::ptr::null(), 0) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn sendto(
+pub(super) unsafe extern "C" fn sendto(
     fd: c_int,
     buffer: *const c_void,
     count: size_t,
@@ -174,7 +184,7 @@ pub unsafe extern "C" fn sendto(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn recvmsg(fd: c_int, message: *mut libc::msghdr, flags: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn recvmsg(fd: c_int, message: *mut libc::msghdr, flags: c_int) -> ssize_t {
     if !is_simulated(fd) {
         return call_original!(recvmsg(fd => c_int, message => *mut libc::msghdr, flags => c_int) -> ssize_t);
     }
@@ -188,7 +198,7 @@ pub unsafe extern "C" fn recvmsg(fd: c_int, message: *mut libc::msghdr, flags: c
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn sendmsg(fd: c_int, message: *const libc::msghdr, flags: c_int) -> ssize_t {
+pub(super) unsafe extern "C" fn sendmsg(fd: c_int, message: *const libc::msghdr, flags: c_int) -> ssize_t {
     if !is_simulated(fd) {
         return call_original!(sendmsg(fd => c_int, message => *const libc::msghdr, flags => c_int) -> ssize_t);
     }

@@ -14,11 +14,11 @@ use std::sync::Mutex;
 
 /// The caches of clients that were connected until the end.
 #[derive(Default)]
-pub struct Caches(Mutex<Vec<Cache>>);
+pub(super) struct Caches(Mutex<Vec<Cache>>);
 
 impl Caches {
     /// Reads the keys of other clients from any server, and caches them.
-    pub fn read(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn read(&self, actor: &mut Actor) -> io::Result<()> {
         let mut cache = Cache::new(actor.connect_to_any()?)?;
         while actor.next_step() {
             let key = match actor.rng.u32(0..5) {
@@ -36,7 +36,7 @@ impl Caches {
         Ok(())
     }
 
-    pub fn check(&self) {
+    pub(super) fn check(&self) {
         lock(&self.0).drain(..).for_each(Cache::check);
     }
 }

@@ -26,13 +26,13 @@ struct Write {
 }
 
 #[derive(Default)]
-pub struct Lists {
+pub(crate) struct Lists {
     writes: Mutex<BTreeMap<&'static str, Vec<Write>>>,
 }
 
 impl Lists {
     /// Appends elements to lists. Each is sent once, except after a redirect.
-    pub fn push(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(crate) fn push(&self, actor: &mut Actor) -> io::Result<()> {
         let mut client = actor.cluster_client();
         let mut step = 0;
         while actor.next_step() {
@@ -55,7 +55,7 @@ impl Lists {
     }
 
     /// Each element is there once and in order. If nothing may get lost, each acknowledged one is there.
-    pub fn check(&self, run: &Run) {
+    pub(crate) fn check(&self, run: &Run) {
         for (list, writes) in lock(&self.writes).iter() {
             let read = || call(&mut run.connect_to_master_of(list)?, &["LRANGE", list, "0", "-1"]);
             let found = wait_for("a list cannot be read", read).texts();
@@ -70,7 +70,7 @@ impl Lists {
     }
 
     /// When a server has acknowledged a write, a server with an older epoch accepts writes for at most `overlap`.
-    pub fn check_one_writer(&self, overlap: Duration, is_checked: impl Fn(&str) -> bool) {
+    pub(crate) fn check_one_writer(&self, overlap: Duration, is_checked: impl Fn(&str) -> bool) {
         for (list, writes) in lock(&self.writes).iter().filter(|(list, _)| is_checked(list)) {
             let of_owners = || writes.iter().filter(|write| !write.is_after_ask);
             for new in of_owners() {

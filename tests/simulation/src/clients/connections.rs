@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// Sends commands for which the server must remember the client, and closes the connection without waiting for replies.
-pub fn leave(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn leave(actor: &mut Actor) -> io::Result<()> {
     let key = &*actor.run.key("nothing", 0);
     let commands: [&[&str]; 12] = [
         &["LRANGE", "list:0", "0", "-1"],
@@ -39,7 +39,7 @@ pub fn leave(actor: &mut Actor) -> io::Result<()> {
 }
 
 /// Ends the wait of a client with CLIENT UNBLOCK. Its next one must not end by itself.
-pub fn unblock(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn unblock(actor: &mut Actor) -> io::Result<()> {
     let (node, key) = (actor.any_server(), actor.run.key("nothing", 0));
     let (mut client, mut other) = (actor.run.servers.connect(node)?, actor.run.servers.connect(node)?);
     let id = call(&mut client, &["CLIENT", "ID"])?.to_string();
@@ -57,7 +57,7 @@ pub fn unblock(actor: &mut Actor) -> io::Result<()> {
 }
 
 /// Reads a reply for longer than `timeout`. The client is not idle meanwhile, so it is not disconnected.
-pub fn read_slowly(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn read_slowly(actor: &mut Actor) -> io::Result<()> {
     const PARTS: usize = 16;
     let mut part = vec![b'x'; 32_000];
     let mut client = actor.run.connect_to_master()?;

@@ -8,7 +8,7 @@ use crate::servers::{accepted, call};
 use std::io;
 
 /// Measures the time until a reply arrives, or the connection ends.
-pub fn measure(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn measure(actor: &mut Actor) -> io::Result<()> {
     let (counter, nothing) = (&*actor.run.key("counter", 0), &*actor.run.key("nothing", 0));
     let commands: [&[&str]; 4] =
         [&["INCR", counter], &["GET", counter], &["BLPOP", nothing, "0.01"], &["WAIT", "9", "10"]];
@@ -27,7 +27,7 @@ pub fn measure(actor: &mut Actor) -> io::Result<()> {
 }
 
 /// Reads a write from a replica as soon as the master has replied. The master has sent it to the replica first.
-pub fn read_replica(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn read_replica(actor: &mut Actor) -> io::Result<()> {
     let (run, node) = (actor.run, actor.any_server());
     // With several IO threads, one applies the write while another one runs the read.
     if !run.plan.has_one_io_thread(node) {

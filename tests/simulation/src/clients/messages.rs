@@ -17,12 +17,12 @@ struct Inbox {
 }
 
 #[derive(Default)]
-pub struct Messages {
+pub(super) struct Messages {
     inboxes: Mutex<Vec<Inbox>>,
 }
 
 impl Messages {
-    pub fn publish_and_receive(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn publish_and_receive(&self, actor: &mut Actor) -> io::Result<()> {
         let node = if actor.one_in(3) { actor.any_server() } else { 0 };
         let mut inbox = Inbox { node, messages: Vec::new() };
         let result = inbox.fill(actor);
@@ -32,7 +32,7 @@ impl Messages {
 
     /// The messages of each publisher are in their order. With one IO thread, all subscribers see the same order of all
     /// messages.
-    pub fn check(&self, plan: &Plan) {
+    pub(super) fn check(&self, plan: &Plan) {
         let inboxes = lock(&self.inboxes);
         for (number, inbox) in inboxes.iter().enumerate() {
             check_order("a subscriber", &inbox.messages);

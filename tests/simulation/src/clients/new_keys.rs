@@ -12,14 +12,14 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// A hash tag in each shard.
-pub const TAGS: [&str; 3] = ["{b}", "{c}", "{a}"];
+pub(crate) const TAGS: [&str; 3] = ["{b}", "{c}", "{a}"];
 
 const CHANNEL: &str = "created";
 const EVENTS: &str = "__keyevent@0__:incrby";
 const CREATE: &str = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', ARGV[1], KEYS[1])";
 
 #[derive(Default)]
-pub struct NewKeys {
+pub(super) struct NewKeys {
     /// The last key that a client has begun to create.
     latest: Mutex<Option<(&'static str, String)>>,
     /// What has shown each key first, and when.
@@ -39,7 +39,7 @@ impl NewKeys {
     }
 
     /// Creates keys with a command, a script or a transaction. Also reads the one that another client is creating.
-    pub fn create(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn create(&self, actor: &mut Actor) -> io::Result<()> {
         let mut client = actor.cluster_client();
         let mut step = 0;
         while actor.next_step() {
@@ -67,7 +67,7 @@ impl NewKeys {
     }
 
     /// Listens to messages, keyspace events or invalidations on any server.
-    pub fn observe(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn observe(&self, actor: &mut Actor) -> io::Result<()> {
         let node = if actor.rng.bool() { 0 } else { actor.any_server() };
         let mut client = actor.run.servers.connect(node)?;
         call(&mut client, &["HELLO", "3"])?;
@@ -97,7 +97,7 @@ impl NewKeys {
         Ok(())
     }
 
-    pub fn check(&self, run: &Run) {
+    pub(super) fn check(&self, run: &Run) {
         let (shown, refused) = (lock(&self.shown), lock(&self.refused));
         let mut found = BTreeMap::new();
         for prefix in TAGS.map(prefix) {

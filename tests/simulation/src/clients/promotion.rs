@@ -8,11 +8,11 @@ use balas_tests::resp::{Client, Value};
 use std::io;
 
 /// Clients set this key to the number of the server that they write to.
-pub const WRITER: &str = "writer";
+pub(super) const WRITER: &str = "writer";
 
 /// Promotes a server, and writes to it in the same pipeline. The old master must not overwrite this, and replicas must not
 /// receive it under the old replication ID.
-pub fn check_promotion(run: &Run, node: usize) -> io::Result<()> {
+pub(crate) fn check_promotion(run: &Run, node: usize) -> io::Result<()> {
     let (number, mark) = (&*node.to_string(), &*format!("promoted:{:?}", report::elapsed()));
     let mut clients: Vec<Client> =
         run.servers.all().map(|node| run.servers.connect(node)).collect::<Result<_, _>>()?;

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-pub const LISTS: [&str; 3] = ["list:0", "list:1", "list:2"];
+pub(super) const LISTS: [&str; 3] = ["list:0", "list:1", "list:2"];
 
 /// A server that runs this value as commands makes the key `injected`.
 const COMMANDS_IN_A_VALUE: &str =
@@ -29,7 +29,7 @@ struct Push {
 }
 
 #[derive(Default)]
-pub struct Queues {
+pub(super) struct Queues {
     pushes: Mutex<Vec<Push>>,
     received: Mutex<Vec<String>>,
     /// Connections that were closed while they waited for an element. Each may have taken one.
@@ -37,7 +37,7 @@ pub struct Queues {
 }
 
 impl Queues {
-    pub fn push(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn push(&self, actor: &mut Actor) -> io::Result<()> {
         let node = actor.run.master();
         let mut client = actor.run.connect_to_master()?;
         let run_id = Info::from(call(&mut client, &["INFO", "server"])?).text("run_id").to_owned();
@@ -58,7 +58,7 @@ impl Queues {
     }
 
     /// Takes elements. Some connections are closed while they wait for one.
-    pub fn pop(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn pop(&self, actor: &mut Actor) -> io::Result<()> {
         let mut client = actor.run.connect_to_master()?;
         let lists = LISTS.map(|list| actor.run.tagged(list));
         while !actor.is_over() {
@@ -74,7 +74,7 @@ impl Queues {
         Ok(())
     }
 
-    pub fn check(&self, run: &Run) {
+    pub(super) fn check(&self, run: &Run) {
         let mut client = match run.plan.kind {
             Kind::Group => run.servers.connect_when_ready(run.master()),
             Kind::Cluster => wait_for("the queues cannot be read", || run.connect_to_master()),
@@ -132,7 +132,7 @@ fn push_all(actor: &mut Actor, client: &mut Client, node: &str, elements: &[Stri
 }
 
 /// Whether all replicas have the writes of this connection.
-pub fn is_on_all_replicas(run: &Run, client: &mut Client) -> io::Result<bool> {
+pub(super) fn is_on_all_replicas(run: &Run, client: &mut Client) -> io::Result<bool> {
     let replicas = (run.servers.all().len() - 1).to_string();
     Ok(call(client, &["WAIT", &replicas, "20"])?.to_string() == replicas)
 }

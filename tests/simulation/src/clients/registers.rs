@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const KEYS: [&str; 3] = ["{a}register", "{b}register", "{c}register"];
 
 #[derive(Default)]
-pub struct Registers {
+pub(super) struct Registers {
     /// The reads and writes of each key.
     histories: [Mutex<Vec<Operation>>; KEYS.len()],
     last_value: AtomicU64,
@@ -26,7 +26,7 @@ fn now_ns() -> u64 {
 }
 
 impl Registers {
-    pub fn read_and_write(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn read_and_write(&self, actor: &mut Actor) -> io::Result<()> {
         if actor.run.plan.kind == Kind::Cluster {
             let mut client = actor.cluster_client();
             while actor.next_step() {
@@ -72,7 +72,7 @@ impl Registers {
     }
 
     /// Adds a last read of each key, which shows whether the last write is lost.
-    pub fn read_all(&self, run: &Run) {
+    pub(super) fn read_all(&self, run: &Run) {
         for (key, history) in KEYS.iter().zip(&self.histories) {
             let began = now_ns();
             let read = || call(&mut run.connect_to_master_of(key)?, &["GET", key]);
@@ -83,7 +83,7 @@ impl Registers {
         }
     }
 
-    pub fn check(&self) {
+    pub(super) fn check(&self) {
         for history in &self.histories {
             let history = lock(history);
             report::note(&format!("{} reads and writes of a key", history.len()));

@@ -8,21 +8,21 @@ use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-pub const ACCOUNTS: usize = 4;
+pub(super) const ACCOUNTS: usize = 4;
 
 const TRANSFER: &str = "redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1]) \
                         return {redis.call('INCR', KEYS[3])}";
 
 /// Transfers between accounts, whose sum is always zero. Each also increments a counter.
 #[derive(Default)]
-pub struct Transfers {
+pub(super) struct Transfers {
     /// Those that were begun, except those that WATCH has aborted.
     attempted: AtomicI64,
     acknowledged: AtomicI64,
 }
 
 impl Transfers {
-    pub fn transfer(&self, actor: &mut Actor) -> io::Result<()> {
+    pub(super) fn transfer(&self, actor: &mut Actor) -> io::Result<()> {
         let (mut writer, mut reader) = (actor.run.connect_to_master()?, actor.connect_to_any()?);
         while actor.next_step() {
             self.attempted.fetch_add(1, Ordering::Relaxed);
@@ -38,7 +38,7 @@ impl Transfers {
         Ok(())
     }
 
-    pub fn check(self, run: &Run) {
+    pub(super) fn check(self, run: &Run) {
         let (attempted, acknowledged) = (self.attempted.into_inner(), self.acknowledged.into_inner());
         let counted = wait_for("the accounts cannot be read", || {
             let mut client = run.connect_to_master()?;
@@ -73,7 +73,7 @@ fn transfer_once(actor: &mut Actor, client: &mut Client) -> io::Result<Value> {
 }
 
 /// Returns the reply to EXEC.
-pub fn transaction(client: &mut Client, commands: &[&[&str]]) -> io::Result<Value> {
+pub(super) fn transaction(client: &mut Client, commands: &[&[&str]]) -> io::Result<Value> {
     // If MULTI is refused, the commands must not run on their own.
     call(client, &["MULTI"])?;
     client.try_send_all(&[commands, &[&["EXEC"]]].concat())?;
@@ -97,7 +97,7 @@ fn check_sum(run: &Run, client: &mut Client) -> io::Result<()> {
 }
 
 /// Watches a key on any server. If EXEC succeeds, the key has not changed, not even by a full sync.
-pub fn watch(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn watch(actor: &mut Actor) -> io::Result<()> {
     let (mut client, key) = (actor.connect_to_any()?, actor.key("watched", 2));
     call(&mut client, &["WATCH", &key])?;
     let before = call(&mut client, &["GET", &key])?;

@@ -9,7 +9,7 @@ use balas_tests::generate::{DATABASES, Generator};
 use std::io;
 use std::time::Duration;
 
-pub const EXPIRING_KEYS: usize = 16;
+pub(super) const EXPIRING_KEYS: usize = 16;
 
 /// Gives two keys the same time to live.
 const SET_TWINS: &str = "for i = 1, 2 do redis.call('SET', KEYS[i], 'twin', 'PX', 3) end";
@@ -19,7 +19,7 @@ const COMPARE_TWINS: &str = "local first = redis.call('EXISTS', ARGV[1]) \
                              return first - redis.call('EXISTS', ARGV[2])";
 
 /// Sends commands of all types with random arguments, right and wrong.
-pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
     let mut generator = Generator::new(actor.rng.u64(..)).without_corruption();
     let mut client = actor.run.connect_to_master()?;
     while actor.next_step() && !actor.one_in(50) {
@@ -31,7 +31,7 @@ pub fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
 }
 
 /// Writes keys that expire, and can be evicted. None expires while a script runs.
-pub fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
     let plan = actor.run.plan;
     // These can remove one of two keys with the same time to live.
     let separates = |timed: &Timed| matches!(timed.fault, Fault::Evict { .. } | Fault::Clock { .. });
@@ -56,7 +56,7 @@ pub fn use_expiring_keys(actor: &mut Actor) -> io::Result<()> {
 }
 
 /// Removes the short times to live, so that the data does not change any more.
-pub fn end_expiry(run: &Run) {
+pub(crate) fn end_expiry(run: &Run) {
     if !run.plan.clients.contains(&Work::ExpiringKeys) {
         return;
     }
@@ -76,7 +76,7 @@ pub fn end_expiry(run: &Run) {
 
 /// Uses a string so large that connections, the write log and snapshots share its memory. All its bytes are always the
 /// same.
-pub fn use_large_values(actor: &mut Actor) -> io::Result<()> {
+pub(super) fn use_large_values(actor: &mut Actor) -> io::Result<()> {
     const BYTES: usize = 140_000;
     let (key, value) = (actor.run.key("large", 0), actor.rng.alphabetic().to_string().repeat(BYTES));
     actor.sleep_up_to(Duration::from_millis(actor.run.plan.duration_ms / 2));

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// Continues in a process that has its own network, mounts and process IDs. When it ends, Linux ends all servers and
 /// removes the network.
-pub fn isolate_run() {
+pub(crate) fn isolate_run() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID)
         .expect("only root can create namespaces");
     if real::fork().expect("memory for another process").is_some() {
@@ -43,7 +43,7 @@ fn run(line: &str) {
     assert!(status.as_ref().is_ok_and(|status| status.success()), "{line}: {status:?}");
 }
 
-pub struct NamespaceHost {
+pub(crate) struct NamespaceHost {
     /// Also the name of the namespace.
     ip: Ipv4Addr,
     program: PathBuf,
@@ -52,7 +52,7 @@ pub struct NamespaceHost {
 
 impl NamespaceHost {
     /// Requires: [`isolate_run`].
-    pub fn new(ip: Ipv4Addr, program: PathBuf) -> NamespaceHost {
+    pub(crate) fn new(ip: Ipv4Addr, program: PathBuf) -> NamespaceHost {
         report::note(&format!("{ip} runs {}", program.display()));
         run(&format!("ip netns add {ip}"));
         run(&format!("ip link add name to{ip} up master hub type veth peer name eth0 netns {ip}"));

@@ -17,7 +17,7 @@ static COPIES: OnceLock<Vec<Library>> = OnceLock::new();
 static USED: AtomicUsize = AtomicUsize::new(0);
 
 /// Loads the server's library, once for each start in a run.
-pub fn load_library(copies: usize) -> io::Result<()> {
+pub(crate) fn load_library(copies: usize) -> io::Result<()> {
     let load = |number| Library::load(&copy_library(number)?).map_err(io::Error::other);
     let copies = (0..copies).map(load).collect::<io::Result<_>>()?;
     assert!(COPIES.set(copies).is_ok(), "they are loaded once");
@@ -40,7 +40,7 @@ fn copy_library(number: usize) -> io::Result<PathBuf> {
     Ok(copy)
 }
 
-pub struct SimulatedHost {
+pub(crate) struct SimulatedHost {
     pub ip: Mutex<Ipv4Addr>,
     /// The server's `dir`.
     pub folder: PathBuf,

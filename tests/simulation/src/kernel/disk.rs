@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// Files by their inode numbers.
 #[derive(Default)]
-pub struct Disk {
+pub(super) struct Disk {
     /// The length of each file when it was last synced.
     synced: BTreeMap<u64, u64>,
     /// The files that a process has failed to sync.
@@ -18,7 +18,7 @@ pub struct Disk {
 
 impl Kernel {
     /// Stores the first `length` bytes of a file on the disk.
-    pub fn sync(&mut self, process: ProcessId, inode: u64, length: u64) -> super::Result<()> {
+    pub(crate) fn sync(&mut self, process: ProcessId, inode: u64, length: u64) -> super::Result<()> {
         let result = self.check_defect(process, Defect::FailingSync);
         if result.is_err() {
             self.disk.damaged.insert((process, inode));
@@ -32,7 +32,7 @@ impl Kernel {
 
     /// Cuts off all or a part of what was written to the files of a folder after they were synced. New names of files survive,
     /// as with the usual settings of ext4.
-    pub fn lose_unsynced_data(&mut self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn lose_unsynced_data(&mut self, folder: &Path) -> io::Result<()> {
         let mut paths = fs::read_dir(folder)?
             .map(|entry| entry.map(|entry| entry.path()))
             .collect::<io::Result<Vec<_>>>()?;

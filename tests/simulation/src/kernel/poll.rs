@@ -20,7 +20,7 @@ bitflags! {
 }
 
 /// What a poll wants to know of a file descriptor.
-pub struct Interest {
+pub(super) struct Interest {
     pub object: ObjectId,
     wanted: Ready,
     data: u64,
@@ -29,13 +29,13 @@ pub struct Interest {
 }
 
 impl Kernel {
-    pub fn poll_create(&mut self, process: ProcessId) -> i32 {
+    pub(crate) fn poll_create(&mut self, process: ProcessId) -> i32 {
         let id = self.add(process, Object::Poll(BTreeMap::new()));
         self.open(id)
     }
 
     /// `wanted` is `None` to remove the file descriptor.
-    pub fn poll_control(
+    pub(crate) fn poll_control(
         &mut self,
         process: ProcessId,
         poll: i32,
@@ -78,13 +78,18 @@ impl Kernel {
         }
     }
 
-    pub fn has_poll_events(&self, process: ProcessId, poll: i32) -> bool {
+    pub(crate) fn has_poll_events(&self, process: ProcessId, poll: i32) -> bool {
         let interests = self.interests(process, poll);
         interests.is_ok_and(|interests| interests.values().any(|interest| self.report(interest).is_some()))
     }
 
     /// Returns events with their data, in any order.
-    pub fn poll_events(&mut self, process: ProcessId, poll: i32, most: usize) -> Result<Vec<(u32, u64)>> {
+    pub(crate) fn poll_events(
+        &mut self,
+        process: ProcessId,
+        poll: i32,
+        most: usize,
+    ) -> Result<Vec<(u32, u64)>> {
         let interests = self.interests(process, poll)?;
         let reports = interests.iter().filter_map(|(&fd, interest)| {
             self.report(interest).map(|(ready, edges)| (fd, ready, interest.data, edges))
@@ -102,7 +107,7 @@ impl Kernel {
     }
 
     /// The result of `poll` for one file descriptor.
-    pub fn poll_one(&self, process: ProcessId, fd: i32, wanted: i16) -> i16 {
+    pub(crate) fn poll_one(&self, process: ProcessId, fd: i32, wanted: i16) -> i16 {
         match self.id(process, fd) {
             Ok(id) => {
                 let wanted = Ready::from_bits_retain(wanted as u16 as u32) | Ready::ERR | Ready::HUP;

@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-pub type Address = SocketAddrV4;
+pub(crate) type Address = SocketAddrV4;
 
 enum Packet {
     Data(Vec<u8>),
@@ -35,7 +35,7 @@ enum Phase {
 }
 
 /// One end of a connection.
-pub struct Stream {
+pub(super) struct Stream {
     pub local: Address,
     pub remote: Address,
     phase: Phase,
@@ -75,7 +75,7 @@ impl Stream {
         }
     }
 
-    pub fn is_expecting(&self) -> bool {
+    pub(super) fn is_expecting(&self) -> bool {
         !self.on_their_way.is_empty()
     }
 
@@ -95,13 +95,13 @@ impl Stream {
         self.received.len() + sent.sum::<usize>()
     }
 
-    pub fn is_readable(&self) -> bool {
+    pub(super) fn is_readable(&self) -> bool {
         !self.received.is_empty() || self.is_ended || self.phase == Phase::Broken
     }
 }
 
 impl Kernel {
-    pub fn socket(&mut self, process: ProcessId, nonblocking: bool) -> Result<i32> {
+    pub(crate) fn socket(&mut self, process: ProcessId, nonblocking: bool) -> Result<i32> {
         self.check_defect(process, Defect::NoDescriptors)?;
         let id = self.add(process, Object::Socket(None));
         self.objects.get_mut(&id).expect("just added").nonblocking = nonblocking;
@@ -109,7 +109,7 @@ impl Kernel {
     }
 
     /// Returns two sockets of a process that are connected with each other.
-    pub fn socket_pair(&mut self, process: ProcessId, nonblocking: bool) -> [i32; 2] {
+    pub(crate) fn socket_pair(&mut self, process: ProcessId, nonblocking: bool) -> [i32; 2] {
         let nobody = Address::new(Ipv4Addr::UNSPECIFIED, 0);
         let ids = [0; 2].map(|_| {
             self.add(process, Object::Stream(Stream::new(nobody, nobody, Phase::Connected, 1 << 16)))
@@ -133,7 +133,7 @@ impl Kernel {
         self.next_port
     }
 
-    pub fn bind(&mut self, process: ProcessId, fd: i32, mut address: Address) -> Result<()> {
+    pub(crate) fn bind(&mut self, process: ProcessId, fd: i32, mut address: Address) -> Result<()> {
         if address.port() == 0 {
             address.set_port(self.new_port());
         }
@@ -148,7 +148,7 @@ impl Kernel {
         Ok(())
     }
 
-    pub fn listen(&mut self, process: ProcessId, fd: i32) -> Result<()> {
+    pub(crate) fn listen(&mut self, process: ProcessId, fd: i32) -> Result<()> {
         let entry = self.entry(process, fd)?;
         if let Object::Socket(Some(address)) = entry.object {
             entry.object = Object::Listener { address, queue: VecDeque::new(), edges: 0 };
@@ -164,7 +164,12 @@ impl Kernel {
         self.objects.iter().find(|(_, entry)| listens(entry)).map(|(&id, _)| id)
     }
 
-    pub fn accept(&mut self, process: ProcessId, fd: i32, nonblocking: bool) -> Result<(i32, Address)> {
+    pub(crate) fn accept(
+        &mut self,
+        process: ProcessId,
+        fd: i32,
+        nonblocking: bool,
+    ) -> Result<(i32, Address)> {
         self.check_defect(process, Defect::NoDescriptors)?;
         let Object::Listener { queue, .. } = &mut self.entry(process, fd)?.object else {
             return Err(Errno::EINVAL);
@@ -176,7 +181,7 @@ impl Kernel {
     }
 
     /// Begins to connect. [`Kernel::connected`] tells the result.
-    pub fn connect(&mut self, process: ProcessId, fd: i32, to: Address) -> Result<()> {
+    pub(crate) fn connect(&mut self, process: ProcessId, fd: i32, to: Address) -> Result<()> {
         let id = self.id(process, fd)?;
         let bound = match &self.objects.get(&id).expect("it is open").object {
             Object::Socket(bound) => *bound,
@@ -194,7 +199,7 @@ impl Kernel {
     }
 
     /// Returns `None` while the connection is being made.
-    pub fn connected(&mut self, process: ProcessId, fd: i32) -> Option<Result<()>> {
+    pub(crate) fn connected(&mut self, process: ProcessId, fd: i32) -> Option<Result<()>> {
         let result = self.id(process, fd).and_then(|id| {
             let stream = self.stream(id)?;
             if let Some(error) = stream.error.take() {
@@ -338,7 +343,7 @@ impl Kernel {
         }
     }
 
-    pub fn read(&mut self, process: ProcessId, fd: i32, most: usize, peek: bool) -> Result<Vec<u8>> {
+    pub(crate) fn read(&mut self, process: ProcessId, fd: i32, most: usize, peek: bool) -> Result<Vec<u8>> {
         let id = self.id(process, fd)?;
         if let Object::Counter { value, .. } = &mut self.objects.get_mut(&id).expect("it is open").object {
             let count = std::mem::take(value);
@@ -372,7 +377,7 @@ impl Kernel {
         Ok(bytes)
     }
 
-    pub fn write(&mut self, process: ProcessId, fd: i32, bytes: &[u8]) -> Result<usize> {
+    pub(crate) fn write(&mut self, process: ProcessId, fd: i32, bytes: &[u8]) -> Result<usize> {
         let id = self.id(process, fd)?;
         if let Object::Counter { value, edges } = &mut self.objects.get_mut(&id).expect("it is open").object {
             *value += u64::from_ne_bytes(bytes.try_into().map_err(|_| Errno::EINVAL)?);
@@ -414,7 +419,7 @@ impl Kernel {
         Ok(count)
     }
 
-    pub fn shut_down(&mut self, process: ProcessId, fd: i32, read: bool, write: bool) -> Result<()> {
+    pub(crate) fn shut_down(&mut self, process: ProcessId, fd: i32, read: bool, write: bool) -> Result<()> {
         let id = self.id(process, fd)?;
         let stream = self.stream(id)?;
         let peer = stream.peer;
@@ -433,7 +438,7 @@ impl Kernel {
     }
 
     /// SO_LINGER with a time of 0.
-    pub fn reset_at_close(&mut self, process: ProcessId, fd: i32) -> Result<()> {
+    pub(crate) fn reset_at_close(&mut self, process: ProcessId, fd: i32) -> Result<()> {
         if let Object::Stream(stream) = &mut self.entry(process, fd)?.object {
             stream.resets_at_close = true;
         }
@@ -450,14 +455,14 @@ impl Kernel {
         }
     }
 
-    pub fn take_error(&mut self, process: ProcessId, fd: i32) -> Result<i32> {
+    pub(crate) fn take_error(&mut self, process: ProcessId, fd: i32) -> Result<i32> {
         match &mut self.entry(process, fd)?.object {
             Object::Stream(stream) => Ok(stream.error.take().map_or(0, |error| error as i32)),
             _ => Ok(0),
         }
     }
 
-    pub fn addresses(&mut self, process: ProcessId, fd: i32) -> Result<(Address, Option<Address>)> {
+    pub(crate) fn addresses(&mut self, process: ProcessId, fd: i32) -> Result<(Address, Option<Address>)> {
         let ip = self.processes[process].ip;
         match &self.entry(process, fd)?.object {
             Object::Stream(stream) => {
@@ -504,7 +509,7 @@ impl Kernel {
         (ready, edges)
     }
 
-    pub fn counter(&mut self, process: ProcessId, value: u64, nonblocking: bool) -> i32 {
+    pub(crate) fn counter(&mut self, process: ProcessId, value: u64, nonblocking: bool) -> i32 {
         let id = self.add(process, Object::Counter { value, edges: 0 });
         self.objects.get_mut(&id).expect("just added").nonblocking = nonblocking;
         self.open(id)

@@ -5,7 +5,7 @@ use crate::real::{RealThread, Semaphore};
 use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-pub type ThreadId = usize;
+pub(crate) type ThreadId = usize;
 
 /// After one in this many calls, a thread gets no processor for some time.
 const CALLS_PER_STALL: u32 = 200;
@@ -19,7 +19,7 @@ thread_local! {
 
 /// Why a thread waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wait {
+pub(crate) enum Wait {
     /// For an event of a file descriptor. The number is the version of its process' events that it has seen.
     Io(u64),
     /// The same, for `epoll_wait` on this file descriptor.
@@ -40,7 +40,7 @@ enum State {
     Done,
 }
 
-pub struct Thread {
+pub(super) struct Thread {
     pub process: ProcessId,
     name: String,
     /// The number of its system calls.
@@ -58,7 +58,7 @@ impl Thread {
 }
 
 /// Starts the simulation. The calling thread becomes its first one.
-pub fn begin(mut kernel: Kernel) {
+pub(crate) fn begin(mut kernel: Kernel) {
     kernel.threads.push(Thread::new(super::CLIENTS, Arc::default()));
     kernel.alive.push(0);
     *KERNEL.lock().expect("only one thread runs") = Some(kernel);
@@ -66,7 +66,7 @@ pub fn begin(mut kernel: Kernel) {
 }
 
 /// The process of the current thread, unless the thread is outside of the simulation.
-pub fn current() -> Option<ProcessId> {
+pub(crate) fn current() -> Option<ProcessId> {
     CURRENT.get().map(|(_, process)| process)
 }
 
@@ -112,7 +112,7 @@ impl Guard {
 }
 
 /// Uses the simulated system, without an interruption.
-pub fn now<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
+pub(crate) fn now<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
     let me = current_thread();
     let mut guard = Guard::lock();
     let kernel = guard.kernel();
@@ -121,7 +121,7 @@ pub fn now<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
 }
 
 /// Lets other threads run.
-pub fn yield_now() {
+pub(crate) fn yield_now() {
     let me = current_thread();
     let mut guard = Guard::lock();
     guard.kernel().now_ns += 100;
@@ -129,7 +129,7 @@ pub fn yield_now() {
 }
 
 /// Performs a system call of the current thread, which may be interrupted before.
-pub fn call<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
+pub(crate) fn call<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
     let me = current_thread();
     let mut guard = Guard::lock();
     let kernel = guard.kernel();
@@ -149,7 +149,7 @@ pub fn call<R>(f: impl FnOnce(&mut Kernel, ProcessId) -> R) -> R {
 }
 
 /// Calls `attempt` until it returns a value, and waits in between. Returns `None` at the deadline.
-pub fn wait<R>(
+pub(crate) fn wait<R>(
     wait: impl Fn(&Kernel, ProcessId) -> Wait,
     deadline_ns: Option<u64>,
     mut attempt: impl FnMut(&mut Kernel, ProcessId) -> Option<R>,
@@ -169,14 +169,14 @@ pub fn wait<R>(
 }
 
 /// A thread of the simulation that has not begun.
-pub struct NewThread {
+pub(crate) struct NewThread {
     pub id: ThreadId,
     process: ProcessId,
     turn: Arc<Semaphore>,
 }
 
 /// Adds a thread to a process, by default to that of the current thread.
-pub fn add_thread(process: Option<ProcessId>) -> NewThread {
+pub(crate) fn add_thread(process: Option<ProcessId>) -> NewThread {
     let mut guard = Guard::lock();
     let kernel = guard.kernel();
     let process = process.unwrap_or_else(|| kernel.threads[current_thread()].process);
@@ -188,7 +188,7 @@ pub fn add_thread(process: Option<ProcessId>) -> NewThread {
 
 impl NewThread {
     /// Makes the calling thread this one. Returns when it has its first turn.
-    pub fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.turn.wait();
         drop(Guard::lock_after_end());
         CURRENT.set(Some((self.id, self.process)));
@@ -196,12 +196,12 @@ impl NewThread {
 }
 
 /// Ends the current thread, which returns to the C library after this. Another one goes on.
-pub fn exit_thread() {
+pub(crate) fn exit_thread() {
     leave(Some(RealThread::current()));
 }
 
 /// Ends the current thread, but lets the real one wait for ever: nothing of it is cleaned up, as after `kill -9`.
-pub fn freeze_thread() -> ! {
+pub(crate) fn freeze_thread() -> ! {
     leave(None);
     Semaphore::default().wait();
     unreachable!("nobody else knows the semaphore")
@@ -295,7 +295,7 @@ impl Kernel {
     }
 
     /// Wakes up to `most` threads of a process that wait at this address. Returns their number.
-    pub fn wake(&mut self, process: ProcessId, address: usize, most: usize) -> usize {
+    pub(crate) fn wake(&mut self, process: ProcessId, address: usize, most: usize) -> usize {
         let mut waiting: Vec<ThreadId> = self
             .alive
             .iter()
@@ -316,40 +316,40 @@ impl Kernel {
     }
 
     /// Whether the current thread was woken since the last call.
-    pub fn take_wake_up(&mut self) -> bool {
+    pub(crate) fn take_wake_up(&mut self) -> bool {
         let me = current_thread();
         std::mem::take(&mut self.threads[me].is_woken)
     }
 
-    pub fn is_done(&self, thread: ThreadId) -> bool {
+    pub(crate) fn is_done(&self, thread: ThreadId) -> bool {
         matches!(self.threads[thread].state, State::Done)
     }
 
     /// The current version of the events of a process' file descriptors, to wait for the next one.
-    pub fn io(&self, process: ProcessId) -> Wait {
+    pub(crate) fn io(&self, process: ProcessId) -> Wait {
         Wait::Io(self.processes[process].io_version)
     }
 
     /// The same, for one file descriptor.
-    pub fn descriptor_io(&self, process: ProcessId, fd: i32) -> Wait {
+    pub(crate) fn descriptor_io(&self, process: ProcessId, fd: i32) -> Wait {
         let object = self.id(process, fd).expect("the call has just used it");
         Wait::Object(object, self.readiness(object).1, self.processes[process].io_version)
     }
 
     /// The same, for `epoll_wait`.
-    pub fn poll_io(&self, process: ProcessId, poll: i32) -> Wait {
+    pub(crate) fn poll_io(&self, process: ProcessId, poll: i32) -> Wait {
         Wait::Poll(poll, self.processes[process].io_version)
     }
 }
 
 impl Kernel {
     /// Names the current thread.
-    pub fn name_thread(&mut self, name: &str) {
+    pub(crate) fn name_thread(&mut self, name: &str) {
         name.clone_into(&mut self.threads[current_thread()].name);
     }
 
     /// One line for each thread that has not ended, for a report.
-    pub fn describe_threads(&self) -> String {
+    pub(crate) fn describe_threads(&self) -> String {
         let threads = self.threads.iter().filter(|thread| self.is_running(thread.process));
         let lines = threads.filter_map(|thread| {
             let state = match thread.state {

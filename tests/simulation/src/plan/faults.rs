@@ -5,7 +5,7 @@ use crate::kernel::{Defect, Filter};
 use fastrand::Rng;
 
 #[derive(Clone, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// This server becomes the master, and the others follow it. In a cluster: CLUSTER FAILOVER.
     Promote { node: usize },
     /// The master hands its role to this server with FAILOVER.
@@ -42,7 +42,7 @@ pub enum Fault {
 
 /// Why a process ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub(crate) enum Cause {
     /// SHUTDOWN SAVE
     Shutdown,
     /// `kill -9`

@@ -7,7 +7,7 @@ const NODES: usize = 2 * MASTERS;
 
 /// The files that a node has lost when it starts again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lost {
+pub(crate) enum Lost {
     Nothing,
     /// All but nodes.conf
     Data,
@@ -16,7 +16,7 @@ pub enum Lost {
 
 /// The address at which a node starts again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Address {
+pub(crate) enum Address {
     Same,
     /// The unused address with this number
     New(usize),
@@ -25,7 +25,7 @@ pub enum Address {
 }
 
 /// Returns the other node of a shard.
-pub fn partner(node: usize) -> usize {
+pub(crate) fn partner(node: usize) -> usize {
     (node + MASTERS) % NODES
 }
 

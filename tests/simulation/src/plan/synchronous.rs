@@ -11,7 +11,7 @@ use crate::kernel::{Defect, Filter, MS};
 use fastrand::Rng;
 
 /// The starts of servers in one run, at most.
-pub const MAX_STARTS: usize = 14;
+pub(crate) const MAX_STARTS: usize = 14;
 
 const ROUND_MS: u64 = 2500;
 /// The clients begin so long before the faults of a round.
@@ -33,7 +33,7 @@ const COMMANDS: [&[&str]; 10] = [
     &["BGREWRITEAOF"],
 ];
 
-pub fn plan(seed: u64) -> Plan {
+pub(crate) fn plan(seed: u64) -> Plan {
     let rng = &mut Rng::with_seed(seed);
     let servers = servers(rng);
     let (mut faults, mut starts) = (Vec::new(), servers.len());

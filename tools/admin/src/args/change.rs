@@ -7,7 +7,7 @@ use common::connection::SentinelLogin;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
-pub enum ChangeCommand {
+pub(crate) enum ChangeCommand {
     /// Sets a directive on all servers
     Set {
         /// Its name, as in redis.conf
@@ -55,7 +55,7 @@ pub enum ChangeCommand {
 }
 
 impl ChangeCommand {
-    pub fn target(&mut self) -> &mut Target {
+    pub(crate) fn target(&mut self) -> &mut Target {
         match self {
             Self::Set { target, .. }
             | Self::SetUser { target, .. }
@@ -69,7 +69,7 @@ impl ChangeCommand {
 }
 
 #[derive(Args)]
-pub struct Rotation {
+pub(crate) struct Rotation {
     /// The user. That of requirepass is 'default'
     pub name: String,
     /// The file with the new password. With -, a line of the standard input
@@ -80,7 +80,7 @@ pub struct Rotation {
 }
 
 #[derive(Args)]
-pub struct Target {
+pub(crate) struct Target {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: client::Address,

@@ -9,7 +9,7 @@ It prints the addresses as one line of JSON. Then it answers each line of its in
   {\"command\": \"kill\", \"port\": 12345}
 The commands are roles, entry, process, master_of, kill, pause, resume, restart, failover, move_slot, wait_ready, reset and logs.
 The nodes and their files are removed when the input or the parent process ends.")]
-pub struct Control {
+pub(crate) struct Control {
     #[command(flatten)]
     pub nodes: NewTemporary,
 }

@@ -9,14 +9,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// The default folder of a cluster.
-pub const DEFAULT_DIR: &str = "./balas-cluster";
+pub(crate) const DEFAULT_DIR: &str = "./balas-cluster";
 
 /// The default folder of a master with replicas and Sentinels.
-pub const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
+pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 
 // The options of all commands that create nodes. A doc comment would replace their help text.
 #[derive(Args)]
-pub struct Setup {
+pub(crate) struct Setup {
     /// The first server's port; the others follow. 0 takes free ports [default: with 'up', 7000 for a cluster and 6379 otherwise. With other commands, 0]
     #[arg(short, long)]
     port: Option<u16>,
@@ -64,7 +64,7 @@ fn directive(text: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Args)]
-pub struct NewCluster {
+pub(crate) struct NewCluster {
     /// Masters. An automatic failover needs 3 [default: as many as the nodes allow]
     #[arg(long, value_name = "N")]
     shards: Option<u16>,
@@ -91,7 +91,7 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
-    pub fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         let NewCluster { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
         let shape = if self.standalone { Shape::Server } else { Shape::Cluster };
         let announce = self.announce.clone();
@@ -100,7 +100,7 @@ impl NewCluster {
 }
 
 #[derive(Args)]
-pub struct NewTemporary {
+pub(crate) struct NewTemporary {
     /// Start a master with replicas and this many Sentinels instead of a cluster
     #[arg(long, value_name = "N", conflicts_with_all = ["nodes", "shards", "standalone", "sync", "announce"])]
     sentinels: Option<u16>,
@@ -112,7 +112,7 @@ pub struct NewTemporary {
 }
 
 impl NewTemporary {
-    pub fn options(&self, starter: Starter) -> Options {
+    pub(crate) fn options(&self, starter: Starter) -> Options {
         let options = self.cluster.options();
         let shape = if self.sentinels.is_some() { Shape::SentinelGroup } else { options.shape };
         Options { starter, shape, sentinels: self.sentinels, sentinel_port: self.sentinel_port, ..options }
@@ -120,7 +120,7 @@ impl NewTemporary {
 }
 
 #[derive(Args)]
-pub struct Up {
+pub(crate) struct Up {
     /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -141,7 +141,7 @@ pub struct Up {
     after_help = "The command gets BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL and BALAS_DIR, and BALAS_SENTINELS if there are any. \
                   The tools of balas need no address, password or options for TLS in it."
 )]
-pub struct Run {
+pub(crate) struct Run {
     #[command(flatten)]
     pub nodes: NewTemporary,
     /// The command and its arguments
@@ -150,7 +150,7 @@ pub struct Run {
 }
 
 #[derive(Args)]
-pub struct Folder {
+pub(crate) struct Folder {
     /// Where the directories of the nodes are
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
@@ -162,7 +162,7 @@ pub struct Folder {
 }
 
 #[derive(Args)]
-pub struct FailoverTest {
+pub(crate) struct FailoverTest {
     /// Kill the master of this key [default: the first master]
     #[arg(long, value_name = "KEY")]
     pub master_of: Option<String>,
@@ -181,14 +181,14 @@ pub struct FailoverTest {
 }
 
 #[derive(Args)]
-pub struct Program {
+pub(crate) struct Program {
     /// Start this server instead of this very binary; it gets the path of a redis.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub server: Option<PathBuf>,
 }
 
 #[derive(Args)]
-pub struct SentinelUp {
+pub(crate) struct SentinelUp {
     /// Replicas of the master [default: 2]
     #[arg(long)]
     pub replicas: Option<u16>,
@@ -217,7 +217,7 @@ pub struct SentinelUp {
 }
 
 impl SentinelUp {
-    pub fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         let SentinelUp { replicas, sentinels, sentinel_port, .. } = *self;
         let (shape, sentinel) = (Shape::SentinelGroup, self.sentinel.clone());
         Options { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
@@ -225,7 +225,7 @@ impl SentinelUp {
 }
 
 #[derive(Args)]
-pub struct SentinelFolder {
+pub(crate) struct SentinelFolder {
     /// Where the directories of the servers and Sentinels are
     #[arg(long, default_value = DEFAULT_SENTINEL_DIR)]
     pub dir: PathBuf,

@@ -12,7 +12,7 @@ use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
 #[command(
     override_usage = "balas memory [OPTIONS] [HOST:PORT]\n       balas memory [OPTIONS] <BACKUP|FILE>..."
 )]
-pub struct Memory {
+pub(crate) struct Memory {
     /// Any node or Sentinel, also as a URI, which can name one database. Or a backup, or RDB files
     #[arg(value_name = "HOST:PORT|BACKUP|FILE")]
     pub sources: Vec<PathBuf>,

@@ -6,7 +6,7 @@ use client::Address;
 use common::approval::Consent;
 
 #[derive(Subcommand)]
-pub enum ResizeCommand {
+pub(crate) enum ResizeCommand {
     /// Adds an empty node as a master and gives it its share of the slots, or adds it as a replica
     AddNode(AddNode),
     /// Moves the slots and replicas of a node to other masters, and removes it from the cluster
@@ -18,7 +18,7 @@ pub enum ResizeCommand {
 }
 
 #[derive(Args)]
-pub struct AddNode {
+pub(crate) struct AddNode {
     /// The new node
     #[arg(value_name = "NEW_HOST:PORT")]
     pub node: Address,
@@ -42,7 +42,7 @@ pub struct AddNode {
 }
 
 #[derive(Args)]
-pub struct RemoveNode {
+pub(crate) struct RemoveNode {
     /// The node to remove: its address, or the beginning of its ID. An address is also the default of HOST:PORT
     pub node: String,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub struct RemoveNode {
 }
 
 #[derive(Args)]
-pub struct Rebalance {
+pub(crate) struct Rebalance {
     /// Give a master WEIGHT shares instead of one. NODE is its address, or the beginning of its ID
     #[arg(long, value_name = "NODE=WEIGHT", value_parser = weight)]
     pub weight: Vec<(String, f32)>,
@@ -68,7 +68,7 @@ pub struct Rebalance {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Measure {
+pub(crate) enum Measure {
     #[default]
     Slots,
     Keys,
@@ -78,7 +78,7 @@ pub enum Measure {
 }
 
 #[derive(Args)]
-pub struct Fix {
+pub(crate) struct Fix {
     /// Give the slots of masters that do not answer to other masters. Their keys are lost
     #[arg(long)]
     pub abandon_unreachable: bool,
@@ -87,7 +87,7 @@ pub struct Fix {
 }
 
 #[derive(Args)]
-pub struct Change {
+pub(crate) struct Change {
     #[command(flatten)]
     pub consent: Consent,
     /// Move slots key by key, even between nodes that can migrate them atomically

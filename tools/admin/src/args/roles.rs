@@ -5,7 +5,7 @@ use clap::Args;
 use common::approval::Consent;
 
 #[derive(Args)]
-pub struct Failover {
+pub(crate) struct Failover {
     /// The replica to promote, or the master to replace: its address, or the beginning of its ID. An address is also the default of HOST:PORT
     pub node: String,
     /// How long to wait for a steady cluster, and for the replica to catch up
@@ -18,7 +18,7 @@ pub struct Failover {
 }
 
 #[derive(Args)]
-pub struct Recover {
+pub(crate) struct Recover {
     /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
     #[arg(long, value_name = "NODE")]
     pub promote: Vec<String>,
@@ -32,7 +32,7 @@ pub struct Recover {
 #[command(
     after_help = "The command gets the node in BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID."
 )]
-pub struct Restart {
+pub(crate) struct Restart {
     /// The shell command that restarts one node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub command: String,

@@ -7,7 +7,7 @@ use client::Address;
 use common::approval::Consent;
 
 #[derive(Subcommand)]
-pub enum SentinelCommand {
+pub(crate) enum SentinelCommand {
     /// Starts a master with replicas and Sentinels on this machine, or those DIR already holds
     Up(SentinelUp),
     /// Stops the servers and Sentinels in DIR
@@ -28,7 +28,7 @@ pub enum SentinelCommand {
     mut_arg("host", |arg| arg.help("The host of the Sentinel, also as -h HOST [default: 127.0.0.1]")),
     mut_arg("port", |arg| arg.help("The port of the Sentinel [default: 26379]"))
 )]
-pub struct SentinelSeed {
+pub(crate) struct SentinelSeed {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub sentinel: Address,
@@ -39,7 +39,7 @@ pub struct SentinelSeed {
 }
 
 #[derive(Args)]
-pub struct SentinelInspect {
+pub(crate) struct SentinelInspect {
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,
@@ -48,7 +48,7 @@ pub struct SentinelInspect {
 }
 
 #[derive(Args)]
-pub struct SentinelFailover {
+pub(crate) struct SentinelFailover {
     /// The name of the master [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
@@ -59,7 +59,7 @@ pub struct SentinelFailover {
 }
 
 #[derive(Args)]
-pub struct SentinelFailoverTest {
+pub(crate) struct SentinelFailoverTest {
     /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
     #[arg(long)]
     pub no_pause: bool,

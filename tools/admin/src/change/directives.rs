@@ -19,7 +19,7 @@ use survey::{Error, Role};
 /// An empty node needs about this much, so a lower limit lacks its unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
-pub fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
     let name = match name {
         "primaryauth" => "masterauth",
         "primaryuser" => "masteruser",
@@ -113,7 +113,7 @@ fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
     }
 }
 
-pub fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error> {
+pub(super) fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error> {
     Ok(field(&node.client.request(&["CONFIG", "GET", name])?, name)
         .and_then(|value| value.bytes())
         .map(Vec::from))

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use survey::setup::{Setup, Topic, command, digest, rules};
 use survey::{Error, Role};
 
-pub fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
+pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let name = name_of(code)
         .ok_or_else(|| Error::Usage("a library begins with the line '#!lua name=NAME'".into()))?;
     let mut stage = Stage::new(format!("Load {}", Topic::Library.naming(&[name])), &[], None, []);

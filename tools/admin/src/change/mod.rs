@@ -28,7 +28,7 @@ const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY "
 
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
-pub fn run(mut command: ChangeCommand) -> Result<(), Error> {
+pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
     if is_for_servers && command.target().sentinels {
         return Err(Error::Usage("--sentinels is only for users and their passwords".into()));

@@ -8,7 +8,7 @@ use survey::setup::rules::DEFAULT_USER;
 use survey::setup::{Setup, Topic};
 use survey::{Error, Kind, Logins, Overview, Role, Survey};
 
-pub struct Node {
+pub(super) struct Node {
     pub address: Address,
     pub role: Role,
     pub auth: Auth,
@@ -45,16 +45,16 @@ impl Node {
         Ok(Node { address, role, auth, client, run_id, is_in_cluster, setup })
     }
 
-    pub fn is_sentinel(&self) -> bool {
+    pub(super) fn is_sentinel(&self) -> bool {
         self.role == Role::Sentinel
     }
 
-    pub fn user(&self, name: &str) -> Option<&[u8]> {
+    pub(super) fn user(&self, name: &str) -> Option<&[u8]> {
         self.setup.get(Topic::User, name.as_bytes())
     }
 
     /// Whether it logs in to other nodes of its kind as this user.
-    pub fn links_as(&self, name: &str) -> bool {
+    pub(super) fn links_as(&self, name: &str) -> bool {
         match &self.setup.link {
             Some(link) => link.user() == name.as_bytes(),
             None => self.is_sentinel() && name.as_bytes() == DEFAULT_USER,
@@ -63,7 +63,7 @@ impl Node {
 }
 
 /// Returns the users of the connected Sentinels, by the beginnings of their IDs. A Sentinel does not tell its user.
-pub fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, String>, Error> {
+pub(super) fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, String>, Error> {
     let list = server.request(&["CLIENT", "LIST", "TYPE", "pubsub"])?.text();
     let sentinel = |line| {
         let id = attribute(line, ' ', "name")?.strip_prefix("sentinel-")?.strip_suffix("-pubsub")?;
@@ -72,7 +72,7 @@ pub fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, String>, E
     Ok(list.lines().filter_map(sentinel).collect())
 }
 
-pub struct Nodes {
+pub(super) struct Nodes {
     /// The nodes that answer.
     pub all: Vec<Node>,
     /// Why each other node does not, and whether it is a Sentinel.
@@ -86,7 +86,7 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn find(target: &Target, logins: &Logins) -> Result<Nodes, Error> {
+    pub(super) fn find(target: &Target, logins: &Logins) -> Result<Nodes, Error> {
         let first = complete_survey(&target.node, logins)?;
         let servers = match first.kind {
             Kind::Sentinel if target.sentinels => Vec::new(),
@@ -118,21 +118,21 @@ impl Nodes {
     }
 
     /// Returns the servers, or else the Sentinels, with their positions.
-    pub fn chosen(&self) -> impl Iterator<Item = (usize, &Node)> {
+    pub(super) fn chosen(&self) -> impl Iterator<Item = (usize, &Node)> {
         self.all.iter().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
 
-    pub fn chosen_mut(&mut self) -> impl Iterator<Item = (usize, &mut Node)> {
+    pub(super) fn chosen_mut(&mut self) -> impl Iterator<Item = (usize, &mut Node)> {
         self.all.iter_mut().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
 
     /// Whether the chosen nodes need to log in to each other.
-    pub fn have_links(&self) -> bool {
+    pub(super) fn have_links(&self) -> bool {
         self.chosen().count() + self.absent.len() > 1
     }
 
     /// Fails unless each node tells its users, and how it logs in to others.
-    pub fn require_users(&self) -> Result<(), Error> {
+    pub(super) fn require_users(&self) -> Result<(), Error> {
         let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
         let is_silent =
             |node: &Node| !tells(node, Topic::User) || !node.is_sentinel() && !tells(node, Topic::Directive);

@@ -16,14 +16,14 @@ use survey::setup::{Command, Topic, command};
 use survey::{Error, Interrupt};
 
 /// Sets the password of a login, if it is one of this user. A node that needs none ignores it.
-pub fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
+pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
     let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
     if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
         auth.password = Some(password.to_vec());
     }
 }
 
-pub fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
     let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
     let mut stage = stage_of("Add the new password to", nodes, name, &holders);
     for &at in &holders {
@@ -42,7 +42,7 @@ pub fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>,
     Ok([stage].into_iter().chain(switch_links(nodes, name, password, &holders)?).collect())
 }
 
-pub fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
     if let (None, Some((error, _))) = (nodes.chosen().next(), nodes.absent.first()) {
         return Err(Error::Unhealthy(format!(
             "{error}. If the nodes lack the new password, run 'change add-password' first"

@@ -12,12 +12,12 @@ use survey::setup::{Command, Setup, Topic, command, include_warning, without_arg
 use survey::{Error, Interrupt, prompt};
 
 /// The time in which a change must take effect, such as a library on a replica.
-pub const PATIENCE_MS: u64 = 30_000;
+pub(super) const PATIENCE_MS: u64 = 30_000;
 
 type Check = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
 
 /// What one node does in a stage.
-pub struct Step {
+pub(super) struct Step {
     node: usize,
     /// Describes the difference, without secrets.
     text: String,
@@ -28,21 +28,21 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn new(node: usize, text: String, commands: Vec<Command>) -> Step {
+    pub(super) fn new(node: usize, text: String, commands: Vec<Command>) -> Step {
         Step { node, text, commands, is_done: Box::new(|_| Ok(true)), undo: None }
     }
 
     /// Adds the check that the node has the change. It is repeated until it is true.
-    pub fn until(self, is_done: impl Fn(&mut Node) -> Result<bool, Error> + 'static) -> Step {
+    pub(super) fn until(self, is_done: impl Fn(&mut Node) -> Result<bool, Error> + 'static) -> Step {
         Step { is_done: Box::new(is_done), ..self }
     }
 
-    pub fn until_setup(self, is_done: impl Fn(&Setup) -> bool + 'static) -> Step {
+    pub(super) fn until_setup(self, is_done: impl Fn(&Setup) -> bool + 'static) -> Step {
         self.until(move |node| Ok(is_done(&Setup::of(&mut node.client)?)))
     }
 }
 
-pub struct Stage {
+pub(super) struct Stage {
     title: String,
     pub saves: &'static [Topic],
     /// The user or directive that must be saved afterwards. `None` stands for all.
@@ -54,7 +54,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    pub fn new(
+    pub(super) fn new(
         title: String,
         saves: &'static [Topic],
         name: Option<&str>,
@@ -83,7 +83,7 @@ enum Failure {
     Unsaved(Error),
 }
 
-pub fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Result<(), Error> {
+pub(super) fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Result<(), Error> {
     let mut plan = Plan::default();
     for stage in stages {
         plan.steps.push(format!("{}:", stage.title));

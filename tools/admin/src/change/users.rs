@@ -31,7 +31,7 @@ const OF_SENTINEL: &[&str] = &[
     "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
 ];
 
-pub fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
     nodes.require_users()?;
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err(Error::Usage("the name of a user is one word".into()));
@@ -60,7 +60,7 @@ pub fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Resul
     Ok(Stage::new(format!("Set {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
 }
 
-pub fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
+pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
     let (links, mut steps) = (links(nodes, name), Vec::new());
     for (at, node) in nodes.chosen_mut() {
@@ -112,7 +112,7 @@ fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
 }
 
 /// Fails if this `masteruser` lacks a right that links need, and that the present one has.
-pub fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
+pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
     let commands = if node.is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK };
     let links = Dependant { who: "the links".to_owned(), login: None, commands };

@@ -30,14 +30,14 @@ pub struct Abilities {
 
 /// The worst comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub(super) enum Weight {
     Blocker,
     Unknown,
     Note,
 }
 
 impl Weight {
-    pub fn label(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Weight::Blocker => "BLOCKS",
             Weight::Unknown => "NOT CHECKED",
@@ -47,13 +47,13 @@ impl Weight {
 }
 
 #[derive(Default)]
-pub struct Report {
+pub(super) struct Report {
     pub findings: BTreeSet<(Weight, String)>,
     pub is_in_cluster: bool,
     pub has_sentinels: bool,
 }
 
-pub fn inspect(node: &Node, logins: &Logins, abilities: Abilities) -> Report {
+pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities) -> Report {
     let mut report = Report::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
         report.add(Weight::Note, format!("Balas has not been run with {version}: try a replica first"));

@@ -11,7 +11,10 @@ const KEYS_PER_STEP: &str = "500";
 const SHOWN_KEY_CHARS: usize = 100;
 
 /// Returns the number of keys of each such type in a database, and one of their names.
-pub fn of_absent_types(client: &mut Client, db: u64) -> Result<BTreeMap<String, (u64, String)>, ClientError> {
+pub(super) fn of_absent_types(
+    client: &mut Client,
+    db: u64,
+) -> Result<BTreeMap<String, (u64, String)>, ClientError> {
     client.call(&["SELECT", &db.to_string()])?;
     let (mut found, mut cursor) = (BTreeMap::<_, (u64, String)>::new(), "0".to_owned());
     loop {

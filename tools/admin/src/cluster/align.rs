@@ -17,7 +17,7 @@ fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
 
 /// Gives a new member what most others have, unless it `keeps_own`, and warns of the rest. This precedes the plan for
 /// its slots, which depends on the directives.
-pub fn new_member(changer: &mut Changer<'_>, new: usize, keeps_own: bool) -> Result<(), Error> {
+pub(super) fn new_member(changer: &mut Changer<'_>, new: usize, keeps_own: bool) -> Result<(), Error> {
     let all = setups(&mut changer.cluster)?;
     let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
     let (address, own) = others.remove(new);
@@ -91,7 +91,7 @@ const ADVICE: &str =
     "Run 'balas change save' first. If the files have what the nodes shall get, give --allow-changes";
 
 /// Fails if one of the nodes with these IDs reports changes that a restart would lose.
-pub fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(), Error> {
+pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(), Error> {
     let all = setups(cluster)?;
     let chosen = ids.iter().filter_map(|id| cluster.find(id)).map(|member| (&all[member].0, &all[member].1));
     let texts =
@@ -100,7 +100,7 @@ pub fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(), Error>
 }
 
 /// Fails if a restarted member lacks something that it had `before`, and gives that back to it.
-pub fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
+pub(super) fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
     let (address, after) = (member.node.address.clone(), Setup::of(&mut member.client)?);
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
     // The node had saved its directives, so somebody has edited its file.

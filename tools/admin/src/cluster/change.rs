@@ -33,7 +33,7 @@ const REPEAT_MS: u64 = 5000;
 /// The slots that need each repair.
 type Repairs = BTreeMap<Repair, Vec<u16>>;
 
-pub struct Changer<'a> {
+pub(super) struct Changer<'a> {
     pub cluster: Cluster,
     /// The steps and losses that wait for their approval.
     pub plan: Plan,
@@ -45,12 +45,12 @@ pub struct Changer<'a> {
 }
 
 impl<'a> Changer<'a> {
-    pub fn connect(args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+    pub(super) fn connect(args: &Change, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
         let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
         Ok(Changer { options, ..Changer::at(&args.seed, args.consent, interrupt)? })
     }
 
-    pub fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
+    pub(super) fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
         let cluster = Cluster::load(&seed.node, &seed.login.auth()?)?;
         Ok(Changer {
             cluster,
@@ -63,7 +63,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Waits for failovers to end, and repairs the slots that have an owner. Fails if a slot has none.
-    pub fn prepare(&mut self) -> Result<(), Error> {
+    pub(super) fn prepare(&mut self) -> Result<(), Error> {
         self.wait(steady::obstacle)?;
         if let count @ 1.. = self.cluster.uncovered().len() {
             return Err(Error::Unhealthy(format!(
@@ -80,16 +80,16 @@ impl<'a> Changer<'a> {
     }
 
     /// Prints the plan. Returns `None` for a dry run.
-    pub fn approve(&mut self, permit: &Permit) -> Result<Option<Approval>, Error> {
+    pub(super) fn approve(&mut self, permit: &Permit) -> Result<Option<Approval>, Error> {
         std::mem::take(&mut self.plan).approve(permit, self.consent)
     }
 
     /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
-    pub fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
+    pub(super) fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
         self.wait_at_most(steady::PATIENCE_MS, obstacle)
     }
 
-    pub fn wait_at_most(
+    pub(super) fn wait_at_most(
         &mut self,
         timeout_ms: u64,
         mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
@@ -106,7 +106,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Adds the repairs of all slots to the plan, and returns them.
-    pub fn plan_repairs(&mut self) -> Result<Repairs, Error> {
+    pub(super) fn plan_repairs(&mut self) -> Result<Repairs, Error> {
         let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
         let repairs = find_repairs(&mut self.cluster, &slots, self.leaving.as_deref())?;
         for (repair, slots) in &repairs {
@@ -123,7 +123,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Repairs the slots of `repairs` as the present state of the cluster requires it.
-    pub fn repair(&mut self, repairs: &Repairs, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn repair(&mut self, repairs: &Repairs, approval: &Approval) -> Result<(), Error> {
         if repairs.is_empty() {
             return Ok(());
         }
@@ -172,7 +172,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Adds transfers between `masters` to the plan.
-    pub fn plan_transfers(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
+    pub(super) fn plan_transfers(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
         for transfer in plan {
             let [was_synchronous, is_synchronous] = [transfer.source, transfer.target]
                 .map(|master| self.cluster.members[masters[master]].in_sync().is_used());
@@ -194,7 +194,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Moves the slots of transfers between `masters`, and waits until all nodes agree.
-    pub fn transfer(
+    pub(super) fn transfer(
         &mut self,
         masters: &[usize],
         plan: &[Transfer],
@@ -204,7 +204,7 @@ impl<'a> Changer<'a> {
         self.reach(&Vec::from_iter(goals), approval)
     }
 
-    pub fn reach(&mut self, goals: &[Goal], approval: &Approval) -> Result<(), Error> {
+    pub(super) fn reach(&mut self, goals: &[Goal], approval: &Approval) -> Result<(), Error> {
         if goals.is_empty() {
             return Ok(());
         }
@@ -238,7 +238,7 @@ impl<'a> Changer<'a> {
     }
 
     /// Returns the node with an address, a host name, or the beginning of an ID.
-    pub fn lookup(&self, name: &str) -> Result<Option<&Node>, Error> {
+    pub(super) fn lookup(&self, name: &str) -> Result<Option<&Node>, Error> {
         let cluster = &self.cluster;
         let Ok(address) = name.parse::<Address>() else {
             let prefix = name.to_ascii_lowercase();
@@ -260,7 +260,7 @@ impl<'a> Changer<'a> {
         Ok(cluster.nodes().find(|node| node.address.port == address.port && is_host(node)))
     }
 
-    pub fn require(&self, name: &str) -> Result<&Node, Error> {
+    pub(super) fn require(&self, name: &str) -> Result<&Node, Error> {
         self.lookup(name)?.ok_or_else(|| Error::Usage(format!("the cluster has no node '{name}'")))
     }
 }

@@ -11,13 +11,13 @@ use survey::clock::{POLL_MS, wait_until_solved};
 use survey::rules::cluster as rules;
 use survey::{Error, Interrupt, Migration, Scope, Survey, by_text, table};
 
-pub fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
+pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
 /// Like [`survey`], but asks again for the rates of errors and evictions, or if it finds problems during a migration, at
 /// whose end the views differ for a moment.
-pub fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
+pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     let mut survey = survey(seed, auth)?;
     if survey.needs_rates() {
         survey = survey.again()?;
@@ -29,7 +29,7 @@ pub fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
 }
 
 /// Waits until the nodes belong to one cluster and agree, and each has a link to all others. They may refuse writes.
-pub fn wait_healthy(
+pub(super) fn wait_healthy(
     addresses: &[Address],
     auth: &Auth,
     timeout_ms: u64,
@@ -56,7 +56,7 @@ fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
 
 /// Returns the problems of a restarted cluster that cannot disappear by waiting, because a node is missing. They are
 /// texts for the user.
-pub fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<String>, Error> {
+pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<String>, Error> {
     let surveys = addresses.iter().map(|address| survey(address, auth)).collect::<Result<Vec<_>, _>>()?;
     let size = |survey: &Survey| survey.view().members().count();
     let mut missing = Vec::new();
@@ -79,19 +79,19 @@ pub fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<String>, 
 }
 
 /// Prints the problems. Returns an error if there are any.
-pub fn report(problems: &[String]) -> Result<(), Error> {
+pub(super) fn report(problems: &[String]) -> Result<(), Error> {
     problems::report("the cluster", problems)
 }
 
 /// Prints the problems that do not make the cluster unhealthy.
-pub fn print_warnings(survey: &Survey) {
+pub(super) fn print_warnings(survey: &Survey) {
     for warning in rules::warnings(survey) {
         print_line!("  WARNING: {}", client::printable(warning));
     }
 }
 
 /// Prints a line for each running atomic migration.
-pub fn print_migrations(survey: &Survey) {
+pub(super) fn print_migrations(survey: &Survey) {
     for migration in survey.migrations() {
         let Migration { source, target, slots, state, .. } = &migration;
         let mut parts = vec![state.clone()];
@@ -105,7 +105,7 @@ pub fn print_migrations(survey: &Survey) {
     }
 }
 
-pub fn run(args: &Inspect) -> Result<(), Error> {
+pub(super) fn run(args: &Inspect) -> Result<(), Error> {
     let survey = survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     let (view, warning) = (survey.view(), rules::warning(&survey));
     if args.json {

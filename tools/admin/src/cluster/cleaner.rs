@@ -20,17 +20,17 @@ use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
 /// The beginning of the folder's name. The cleaner removes no other folder.
-pub const PREFIX: &str = "balas-run-";
+pub(super) const PREFIX: &str = "balas-run-";
 
 /// The time between two looks at the folder.
 const POLL: Duration = Duration::from_millis(100);
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
 /// The process that calls [`run`].
-pub struct Cleaner(Child);
+pub(super) struct Cleaner(Child);
 
 impl Cleaner {
-    pub fn start(path: &Path) -> Result<Cleaner, Error> {
+    pub(super) fn start(path: &Path) -> Result<Cleaner, Error> {
         let program = process::this_program()?;
         let mut command = Command::new(&program);
         command.args(["cluster", "clean-up", "--"]).arg(path).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -68,7 +68,7 @@ impl NodeProcess {
 }
 
 /// Waits until the standard input has ended or `path` is gone. Then kills the nodes, and removes `path`.
-pub fn run(path: &Path) -> Result<(), Error> {
+pub(super) fn run(path: &Path) -> Result<(), Error> {
     if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)) {
         return Err(Error::Usage(format!("{} was not made by 'balas cluster run'", path.display())));
     }

@@ -13,7 +13,7 @@ const WARM_UP_MS: u64 = 200;
 const PIPELINE: usize = 16;
 
 /// Increments `key` on `master` while `kill` runs. Returns its result, and the highest value that the master has replied.
-pub fn increment_during<T>(
+pub(super) fn increment_during<T>(
     master: Client,
     key: &str,
     interrupt: &Interrupt,

@@ -15,7 +15,7 @@ use survey::{Error, Interrupt, Survey};
 /// The time for the nodes to agree, and for the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
-pub fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
     let mut draft = Draft::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
     // The nodes have no keys, and `--replicas` asks for copies of the masters.
@@ -29,17 +29,17 @@ pub fn run(args: &Create, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 /// Empty nodes, and the slots and roles that they will get.
-pub struct Draft {
+pub(super) struct Draft {
     cluster: Cluster,
     layout: plan::Plan,
 }
 
 impl Draft {
-    pub fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<Draft, Error> {
+    pub(super) fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<Draft, Error> {
         Draft::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
     }
 
-    pub fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<Draft, Error> {
+    pub(super) fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<Draft, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
             let mut member = Member::connect_checked(address, auth)?;
@@ -68,7 +68,7 @@ impl Draft {
     }
 
     /// Creates the cluster and waits until it is healthy. After an error, resets all nodes.
-    pub fn create(mut self, approval: &Approval, interrupt: &Interrupt) -> Result<Survey, Error> {
+    pub(super) fn create(mut self, approval: &Approval, interrupt: &Interrupt) -> Result<Survey, Error> {
         let cluster = &mut self.cluster;
         let nodes: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
         creator::assign(cluster, &self.layout)

@@ -13,7 +13,7 @@ const PORT_OFFSET: u16 = 20_000;
 
 /// Opens the port of a node, unless it is open. Returns the address of the page, or `None` if the server has no HTTP port
 /// or the settings want none.
-pub fn open(node: &NodeFolder, auth: &Auth) -> Result<Option<String>, ClientError> {
+pub(super) fn open(node: &NodeFolder, auth: &Auth) -> Result<Option<String>, ClientError> {
     let mut client = Client::connect(&node.address(), auth)?;
     let config =
         Info::from_pairs(&client.call(&["CONFIG", "GET", "http-port", "http-tls", "tls-port", "bind"])?);
@@ -41,7 +41,7 @@ fn listen(client: &mut Client, ports: &[u16]) -> Result<Option<u16>, ClientError
 }
 
 /// Returns a line for the user, with the address of the first page, or the reason why there is none.
-pub fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
+pub(super) fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
     let outcomes: Vec<_> = nodes.iter().filter_map(|node| open(node, auth).transpose()).collect();
     Some(match outcomes.iter().find(|outcome| outcome.is_ok()).or(outcomes.first())? {
         Ok(address) => format!("Dashboard: {address}"),

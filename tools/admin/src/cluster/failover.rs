@@ -61,7 +61,7 @@ struct Writes {
     lost: u64,
 }
 
-pub fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let folder = DeploymentFolder::open(&args.dir, Deployment::Cluster)?;
     let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;

@@ -29,7 +29,7 @@ use local::process;
 use std::process::ExitCode;
 use survey::{Error, Interrupt};
 
-pub fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
+pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {
         ClusterCommand::Run(args) => return run::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Control(args) => control::run(&args, &Interrupt::catch_signals()?),

@@ -99,7 +99,7 @@ impl Progress {
 }
 
 /// Shows the events of a mover. The bar is on stderr, if that is a terminal.
-pub struct Bar {
+pub(super) struct Bar {
     bar: ProgressBar,
     progress: Progress,
     watch: Stopwatch,
@@ -107,7 +107,7 @@ pub struct Bar {
 }
 
 impl Bar {
-    pub fn new(slots: u64) -> Bar {
+    pub(super) fn new(slots: u64) -> Bar {
         let style = ProgressStyle::with_template("{bar:24} {msg}").expect("the template is valid");
         let bar = ProgressBar::new(slots).with_style(style);
         if !bar.is_hidden() {
@@ -117,7 +117,7 @@ impl Bar {
         Bar { bar, progress, watch: Stopwatch::start(), update_due_ms: 0 }
     }
 
-    pub fn observe(&mut self, event: Event<'_>) {
+    pub(super) fn observe(&mut self, event: Event<'_>) {
         let now_ms = self.watch.elapsed_ms();
         self.progress.count(&event, now_ms);
         let line = match event {
@@ -147,7 +147,7 @@ impl Bar {
     }
 
     /// Removes the bar, and returns the number of keys that have moved.
-    pub fn finish(self) -> u64 {
+    pub(super) fn finish(self) -> u64 {
         self.bar.finish_and_clear();
         self.progress.keys
     }

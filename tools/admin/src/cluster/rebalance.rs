@@ -21,7 +21,7 @@ struct Loads {
     tolerance: f64,
 }
 
-pub fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
     if args.roles {
         return super::roles::run(changer);

@@ -22,7 +22,7 @@ const SPLIT_WARNING: &str = "\
 Make sure that the lost masters do not run. If they are only cut off, two parts of the cluster can accept writes,
 and those of one part are lost when they meet again.";
 
-pub fn run(args: &Recover) -> Result<(), Error> {
+pub(super) fn run(args: &Recover) -> Result<(), Error> {
     // Ctrl-C ends the process, also at the question. Nothing has to be undone.
     let interrupt = &Interrupt::default();
     let changer = &mut Changer::at(&args.seed, args.consent, interrupt)?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use survey::{Error, InSync, Migration, Role, Survey, rules};
 
 #[derive(Serialize)]
-pub struct Report {
+pub(super) struct Report {
     /// There are no problems.
     healthy: bool,
     slots_covered: usize,
@@ -40,7 +40,7 @@ struct NodeReport {
 }
 
 impl Report {
-    pub fn of(survey: &Survey, warnings: impl IntoIterator<Item = String>) -> Report {
+    pub(super) fn of(survey: &Survey, warnings: impl IntoIterator<Item = String>) -> Report {
         let problems = rules::cluster::problems(survey);
         Report {
             healthy: problems.is_empty(),
@@ -53,7 +53,7 @@ impl Report {
     }
 
     /// Prints the report on one line. Returns an error if the cluster is not healthy.
-    pub fn print(&self) -> Result<(), Error> {
+    pub(super) fn print(&self) -> Result<(), Error> {
         print_json(serde_json::to_string(self).expect("a report has no maps"));
         problems::verdict("the cluster", &self.problems)
     }

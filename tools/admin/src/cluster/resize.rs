@@ -18,7 +18,7 @@ const NODE_ID_LEN: usize = 40;
 /// In this time, a synchronous master that has all writes drops a replica that has just failed.
 const DROP_MS: u64 = 3000;
 
-pub fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
     match command {
         ResizeCommand::AddNode(args) => add_node(&args, interrupt),
         ResizeCommand::RemoveNode(args) => remove_node(&args, interrupt),

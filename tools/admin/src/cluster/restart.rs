@@ -34,7 +34,7 @@ struct Rollout<'a> {
     left: Vec<String>,
 }
 
-pub fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
     let mut changer = Changer::at(&args.seed, args.consent, interrupt)?;
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;

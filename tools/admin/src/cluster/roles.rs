@@ -10,7 +10,7 @@ use operations::{handover, steady};
 use survey::table::{Align, Table};
 use survey::{Error, Interrupt, machines};
 
-pub fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
     let (mut changer, timeout_ms) = (Changer::at(&args.seed, args.consent, interrupt)?, args.timeout * 1000);
     // The roles are those from before the wait, so that a failover that happens meanwhile is not undone.
     let (node, cluster) = (changer.require(&args.node)?, &changer.cluster);
@@ -37,7 +37,7 @@ fn step(old: &Node, new: &Node) -> String {
     format!("Make {} the master in place of {}.", new.address, old.address)
 }
 
-pub fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
+pub(super) fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
     changer.wait(handover::obstacle)?;
     let view = known_view(changer);
     let shards = machines::shards(&view);

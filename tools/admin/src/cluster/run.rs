@@ -22,7 +22,7 @@ const POLL_MS: u64 = 10;
 
 /// Returns the exit code of the command as a shell does: 128 plus the number of a signal that has ended it, 127 if it
 /// does not exist, and 126 if it cannot be started.
-pub fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
+pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let options = args.nodes.options(Starter::Run);
     let blueprint = Blueprint::new(&options)?;

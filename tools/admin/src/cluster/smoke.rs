@@ -39,7 +39,7 @@ impl Score {
     }
 }
 
-pub fn run(args: &Test) -> Result<(), Error> {
+pub(super) fn run(args: &Test) -> Result<(), Error> {
     let (seed, auth) = (&args.seed.node, &args.seed.login.auth()?);
     let survey = check::survey(seed, auth)?;
     let mut router = Router::new(seed, auth);

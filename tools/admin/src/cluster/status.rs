@@ -10,7 +10,7 @@ use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
 use survey::{Error, InSync, InSyncStatus, Survey, rules};
 
-pub fn run(args: &Inspect) -> Result<(), Error> {
+pub(super) fn run(args: &Inspect) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     if args.json {
         return Report::of(&survey, None).print();
@@ -26,7 +26,7 @@ pub fn run(args: &Inspect) -> Result<(), Error> {
 }
 
 /// Returns a table of the nodes: the masters in the order of their slots, each followed by its replicas.
-pub fn nodes_table(survey: &Survey) -> Table {
+pub(super) fn nodes_table(survey: &Survey) -> Table {
     let mut columns = vec![
         ("node", Align::Left),
         ("role", Align::Left),

@@ -11,7 +11,7 @@ use operations::plan::resize::{Facts, Standing, Step};
 use operations::{losses, membership, replicas, steady};
 use survey::{Error, Interrupt};
 
-pub struct Runner<'a, 'i> {
+pub(super) struct Runner<'a, 'i> {
     pub changer: &'a mut Changer<'i>,
     /// Their positions are those of the cluster's members until a step waits, which loads the cluster again.
     pub facts: Facts,
@@ -23,7 +23,7 @@ pub struct Runner<'a, 'i> {
 
 impl Runner<'_, '_> {
     /// Returns `false` for a dry run.
-    pub fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
+    pub(super) fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
         let mut permit = membership::KEEP_ALL_KEYS;
         steps.iter().try_for_each(|step| self.describe(step, &mut permit))?;
         let Some(approval) = self.changer.approve(&permit)? else { return Ok(false) };

@@ -17,7 +17,7 @@ use survey::{Error, Interrupt};
 /// Another program can take a free port before its node listens on it. Then the start is repeated with other ports.
 const ATTEMPTS_MAX: usize = 3;
 
-pub struct Temporary<'a> {
+pub(super) struct Temporary<'a> {
     pub local: LocalDeployment<'a>,
     pub shape: Shape,
     pub interrupt: &'a Interrupt,
@@ -28,7 +28,7 @@ pub struct Temporary<'a> {
 
 impl<'a> Temporary<'a> {
     /// Starts the nodes, and waits until the deployment is healthy.
-    pub fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+    pub(super) fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
             match Temporary::try_start(blueprint, interrupt) {
@@ -55,7 +55,7 @@ impl<'a> Temporary<'a> {
     }
 
     /// Replaces all nodes by new ones, with the same ports and certificates.
-    pub fn renew(&mut self) -> Result<(), Error> {
+    pub(super) fn renew(&mut self) -> Result<(), Error> {
         self.local.kill(|_| true);
         self.local.folder.nodes.iter().try_for_each(|node| folder::remove(&node.path))?;
         let Blueprint { record, options, .. } = self.blueprint;

@@ -24,7 +24,7 @@ use survey::{Error, Interrupt, Survey};
 /// The timeout for an existing cluster to become healthy. It may need elections, and replicas that resync.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &Up, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.cluster.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
@@ -68,13 +68,13 @@ fn run_server(args: &Up, mut local: LocalDeployment<'_>) -> Result<(), Error> {
     local.keep_running(args.detach, |_| format!("port {port}"))
 }
 
-pub fn start_server(local: &mut LocalDeployment<'_>) -> Result<(), Error> {
+pub(super) fn start_server(local: &mut LocalDeployment<'_>) -> Result<(), Error> {
     local.start_stopped(Role::Standalone)?;
     local.load_data()
 }
 
 /// Starts the nodes, creates the cluster if they do not know each other, and waits until it is healthy.
-pub fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
+pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
     local.start_stopped(Role::ClusterNode)?;
     let LocalDeployment { folder, auth, options, interrupt, .. } = &*local;
     let addresses = folder.addresses();

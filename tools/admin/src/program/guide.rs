@@ -88,7 +88,7 @@ fn is_for((name, _): &Entry, command: &Command) -> bool {
 }
 
 /// Returns the commands below `parent`, by the titles of their groups.
-pub fn groups(parent: &Command) -> Vec<(&'static str, Vec<&Command>)> {
+pub(super) fn groups(parent: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     let below = &walk(parent)[1..];
     let find = |entry| below.iter().copied().find(|command| is_for(entry, command));
     let groups =
@@ -97,7 +97,7 @@ pub fn groups(parent: &Command) -> Vec<(&'static str, Vec<&Command>)> {
 }
 
 /// Returns whole command lines.
-pub fn examples(command: &Command) -> Vec<String> {
+pub(super) fn examples(command: &Command) -> Vec<String> {
     let entries = GROUPS.iter().flat_map(|(_, entries)| *entries).chain(PARENTS);
     let examples = entries.filter(|entry| is_for(entry, command)).flat_map(|(_, examples)| *examples);
     examples.map(|args| format!("{} {args}", full_name(command)).trim_end().to_owned()).collect()

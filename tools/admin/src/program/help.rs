@@ -4,14 +4,14 @@ use super::{about, full_name, guide};
 use clap::Command;
 use std::process::ExitCode;
 
-pub fn print(command: &Command) -> ExitCode {
+pub(super) fn print(command: &Command) -> ExitCode {
     // Printing fails only if the output is closed.
     let _ = of(command).print_help();
     ExitCode::SUCCESS
 }
 
 /// Returns a command whose help has the groups of its subcommands, and its examples.
-pub fn of(command: &Command) -> Command {
+pub(super) fn of(command: &Command) -> Command {
     let style = command.get_styles().get_header();
     let section =
         |title: &str, lines: Vec<String>| format!("{style}{title}:{style:#}\n  {}\n\n", lines.join("\n  "));
@@ -31,6 +31,6 @@ pub fn of(command: &Command) -> Command {
 }
 
 /// Returns a line for each form of a command. All but the first are indented.
-pub fn usage(command: &Command) -> String {
+pub(super) fn usage(command: &Command) -> String {
     command.clone().render_usage().to_string().trim_start_matches("Usage: ").to_owned()
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::{fs, io};
 use survey::Error;
 
-pub fn write_all(directory: &Path) -> Result<(), Error> {
+pub(crate) fn write_all(directory: &Path) -> Result<(), Error> {
     fs::create_dir_all(directory).map_err(|error| Error::file("create", directory, error))?;
     let tree = tree();
     let commands = walk(&tree);

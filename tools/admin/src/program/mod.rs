@@ -7,10 +7,10 @@
 //! ```
 
 mod guide;
-pub mod stock;
+pub(crate) mod stock;
 mod help;
-pub mod suggest;
-pub mod man;
+pub(crate) mod suggest;
+pub(crate) mod man;
 mod parse;
 #[cfg(test)]
 mod reference;
@@ -22,7 +22,7 @@ use clap::{Arg, Command, CommandFactory};
 use clap_complete::Shell;
 use std::process::ExitCode;
 
-pub use parse::parse;
+pub(crate) use parse::parse;
 
 /// Returns all commands and options for users.
 fn tree() -> Command {
@@ -79,7 +79,7 @@ pub fn is_command(words: &[&str]) -> bool {
     names.try_fold(&definitions(), |command, name| command.find_subcommand(name)).is_some()
 }
 
-pub fn completion_script(shell: Shell) -> String {
+pub(crate) fn completion_script(shell: Shell) -> String {
     // The script for zsh would expect a subcommand only after the arguments.
     let mut tree =
         visible(&definitions(), |command, arg| !(command.has_subcommands() && arg.is_positional()));
@@ -89,6 +89,6 @@ pub fn completion_script(shell: Shell) -> String {
 }
 
 /// Prints the help of one of [`stock::commands`].
-pub fn print_help(command: &Command) -> ExitCode {
+pub(crate) fn print_help(command: &Command) -> ExitCode {
     help::print(&command.clone().bin_name(format!("balas {}", command.get_name())))
 }

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 /// `args` begin with the subcommand. If they are invalid or ask for help, prints the text and returns the exit code.
 /// `server_has` tells whether a word is a command such as `ping`.
-pub fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<Command, ExitCode> {
+pub(crate) fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<Command, ExitCode> {
     try_parse(args).map_err(|error| explain(error, args, server_has))
 }
 

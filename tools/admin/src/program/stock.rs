@@ -2,11 +2,11 @@
 
 use clap::{Arg, ArgAction, Command, ValueHint};
 
-pub fn commands() -> [Command; 5] {
+pub(crate) fn commands() -> [Command; 5] {
     [server(), cli(), benchmark(), check_rdb(), check_aof()]
 }
 
-pub fn flag(name: &'static str, help: &'static str) -> Arg {
+pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
@@ -49,12 +49,12 @@ fn check_aof() -> Command {
         .after_help("It prints where the AOF is damaged. The exit code is 0 if it is valid.")
 }
 
-pub fn cli() -> Command {
+pub(crate) fn cli() -> Command {
     let command = "A command and its arguments [default: a prompt, or the lines of the standard input]";
     client("cli", cli::USAGE, command).about("Sends commands, like redis-cli")
 }
 
-pub fn benchmark() -> Command {
+pub(crate) fn benchmark() -> Command {
     let command =
         "A command and its arguments [default: the built-in tests, which write keys such as 'mylist']";
     client("benchmark", benchmark::USAGE, command).about("Measures a server, like redis-benchmark")

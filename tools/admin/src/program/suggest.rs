@@ -39,7 +39,7 @@ fn closest<'a>(word: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> V
 }
 
 /// Returns the full names of the commands below `parent` that `word` can mean.
-pub fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
+pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
     let names = walk(parent).into_iter().skip(1).flat_map(|command| {
         let synonyms =
             SYNONYMS.iter().filter(|(name, _)| *name == command.get_name()).flat_map(|(_, words)| *words);
@@ -50,7 +50,7 @@ pub fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
 }
 
 /// Returns the long option that `name` can mean. Both are without dashes.
-pub fn option<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
+pub(crate) fn option<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
     let names = command.get_arguments().filter_map(|arg| arg.get_long());
     closest(name, names.map(|name| (name, name))).first().copied()
 }

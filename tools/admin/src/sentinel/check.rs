@@ -9,13 +9,13 @@ use survey::rules::sentinel::Findings;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
 /// The subject of the last line of the output.
-pub const SUBJECT: &str = "the deployment";
+pub(super) const SUBJECT: &str = "the deployment";
 
-pub fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
+pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
     Survey::of_sentinels(seed, logins, Scope::Sentinels)
 }
 
-pub fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
+pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
     let warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
     let mut findings = Findings::of(&group);

@@ -22,7 +22,7 @@ use survey::{Error, Interrupt, Logins, SentinelGroup};
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;
 
-pub fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> {
     let (seed, logins) = (&args.seed.sentinel, args.seed.login.load()?);
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
@@ -34,7 +34,7 @@ pub fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), Error> 
     Ok(())
 }
 
-pub fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
     let (name, group) = healthy_group(&args.failover, &logins)?;

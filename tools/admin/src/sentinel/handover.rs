@@ -28,7 +28,7 @@ const PAUSE_MS: u64 = 2000;
 /// consider the old master as down.
 const RENEW_UNTIL_MS: u64 = 3000;
 
-pub struct Handover<'a> {
+pub(super) struct Handover<'a> {
     /// The name of the master.
     pub name: &'a str,
     pub old: &'a Address,
@@ -38,7 +38,7 @@ pub struct Handover<'a> {
 }
 
 /// A failover that is complete.
-pub struct Done {
+pub(super) struct Done {
     pub master: Address,
     /// The time until the Sentinel named the new master.
     pub announced_ms: u64,
@@ -47,7 +47,7 @@ pub struct Done {
 }
 
 impl Handover<'_> {
-    pub fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
+    pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
         let mut sentinel = Client::open(self.seed, &self.logins.sentinels)?;
         let mut old = Client::open(self.old, &self.logins.servers)?;
         let watch = Stopwatch::start();
@@ -98,7 +98,7 @@ fn pause_writes(master: &mut Client) -> Result<(), Error> {
 }
 
 /// Takes a survey, and leaves out all masters except `name`.
-pub fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
+pub(super) fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
     let mut group = check::survey(seed, logins)?;
     group.first.views.retain(|view| view.name() == name);
     if group.first.views.is_empty() {

@@ -5,14 +5,14 @@ mod failover;
 mod handover;
 mod report;
 mod status;
-pub mod up;
+pub(crate) mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
 use local::folder::Deployment;
 use survey::{Error, Interrupt};
 
-pub fn run(command: SentinelCommand) -> Result<(), Error> {
+pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {
         SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
         SentinelCommand::Down(args) => local::down::run(

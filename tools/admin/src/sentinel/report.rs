@@ -8,7 +8,7 @@ use survey::sentinel::{View, address_of, is_down};
 use survey::{Error, SentinelGroup, table};
 
 /// Prints the report on one line. Returns an error if there are problems.
-pub fn print(
+pub(super) fn print(
     group: &SentinelGroup,
     problems: &[String],
     warnings: &[String],

@@ -9,7 +9,7 @@ use survey::sentinel::{View, address_of, has_flag, is_down};
 use survey::table::{self, Align, Table};
 use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 
-pub fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
+pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;
     let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
     let (in_sync, outages) =
@@ -35,7 +35,7 @@ pub fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> 
 
 /// Returns a table of the master, its replicas and the Sentinels. The lag is that of now, and the rest is what the first
 /// Sentinel knows.
-pub fn view_table(view: &View, group: &SentinelGroup) -> Table {
+pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
     let mut table = Table::new(&[
         ("address", Align::Left),
         ("role", Align::Left),

@@ -25,7 +25,7 @@ const USUAL_HELLOS_MS: u64 = 2000;
 /// The timeout for the replicas to connect to the master, and for the Sentinels to agree. They may need a failover.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
+pub(crate) fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
@@ -46,7 +46,7 @@ pub fn run(args: &SentinelUp, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 /// Starts the servers and then the Sentinels, and waits until a failover would succeed.
-pub fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Error> {
+pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Error> {
     local.start_stopped(Role::Server)?;
     if local.folder.is_new() {
         local.check_replica_login()?;

@@ -17,7 +17,7 @@ const KEY_SECONDS: &str = "3600";
 
 /// When a client asks the Sentinels for the master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Asks {
+pub(super) enum Asks {
     /// Only after an error, like redis-py.
     AfterErrors,
     /// All the time. Clients that subscribe to `+switch-master` hear of a new master nearly as early.
@@ -31,13 +31,13 @@ impl fmt::Display for Asks {
 }
 
 /// Where and how to write.
-pub struct Target<'a> {
+pub(super) struct Target<'a> {
     pub sentinels: &'a [Address],
     pub master: &'a str,
     pub logins: &'a Logins,
 }
 
-pub struct Writer<'a> {
+pub(super) struct Writer<'a> {
     target: &'a Target<'a>,
     pub asks: Asks,
     /// A set with the numbers of the writes.
@@ -51,7 +51,7 @@ pub struct Writer<'a> {
 
 /// The result of the writes.
 #[derive(Default)]
-pub struct Writes {
+pub(super) struct Writes {
     pub confirmed: HashSet<u64>,
     /// The attempts that ended with an error.
     pub refused: usize,
@@ -60,7 +60,7 @@ pub struct Writes {
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(target: &'a Target<'a>, asks: Asks) -> Writer<'a> {
+    pub(super) fn new(target: &'a Target<'a>, asks: Asks) -> Writer<'a> {
         Writer {
             target,
             asks,
@@ -74,7 +74,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes until `stop` is set.
-    pub fn run(mut self, stop: &AtomicBool) -> Writer<'a> {
+    pub(super) fn run(mut self, stop: &AtomicBool) -> Writer<'a> {
         let never = Interrupt::default();
         while !stop.load(Ordering::Relaxed) {
             let wait_ms = match self.write() {
@@ -150,7 +150,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns how many confirmed writes the present master does not have, and deletes the key.
-    pub fn count_lost(&mut self) -> Result<usize, Error> {
+    pub(super) fn count_lost(&mut self) -> Result<usize, Error> {
         let mut client = self.connect()?;
         let reply = client.request(&["SMEMBERS", &self.key])?;
         let found: HashSet<u64> = reply.items().iter().filter_map(|item| item.text().parse().ok()).collect();
@@ -160,7 +160,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Asks a Sentinel for the address of a master.
-pub fn master_address(sentinel: &mut Client, master: &str) -> Result<Address, Error> {
+pub(super) fn master_address(sentinel: &mut Client, master: &str) -> Result<Address, Error> {
     let reply = sentinel.request(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", master])?;
     let [ip, port] = reply.items() else {
         let unknown = ClientError::Reply(format!("ERR the Sentinel does not know the master '{master}'"));

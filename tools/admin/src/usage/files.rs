@@ -11,7 +11,7 @@ use survey::usage::{Key, Report, Tally};
 /// What an expiry time adds to an entry.
 const EXPIRY_BYTES: u64 = 8;
 
-pub fn measure(args: &Memory) -> Result<Report, Error> {
+pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;

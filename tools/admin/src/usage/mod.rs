@@ -10,7 +10,7 @@ use common::progress;
 use survey::usage::{Options, Report, measure};
 use survey::{Error, Survey};
 
-pub fn run(args: &Memory) -> Result<(), Error> {
+pub(crate) fn run(args: &Memory) -> Result<(), Error> {
     let report = match &args.node {
         Some(_) if args.latest => return Err(Error::Usage("--latest needs a directory of backups".into())),
         Some(seed) => of_deployment(seed, args)?,

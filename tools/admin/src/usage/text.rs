@@ -12,7 +12,7 @@ const KEYS_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 80;
 const BAR_CHARS: f64 = 20.0;
 
-pub fn print(report: &Report) {
+pub(super) fn print(report: &Report) {
     let total = &report.total;
     if report.measured_keys == 0 {
         print_line!("No keys were found.");

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use survey::Error;
 
 #[derive(Clone, Copy, Default)]
-pub struct Tally {
+pub(super) struct Tally {
     pub keys: u64,
     /// Their memory, as far as the target tells it.
     pub bytes: u64,
@@ -20,7 +20,7 @@ pub struct Tally {
     pub documents: u64,
 }
 
-pub struct Census {
+pub(super) struct Census {
     /// Stays empty if all keys are replaced, because INFO has their figures.
     slots: Vec<Tally>,
     /// The number of keys in each database.
@@ -28,7 +28,7 @@ pub struct Census {
 }
 
 impl Census {
-    pub fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
+    pub(super) fn take(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<Census, Error> {
         let mut census = Census::new();
         if job.replaces_all() {
             for (db, keys) in target.masters.iter().flat_map(|master| master.info.databases()) {
@@ -69,7 +69,7 @@ impl Census {
         *self.databases.entry(db).or_default() += 1;
     }
 
-    pub fn of(&self, slots: impl Iterator<Item = u16>) -> Tally {
+    pub(super) fn of(&self, slots: impl Iterator<Item = u16>) -> Tally {
         slots.map(|slot| self.slots[usize::from(slot)]).fold(Tally::default(), Tally::plus)
     }
 }

@@ -9,14 +9,14 @@ use common::approval::{Data, Effect, Loss, Permit, Plan};
 use common::progress::counted;
 use survey::Error;
 
-pub struct Changes {
+pub(super) struct Changes {
     pub census: Census,
     pub libraries: Libraries,
     pub indexes: Indexes,
 }
 
 impl Changes {
-    pub fn find(target: &mut Target, job: &Job) -> Result<Changes, Error> {
+    pub(super) fn find(target: &mut Target, job: &Job) -> Result<Changes, Error> {
         let libraries = target.retry(|target| Libraries::compare(target, job))?;
         let indexes = target.retry(|target| Indexes::compare(target, job))?;
         Ok(Changes { census: Census::take(target, job, &indexes)?, libraries, indexes })
@@ -31,7 +31,7 @@ impl Changes {
         }
     }
 
-    pub fn plan(&self, target: &Target, job: &Job) -> Plan {
+    pub(super) fn plan(&self, target: &Target, job: &Job) -> Plan {
         let keys = |count| counted(count, "key", "keys");
         let (present, new) = (keys(target.keys()), keys(job.contents.keys));
         let mut plan = Plan::default();
@@ -74,7 +74,7 @@ impl Changes {
         losses
     }
 
-    pub fn permit(&self, job: &Job) -> Permit {
+    pub(super) fn permit(&self, job: &Job) -> Permit {
         let keys = Data::Keys(job.scope.keys_in(&job.scope.slots));
         let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Checkpoint {
+pub(super) struct Checkpoint {
     /// See [`super::Job::id`].
     pub job: String,
     /// See [`super::scope::Scope::id`].
@@ -36,20 +36,20 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// Returns the checkpoints that a restore of the claimed masters overwrites.
-    pub fn read(target: &mut Target) -> Result<Vec<Checkpoint>, Error> {
+    pub(super) fn read(target: &mut Target) -> Result<Vec<Checkpoint>, Error> {
         let in_key = Checkpoint::in_key(target)?;
         Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())
     }
 
     /// A key with another content counts as an ordinary one.
-    pub fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
+    pub(super) fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
         // Unlike GET, MGET accepts every type.
         let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
     /// Returns what is still unfinished after a job, without its progress: its keys may have changed.
-    pub fn left_by(&self, job: &Job) -> Option<Box<Checkpoint>> {
+    pub(super) fn left_by(&self, job: &Job) -> Option<Box<Checkpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
             return other;
@@ -57,7 +57,7 @@ impl Checkpoint {
         Some(Box::new(Checkpoint { done: Position::default(), keys: 0, other, ..self.clone() }))
     }
 
-    pub fn write(&mut self, target: &mut Target) -> Result<(), Error> {
+    pub(super) fn write(&mut self, target: &mut Target) -> Result<(), Error> {
         self.unix_ms = target.now_ms();
         let text = self.text();
         let set = |master: &mut Master| Ok(master.client.request(&["RESTORE-STATE", "SET", &text])?);
@@ -70,7 +70,10 @@ impl Checkpoint {
     }
 
     /// `run` sends a command to the master of the key. If that is full and refuses scripts, other shards are still restored.
-    pub fn write_key(&self, mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>) -> Result<(), Error> {
+    pub(super) fn write_key(
+        &self,
+        mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>,
+    ) -> Result<(), Error> {
         const SET_IF_FULL: &[u8] = b"#!lua flags=allow-oom\nreturn redis.call('SET', KEYS[1], ARGV[1])";
         match run(&[b"SET", CHECKPOINT_KEY, self.text().as_bytes()]) {
             Err(Error::Node(error)) if error.cause.code() == "OOM" => {}
@@ -83,7 +86,7 @@ impl Checkpoint {
     }
 
     /// Removes the key, and each note that is claimed or `is_over`. Slots can have left a master since it got its note.
-    pub fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
+    pub(super) fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
         const END: [&str; 2] = ["RESTORE-STATE", "END"];
         if Checkpoint::in_key(target)?.is_some() {
             call(target, &[b"DEL", CHECKPOINT_KEY])?;

@@ -11,7 +11,12 @@ use records::CHECKPOINT_KEY;
 use survey::{Error, InSync, InSyncStatus};
 
 /// `is_unfinished`: the keys are from a restore with other files or options.
-pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool) -> Result<(), Error> {
+pub(super) fn no_keys(
+    target: &Target,
+    db: Option<u64>,
+    mode: Mode,
+    is_unfinished: bool,
+) -> Result<(), Error> {
     if mode != Mode::Refuse || target.keys_in(db) == 0 {
         return Ok(());
     }
@@ -23,7 +28,7 @@ pub fn no_keys(target: &Target, db: Option<u64>, mode: Mode, is_unfinished: bool
 }
 
 /// Checks that the target has the slots, databases and types of the keys, and accepts their sizes.
-pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
+pub(super) fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
     let contents = &job.contents;
     if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
         let mut wanted = job.scope.keys_in(&job.selection.slots);
@@ -45,7 +50,7 @@ pub fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
 }
 
 /// If one master refused writes, `--replace` would empty the others and then fail to fill them.
-pub fn accepts_writes(target: &mut Target) -> Result<(), Error> {
+pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     let may_refuse = |Master { info, .. }: &Master| {
         info.number("min_slaves_good_slaves").is_some()
             || InSync::of(info).status == InSyncStatus::TooFew

@@ -15,7 +15,7 @@ use survey::clock::{POLL_MS, Stopwatch};
 /// Other clients can keep a server freeing values.
 const FREEING_MS_MAX: u64 = 600_000;
 
-pub fn run(
+pub(super) fn run(
     target: &mut Target,
     job: &Job,
     checkpoint: &Checkpoint,

@@ -17,7 +17,7 @@ struct Absent {
 }
 
 /// Looks for each key, unless the numbers show that all are there.
-pub fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
+pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
     let (sent, present) = (job.contents.keys, target.keys().saturating_sub(checkpoints));
@@ -58,14 +58,14 @@ fn look_for_keys(target: &mut Target, job: &Job) -> Result<Absent, Error> {
     Ok(absent)
 }
 
-pub struct AskedKey {
+pub(super) struct AskedKey {
     pub db: u64,
     pub name: Vec<u8>,
     may_have_expired: bool,
 }
 
 /// Runs `command` with each restored key as its last argument, and passes the replies to `take`.
-pub fn ask_for_keys(
+pub(super) fn ask_for_keys(
     target: &mut Target,
     job: &Job,
     activity: &'static str,

@@ -8,7 +8,7 @@ use survey::Error;
 use survey::clock::POLL_MS;
 
 /// Stock masters save one after the other, because a machine may have memory for only one fork.
-pub fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
+pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
     for master in target.claimed() {
         let saved = if master.has_state() {
             wait_while(master, |info| info.restore() == Some(RestoreState::Saving) && !has_failed(info))

@@ -25,7 +25,11 @@ const USUAL_DOCUMENT_BYTES: u64 = 500;
 type Shard = u16;
 
 /// Returns the memory that the indexes take on each master.
-pub fn measure(target: &mut Target, job: &Job, indexes: &Indexes) -> Result<BTreeMap<Shard, u64>, Error> {
+pub(super) fn measure(
+    target: &mut Target,
+    job: &Job,
+    indexes: &Indexes,
+) -> Result<BTreeMap<Shard, u64>, Error> {
     let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
     if definitions.is_empty() {
         return Ok(BTreeMap::new());

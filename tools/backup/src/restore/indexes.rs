@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 
 #[derive(Default)]
-pub struct Indexes {
+pub(super) struct Indexes {
     /// The indexes of the target by name, with their definitions as far as FT.INFO shows them.
     present: BTreeMap<Vec<u8>, Option<Definition>>,
     /// The indexes that the target has after the restore.
@@ -29,7 +29,7 @@ pub struct Indexes {
 }
 
 impl Indexes {
-    pub fn compare(target: &mut Target, job: &Job) -> Result<Indexes, Error> {
+    pub(super) fn compare(target: &mut Target, job: &Job) -> Result<Indexes, Error> {
         let (mut indexes, saved) = (Indexes::default(), &job.contents.indexes);
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
         let wanted = saved.iter(Kind::Index).filter(|_| are_wanted);
@@ -140,26 +140,26 @@ impl Indexes {
         }
     }
 
-    pub fn is_new(&self, name: &[u8]) -> bool {
+    pub(super) fn is_new(&self, name: &[u8]) -> bool {
         !self.present.contains_key(name)
     }
 
-    pub fn lost(&self) -> impl Iterator<Item = Data> {
+    pub(super) fn lost(&self) -> impl Iterator<Item = Data> {
         self.losses.iter().map(|loss| loss.data.clone())
     }
 
     /// Returns the number of the target's indexes that have the prefix of this key.
-    pub fn present_for(&self, key: &[u8]) -> u64 {
+    pub(super) fn present_for(&self, key: &[u8]) -> u64 {
         self.present.values().flatten().filter(|index| index.covers(key)).count() as u64
     }
 
-    pub fn declare(&self, plan: &mut Plan) {
+    pub(super) fn declare(&self, plan: &mut Plan) {
         plan.steps.extend(self.notes.iter().cloned());
         plan.losses.extend(self.losses.iter().cloned());
     }
 
     /// Only reports a definition that the target refuses, because the keys matter more. See [`Indexes::check_created`].
-    pub fn create(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn create(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
         if !self.are_restored {
             return Ok(());
         }
@@ -219,7 +219,7 @@ impl Indexes {
     }
 
     /// Fails if a target with search lacks a saved index, or has kept another one that it should have replaced.
-    pub fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
+    pub(super) fn check_created(&self, target: &mut Target, job: &Job) -> Result<(), Error> {
         let replaces = job.replaces_documents();
         let names = job.contents.indexes.iter(Kind::Index).map(|(name, _)| name);
         for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {

@@ -15,11 +15,11 @@ use survey::Error;
 /// Fields that expire within this time may be missing when their collection is complete.
 const SENDING_MS_MAX: i64 = 600_000;
 /// A stream up to this size is kept in memory. In one piece, it is faster, and keeps the idle times of its consumers.
-pub const BUFFERED_BYTES_MAX: u64 = 16 << 20;
+pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;
 
 type Way = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
 
-pub fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Error> {
+pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Error> {
     let send_by = |target: &mut Target, way: Way| {
         target.retry(|target| {
             let owner = target.owner_of(key.slot)?;

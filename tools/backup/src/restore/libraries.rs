@@ -9,7 +9,7 @@ use protocol::slot_set::SlotSet;
 use survey::Error;
 
 #[derive(Default)]
-pub struct Libraries {
+pub(super) struct Libraries {
     /// The code of each library to load.
     codes: Vec<Vec<u8>>,
     /// The masters of these slots get them.
@@ -20,7 +20,7 @@ pub struct Libraries {
 }
 
 impl Libraries {
-    pub fn compare(target: &mut Target, job: &Job) -> Result<Libraries, Error> {
+    pub(super) fn compare(target: &mut Target, job: &Job) -> Result<Libraries, Error> {
         let mut libraries = Libraries { slots: job.scope.with_doubtful(), ..Libraries::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
             return Ok(libraries);
@@ -49,7 +49,7 @@ impl Libraries {
         Ok(libraries)
     }
 
-    pub fn declare(&self, plan: &mut Plan, job: &Job) {
+    pub(super) fn declare(&self, plan: &mut Plan, job: &Job) {
         let reason = if job.scope.may_be_whole {
             "the files may be of only some shards. To replace it, give --slots 0-16383"
         } else {
@@ -62,11 +62,11 @@ impl Libraries {
     }
 
     /// Returns the number of libraries that the target has as they were saved.
-    pub fn restored(&self) -> u64 {
+    pub(super) fn restored(&self) -> u64 {
         (self.codes.len() - self.kept.len()) as u64
     }
 
-    pub fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
         // They are replaced together, because a function can have moved from one to another.

@@ -13,7 +13,7 @@ use records::{Batch, Key, ReadError, Record};
 use survey::Error;
 
 /// The replicas get time to catch up after so many bytes.
-pub const UNREPLICATED_BYTES_MAX: usize = 32 << 20;
+pub(super) const UNREPLICATED_BYTES_MAX: usize = 32 << 20;
 
 struct Loader<'l> {
     target: &'l mut Target,
@@ -26,7 +26,7 @@ struct Loader<'l> {
     payload: Vec<u8>,
 }
 
-pub fn run(
+pub(super) fn run(
     target: &mut Target,
     job: &Job,
     checkpoint: &mut Checkpoint,

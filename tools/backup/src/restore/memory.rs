@@ -28,7 +28,7 @@ const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_
 
 /// How far the masters may exceed `maxmemory` during a restore.
 #[derive(Default)]
-pub struct Room {
+pub(super) struct Room {
     /// For the value that is on its way.
     value_bytes: u64,
     /// The slots of the masters that keep no keys of their own, which an excess could evict afterwards.
@@ -39,7 +39,7 @@ pub struct Room {
 }
 
 impl Room {
-    pub fn spare_bytes(&self, master: &Master) -> u64 {
+    pub(super) fn spare_bytes(&self, master: &Master) -> u64 {
         let limit = master.info.number("maxmemory").filter(|_| self.is_unchecked || self.empties(master));
         self.value_bytes.saturating_add(limit.map_or(0, overshoot_bytes))
     }
@@ -50,11 +50,16 @@ impl Room {
 }
 
 /// The keys of a full server leave no room for the buffers through which they arrive.
-pub fn overshoot_bytes(limit: u64) -> u64 {
+pub(super) fn overshoot_bytes(limit: u64) -> u64 {
     limit / 4 + BUFFER_BYTES
 }
 
-pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bool) -> Result<Room, Error> {
+pub(super) fn check(
+    target: &mut Target,
+    job: &Job,
+    changes: &Changes,
+    is_unchecked: bool,
+) -> Result<Room, Error> {
     let indexes =
         if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
@@ -111,7 +116,7 @@ pub fn check(target: &mut Target, job: &Job, changes: &Changes, is_unchecked: bo
 }
 
 /// Fails if the restored keys need clearly more than `maxmemory`.
-pub fn check_result(target: &Target) -> Result<(), Error> {
+pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
         let limit = master.info.number("maxmemory").unwrap_or(0);
         let excess = master.info.counted_bytes().saturating_sub(limit);
@@ -126,14 +131,14 @@ pub fn check_result(target: &Target) -> Result<(), Error> {
 }
 
 /// Returns the evicted keys of each master that lacks RESTORE-STATE, by its run ID. Only the estimate protects its keys.
-pub fn evictions(target: &Target) -> BTreeMap<String, u64> {
+pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
     let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
     masters
         .filter_map(|Master { info, .. }| Some((info.text("run_id").into(), info.number("evicted_keys")?)))
         .collect()
 }
 
-pub fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
+pub(super) fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
     let keys = evictions(target).iter().filter_map(|(id, now)| now.checked_sub(*before.get(id)?)).sum();
     if keys > 0 {
         print_error!("Warning: the target has evicted {} during the restore.", counted(keys, "key", "keys"));

@@ -9,14 +9,14 @@ use survey::Error;
 
 /// The normal limit of a node, from the checkpoint of that tool.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Limit {
+pub(super) struct Limit {
     node: String,
     bytes: u64,
     is_percentage: bool,
 }
 
 /// Clients can write a checkpoint. So a limit must belong to a node of the target, which must have exactly the raised value.
-pub fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
+pub(super) fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
     let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {
         let Some(limit) = limits.iter().find(|limit| limit.node == node.to_string()) else { continue };

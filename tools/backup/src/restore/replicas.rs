@@ -13,7 +13,7 @@ const GETACK_BYTES: u64 = 37;
 
 /// Waits until the replicas have all writes so far, or until one of the masters with these run IDs is gone. After `--timeout`, it only
 /// warns, because a replica can stay behind for other reasons.
-pub fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
+pub(super) fn wait_for_copies(target: &mut Target, run_ids: &[String]) -> Result<(), Error> {
     let (mut ends, mut patience) = (HashMap::new(), target.patience.clone());
     while target.has_masters(run_ids) {
         for Master { info, .. } in &target.masters {

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 /// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.
 const GAP_FACTOR: usize = 20;
 
-pub struct Scope {
+pub(super) struct Scope {
     /// `None` means all databases.
     pub db: Option<u64>,
     pub slots: SlotSet,
@@ -29,7 +29,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    pub fn new(
+    pub(super) fn new(
         archive: &Archive,
         contents: &Contents,
         selection: &Selection,
@@ -54,24 +54,24 @@ impl Scope {
     }
 
     /// Returns a text that is equal for two scopes with the same keys.
-    pub fn id(&self) -> String {
+    pub(super) fn id(&self) -> String {
         hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.numbers())))))
     }
 
-    pub fn with_doubtful(&self) -> SlotSet {
+    pub(super) fn with_doubtful(&self) -> SlotSet {
         self.slots.or(&self.doubtful)
     }
 
-    pub fn has_all_keys(&self) -> bool {
+    pub(super) fn has_all_keys(&self) -> bool {
         self.db.is_none() && self.pattern.is_none() && self.slots.is_all()
     }
 
-    pub fn has_db(&self, db: u64) -> bool {
+    pub(super) fn has_db(&self, db: u64) -> bool {
         self.db.is_none_or(|own| own == db)
     }
 
     /// Returns the keys of the scope, as if it had these slots.
-    pub fn keys_in(&self, slots: &SlotSet) -> Keys {
+    pub(super) fn keys_in(&self, slots: &SlotSet) -> Keys {
         Keys { db: self.db, slots: slots.numbers().collect(), pattern: self.pattern.clone() }
     }
 }

@@ -25,9 +25,9 @@ use survey::Error;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_WAIT_MS: &str = "5000";
 /// Allows for the error with which the clocks of the masters are known.
-pub const CLOCK_MARGIN_MS: i64 = 1000;
+pub(super) const CLOCK_MARGIN_MS: i64 = 1000;
 
-pub struct Master {
+pub(super) struct Master {
     pub client: Client,
     /// As of the time of connecting.
     pub info: Info,
@@ -79,7 +79,7 @@ impl Master {
         })
     }
 
-    pub fn has_state(&self) -> bool {
+    pub(super) fn has_state(&self) -> bool {
         self.claimable_bytes.is_some()
     }
 
@@ -92,12 +92,12 @@ impl Master {
         Ok(())
     }
 
-    pub fn address(&self) -> &Address {
+    pub(super) fn address(&self) -> &Address {
         self.client.address()
     }
 
     /// Returns the lowest limit for the length of a command, with its name. The user may not be allowed to ask.
-    pub fn command_limit(&mut self) -> (u64, &'static str) {
+    pub(super) fn command_limit(&mut self) -> (u64, &'static str) {
         let limit = |name| {
             Some((Info::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?, name))
         };
@@ -109,12 +109,12 @@ impl Master {
     }
 
     /// Returns the Unix time by its clock.
-    pub fn now_ms(&self) -> i64 {
+    pub(super) fn now_ms(&self) -> i64 {
         unix_ms() + self.ahead_ms
     }
 
     /// Waits for the reply, so that no key is written to another database after an error.
-    pub fn select(&mut self, db: u64) -> Result<(), Error> {
+    pub(super) fn select(&mut self, db: u64) -> Result<(), Error> {
         if db != self.db {
             self.client.request(&["SELECT", &db.to_string()])?;
             self.db = db;
@@ -123,7 +123,7 @@ impl Master {
     }
 
     /// Sends bytes directly. The queue of the connection would keep its largest size, for each master.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let socket = self.client.connection().socket();
         let sent = socket.write_all(bytes).and_then(|()| socket.flush());
         sent.map_err(|error| ClientError::Lost(error).at(self.address()).into())
@@ -131,7 +131,7 @@ impl Master {
 
     /// Runs `command` with each of these keys as its last argument, except for the checkpoint. `take` gets the database,
     /// the key and the reply.
-    pub fn call_for_keys(
+    pub(super) fn call_for_keys(
         &mut self,
         keys: &Keys,
         command: &[&[u8]],
@@ -165,7 +165,7 @@ impl Master {
     }
 
     /// Gives the replicas some time to catch up. One that is too far behind would need a full sync.
-    pub fn wait_for_replicas(&mut self) -> Result<(), Error> {
+    pub(super) fn wait_for_replicas(&mut self) -> Result<(), Error> {
         let info = Info::parse(&self.client.request(&["INFO", "replication"])?.text());
         let count = online_replicas(&info).len().to_string();
         match self.client.request(&["WAIT", &count, REPLICA_WAIT_MS]).map_err(Error::from) {
@@ -175,7 +175,7 @@ impl Master {
     }
 
     /// An error reply is an `Err`.
-    pub fn reply(&mut self) -> Result<Value, Error> {
+    pub(super) fn reply(&mut self) -> Result<Value, Error> {
         let reply = self.client.connection().reply();
         let reply =
             reply.and_then(|reply| reply.error().map_or(Ok(reply), |text| Err(ClientError::Reply(text))));
@@ -199,12 +199,12 @@ fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
 }
 
 /// A batch whose replies are not read yet.
-pub struct Sent {
+pub(super) struct Sent {
     /// For each master, the numbers of its commands.
     commands: Result<Vec<Vec<usize>>, Error>,
 }
 
-pub struct Target {
+pub(super) struct Target {
     pub deployment: Deployment,
     pub masters: Vec<Master>,
     /// For each slot, the number of its master.
@@ -221,7 +221,7 @@ pub struct Target {
 
 impl Target {
     /// Does not wait for a target that is not ready.
-    pub fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
+    pub(super) fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
         let mut target = Target {
             deployment,
             masters: Vec::new(),
@@ -238,7 +238,7 @@ impl Target {
     }
 
     /// Waits until no other restore writes to the masters of these slots, and keeps others out from then on.
-    pub fn claim(&mut self, slots: SlotSet, is_dry_run: bool) -> Result<(), Error> {
+    pub(super) fn claim(&mut self, slots: SlotSet, is_dry_run: bool) -> Result<(), Error> {
         let run = (!is_dry_run).then(|| RandomState::new().hash_one(unix_ms()).to_string());
         self.retry(|Target { masters, room, .. }| {
             masters.iter_mut().try_for_each(|master| match master.claim(&slots, run.as_deref(), room) {
@@ -252,12 +252,12 @@ impl Target {
         self.reconnect()
     }
 
-    pub fn claimed(&mut self) -> impl Iterator<Item = &mut Master> {
+    pub(super) fn claimed(&mut self) -> impl Iterator<Item = &mut Master> {
         self.masters.iter_mut().filter(|master| master.is_claimed)
     }
 
     /// Whether the checkpoint must be a key.
-    pub fn needs_key(&self) -> bool {
+    pub(super) fn needs_key(&self) -> bool {
         self.masters.iter().any(|master| master.is_claimed && !master.has_state())
     }
 
@@ -297,7 +297,7 @@ impl Target {
     }
 
     /// Finds the masters again, and reads their INFO.
-    pub fn reconnect(&mut self) -> Result<(), Error> {
+    pub(super) fn reconnect(&mut self) -> Result<(), Error> {
         self.connect().or_else(|error| self.recover(error))?;
         self.patience.renew();
         Ok(())
@@ -315,7 +315,10 @@ impl Target {
     }
 
     /// Repeats a step until it succeeds, each time with new connections.
-    pub fn retry<T>(&mut self, mut step: impl FnMut(&mut Target) -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn retry<T>(
+        &mut self,
+        mut step: impl FnMut(&mut Target) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         loop {
             match step(self) {
                 Ok(result) => {
@@ -327,63 +330,63 @@ impl Target {
         }
     }
 
-    pub fn owner_of(&self, slot: Slot) -> Result<usize, Error> {
+    pub(super) fn owner_of(&self, slot: Slot) -> Result<usize, Error> {
         let unowned = || Error::not_ready(&self.deployment.seed, format!("knows no master for slot {slot}"));
         self.owners[slot.index()].ok_or_else(unowned)
     }
 
     /// Returns the Unix time of the master whose clock is furthest ahead.
-    pub fn now_ms(&self) -> i64 {
+    pub(super) fn now_ms(&self) -> i64 {
         self.masters.iter().map(Master::now_ms).max().unwrap_or_else(unix_ms)
     }
 
     /// Returns the number of keys at the time of connecting.
-    pub fn keys(&self) -> u64 {
+    pub(super) fn keys(&self) -> u64 {
         self.keys_in(None)
     }
 
     /// Like [`Target::keys`], for one database or for all.
-    pub fn keys_in(&self, wanted: Option<u64>) -> u64 {
+    pub(super) fn keys_in(&self, wanted: Option<u64>) -> u64 {
         let databases = self.masters.iter().flat_map(|master| master.info.databases());
         databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()
     }
 
-    pub fn auth(&self) -> &Auth {
+    pub(super) fn auth(&self) -> &Auth {
         self.deployment.auth()
     }
 
-    pub fn is_cluster(&self) -> bool {
+    pub(super) fn is_cluster(&self) -> bool {
         self.deployment.kind == Kind::Cluster
     }
 
-    pub fn run_ids(&self) -> Vec<String> {
+    pub(super) fn run_ids(&self) -> Vec<String> {
         self.masters.iter().map(|master| master.info.text("run_id").to_owned()).collect()
     }
 
-    pub fn has_masters(&self, run_ids: &[String]) -> bool {
+    pub(super) fn has_masters(&self, run_ids: &[String]) -> bool {
         let present = self.run_ids();
         run_ids.iter().all(|id| present.contains(id))
     }
 
-    pub fn check_no_open_slots(&mut self) -> Result<(), Error> {
+    pub(super) fn check_no_open_slots(&mut self) -> Result<(), Error> {
         let mut masters = self.masters.iter_mut().filter(|_| self.deployment.kind == Kind::Cluster);
         masters.try_for_each(|master| {
             view_of(&mut master.client).and_then(|view| check_no_open_slot(master.address(), &view))
         })
     }
 
-    pub fn wait_for_replicas(&mut self) -> Result<(), Error> {
+    pub(super) fn wait_for_replicas(&mut self) -> Result<(), Error> {
         self.retry(|target| in_parallel(&mut target.masters, Master::wait_for_replicas).map(drop))
     }
 
     /// Runs the commands, and returns their replies. Fails at an error that cannot pass.
-    pub fn exchange(&mut self, batch: &Batch) -> Result<Vec<Value>, Error> {
+    pub(super) fn exchange(&mut self, batch: &Batch) -> Result<Vec<Value>, Error> {
         let sent = self.send(batch);
         self.complete(batch, sent)
     }
 
     /// The first half of [`Target::exchange`]. The next call must be [`Target::complete`].
-    pub fn send(&mut self, batch: &Batch) -> Sent {
+    pub(super) fn send(&mut self, batch: &Batch) -> Sent {
         Sent { commands: self.send_some(batch, 0..batch.len()) }
     }
 
@@ -405,7 +408,7 @@ impl Target {
         Ok(by_master)
     }
 
-    pub fn complete(&mut self, batch: &Batch, mut sent: Sent) -> Result<Vec<Value>, Error> {
+    pub(super) fn complete(&mut self, batch: &Batch, mut sent: Sent) -> Result<Vec<Value>, Error> {
         let mut replies = vec![None; batch.len()];
         while let Err(error) = sent.commands.and_then(|commands| self.receive(&commands, &mut replies)) {
             self.recover(error)?;

@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use survey::Error;
 
-pub struct Directory {
+pub(super) struct Directory {
     pub location: Location,
     exclusion: Exclusion,
 }
@@ -43,7 +43,7 @@ fn lock(location: &Location) -> Result<Exclusion, Error> {
 
 impl Directory {
     /// Creates the directory if it is missing, and removes the unfinished files of an earlier attempt.
-    pub fn claim(location: &Location) -> Result<Directory, Error> {
+    pub(super) fn claim(location: &Location) -> Result<Directory, Error> {
         let exclusion = match location.is_local() {
             true => lock(location)?,
             false => Exclusion::Tag(RandomState::new().hash_one(0) as u32),
@@ -57,20 +57,20 @@ impl Directory {
         Ok(directory)
     }
 
-    pub fn file_name(&self, number: usize) -> String {
+    pub(super) fn file_name(&self, number: usize) -> String {
         match self.exclusion {
             Exclusion::Lock { .. } => format!("shard-{}.rdb", number + 1),
             Exclusion::Tag(tag) => format!("shard-{}-{tag:08x}.rdb", number + 1),
         }
     }
 
-    pub fn create(&self, name: &str, expected_bytes: u64) -> Result<NewFile, Error> {
+    pub(super) fn create(&self, name: &str, expected_bytes: u64) -> Result<NewFile, Error> {
         let file = self.location.join(name);
         file.create(expected_bytes).map_err(|error| file.error("create", error))
     }
 
     /// Requires: the files are those of the manifest, and are finished.
-    pub fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
+    pub(super) fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
         let location = &self.location;
         check_is_free(location)?;
         patience::check_signal()?;

@@ -27,23 +27,23 @@ const TICK: Duration = Duration::from_millis(20);
 const BYTES_PER_UPDATE: u64 = 64 << 10;
 
 /// What the downloads of one attempt share.
-pub struct Transfers<'t> {
+pub(super) struct Transfers<'t> {
     directory: &'t Directory,
     bar: ProgressBar,
     has_failed: AtomicBool,
 }
 
 impl<'t> Transfers<'t> {
-    pub fn new(directory: &'t Directory, bar: ProgressBar) -> Transfers<'t> {
+    pub(super) fn new(directory: &'t Directory, bar: ProgressBar) -> Transfers<'t> {
         Transfers { directory, bar, has_failed: AtomicBool::new(false) }
     }
 
-    pub fn expect(&self, source: &Source) {
+    pub(super) fn expect(&self, source: &Source) {
         self.bar.inc_length(source.keys());
     }
 
     /// Runs a step of a download. If it fails, the others end with [`Error::Interrupted`].
-    pub fn run<T>(&self, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn run<T>(&self, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         step().inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
     }
 
@@ -68,7 +68,7 @@ impl<'t> Transfers<'t> {
 }
 
 /// A snapshot that has begun.
-pub struct Download<'d> {
+pub(super) struct Download<'d> {
     link: Link<'d>,
     position: Position,
 }
@@ -81,7 +81,7 @@ struct Link<'l> {
 
 impl<'d> Download<'d> {
     /// Returns when the node has fixed the moment of the snapshot.
-    pub fn begin(
+    pub(super) fn begin(
         source: Source,
         transfers: &'d Transfers<'d>,
         deadline: Option<Deadline>,
@@ -101,12 +101,12 @@ impl<'d> Download<'d> {
         Ok(Download { link, position })
     }
 
-    pub fn address(&self) -> &Address {
+    pub(super) fn address(&self) -> &Address {
         &self.link.node
     }
 
     /// Writes and finishes the file of the shard with this number, but does not publish it.
-    pub fn save(self, number: usize, slots: &[SlotRange]) -> Result<(Listed, NewFile), Error> {
+    pub(super) fn save(self, number: usize, slots: &[SlotRange]) -> Result<(Listed, NewFile), Error> {
         let Download { mut link, position } = self;
         let line = link.line(None)?;
         let payload = Payload::parse(&line).ok_or_else(|| link.unexpected(&line))?;

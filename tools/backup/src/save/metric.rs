@@ -7,10 +7,10 @@ use common::parallel::in_parallel;
 use survey::Error;
 
 /// In place of a time, this says that backups are expected. So a series that never succeeds has a metric, too.
-pub const EXPECTED: i64 = 0;
+pub(super) const EXPECTED: i64 = 0;
 
 /// Replicas are told too, so that the time outlasts a failover. Failures are ignored, because the alert needs only one node.
-pub fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
+pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
     let Ok(layout) = deployment.layout() else { return };
     // The backup of one shard must not silence the alert for its cluster.
     if layout.view.is_some() && (args.only_node || deployment.kind == Kind::Sentinel) {

@@ -53,7 +53,7 @@ struct Saver<'s> {
     is_cluster: bool,
 }
 
-pub fn run(args: &Backup, location: &Location) -> Result<(), Error> {
+pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     let seed = &args.access.node;
     let mut deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {

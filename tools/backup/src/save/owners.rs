@@ -12,7 +12,7 @@ use survey::Error;
 
 /// The default checks nothing.
 #[derive(Default)]
-pub struct Owners {
+pub(super) struct Owners {
     auth: Auth,
     masters: Vec<Address>,
     view: Option<View>,
@@ -31,7 +31,7 @@ struct Claim {
 }
 
 impl Owners {
-    pub fn check(deployment: &Deployment, layout: &Layout) -> Result<Owners, Error> {
+    pub(super) fn check(deployment: &Deployment, layout: &Layout) -> Result<Owners, Error> {
         if deployment.kind == Kind::Server {
             return Ok(Owners::default());
         }
@@ -47,7 +47,7 @@ impl Owners {
         Ok(owners)
     }
 
-    pub fn check_again(&self) -> Result<(), Error> {
+    pub(super) fn check_again(&self) -> Result<(), Error> {
         match self.ask()?.iter().zip(&self.claims).position(|(now, before)| now != before) {
             Some(at) => Err(Error::not_ready(&self.masters[at], "has restarted, or has got other slots")),
             None => self.check_masters_without_slots(),
@@ -101,7 +101,7 @@ fn disagrees(address: &Address) -> Error {
 }
 
 /// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
-pub fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
+pub(super) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
     let (master, mut slots) = (deployment.seed.clone(), vec![ALL_SLOTS]);
     if deployment.kind == Kind::Cluster {
         let view = view_of(&mut Client::open(&master, deployment.auth())?)?;

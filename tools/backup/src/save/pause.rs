@@ -8,9 +8,9 @@ use std::time::Duration;
 use survey::Error;
 
 /// Ends the pause of a connection.
-pub const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
+pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
 
-pub struct Pause {
+pub(super) struct Pause {
     masters: Vec<Client>,
     /// Where each master has stopped.
     pub positions: Vec<Position>,
@@ -18,7 +18,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    pub fn begin(shards: &[Shard], auth: &Auth, limit_ms: u64) -> Result<Pause, Error> {
+    pub(super) fn begin(shards: &[Shard], auth: &Auth, limit_ms: u64) -> Result<Pause, Error> {
         let mut masters = in_parallel(shards, |shard| Ok(Client::open(&shard.master, auth)?))?;
         let deadline = Deadline::after(limit_ms);
         let positions = in_parallel(&mut masters, |master| {
@@ -35,7 +35,7 @@ impl Pause {
     }
 
     /// Fails unless all pauses have lasted until now. Returns their time.
-    pub fn end(mut self) -> Result<u64, Error> {
+    pub(super) fn end(mut self) -> Result<u64, Error> {
         let deadline = self.deadline;
         in_parallel(&mut self.masters, |master| match master.request(&END)? {
             Value::Integer(1) => Ok(()),

@@ -18,7 +18,7 @@ const LAG_MS_MAX: u64 = 250;
 
 /// A point in a replication stream.
 #[derive(Clone)]
-pub struct Position {
+pub(super) struct Position {
     pub id: String,
     pub offset: u64,
 }
@@ -34,25 +34,25 @@ impl Position {
 }
 
 #[derive(Clone, Copy)]
-pub struct Deadline {
+pub(super) struct Deadline {
     watch: Stopwatch,
     limit_ms: u64,
 }
 
 impl Deadline {
-    pub fn after(limit_ms: u64) -> Deadline {
+    pub(super) fn after(limit_ms: u64) -> Deadline {
         Deadline { watch: Stopwatch::start(), limit_ms }
     }
 
-    pub fn elapsed_ms(&self) -> u64 {
+    pub(super) fn elapsed_ms(&self) -> u64 {
         self.watch.elapsed_ms()
     }
 
-    pub fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         self.elapsed_ms() >= self.limit_ms
     }
 
-    pub fn missed_by(&self, node: &Address) -> Error {
+    pub(super) fn missed_by(&self, node: &Address) -> Error {
         Error::not_ready(
             node,
             format!(
@@ -64,7 +64,7 @@ impl Deadline {
 }
 
 /// A connection that is ready for PSYNC.
-pub struct Source {
+pub(super) struct Source {
     pub client: Client,
     info: Info,
     is_replica: bool,
@@ -72,7 +72,7 @@ pub struct Source {
     needed: Position,
 }
 
-pub struct Choice {
+pub(super) struct Choice {
     auth: Auth,
     uses_replicas: bool,
     accepts_stale: bool,
@@ -81,7 +81,7 @@ pub struct Choice {
     avoided: Mutex<BTreeSet<Address>>,
 }
 
-pub fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
+pub(super) fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
     if !info.is_balas() {
         return Ok(false);
     }
@@ -96,7 +96,7 @@ fn refuses_backups(info: &Info) -> bool {
 }
 
 impl Choice {
-    pub fn new(deployment: &Deployment, args: &Backup) -> Choice {
+    pub(super) fn new(deployment: &Deployment, args: &Backup) -> Choice {
         Choice {
             auth: deployment.auth().clone(),
             uses_replicas: !args.from_masters && !args.only_node,
@@ -107,7 +107,11 @@ impl Choice {
     }
 
     /// Runs a step of a snapshot. If it fails, later attempts prefer other nodes.
-    pub fn blaming<T>(&self, node: Address, step: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn blaming<T>(
+        &self,
+        node: Address,
+        step: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         step().inspect_err(|error| {
             if !matches!(error, Error::Interrupted | Error::File { .. }) {
                 self.avoided.lock().expect("no thread panics").insert(node);
@@ -116,7 +120,7 @@ impl Choice {
     }
 
     /// With `is_paused`, the snapshot must be able to begin at once.
-    pub fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
+    pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
         match restarted::require_complete(&mut master, &info, &impatient(&self.auth)) {
@@ -162,19 +166,19 @@ impl Choice {
 }
 
 impl Source {
-    pub fn address(&self) -> &Address {
+    pub(super) fn address(&self) -> &Address {
         self.client.address()
     }
 
-    pub fn keys(&self) -> u64 {
+    pub(super) fn keys(&self) -> u64 {
         self.info.keys()
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(super) fn memory_bytes(&self) -> u64 {
         self.info.number("used_memory").unwrap_or(0)
     }
 
-    pub fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         self.info.has_snapshot()
     }
 
@@ -220,7 +224,7 @@ impl Source {
     }
 
     /// Waits until the node has the writes of its master up to a position.
-    pub fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
+    pub(super) fn catch_up(&mut self, position: Position, deadline: Deadline) -> Result<(), Error> {
         self.needed = position;
         self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
         while self.is_replica {
@@ -241,7 +245,7 @@ impl Source {
     }
 
     /// Fails if a snapshot at this position lacks writes. A stock server can share one that has begun earlier.
-    pub fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
+    pub(super) fn check_snapshot(&self, position: &Position) -> Result<(), Error> {
         // A master gets a new ID with its first replica.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
             true => Ok(()),

@@ -20,7 +20,7 @@ const GRACE: Duration = Duration::from_millis(500);
 const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
 
 /// One thread moves the bytes of all requests.
-pub static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
+pub(super) static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().expect("the process can open files");
     let handle = runtime.handle().clone();
     std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));

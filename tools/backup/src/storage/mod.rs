@@ -19,7 +19,7 @@ use survey::Error;
 use upload::Upload;
 
 /// Ends the name of a local file until it is published.
-pub const UNFINISHED: &str = ".partial";
+pub(crate) const UNFINISHED: &str = ".partial";
 
 /// A file or a directory, which need not exist.
 #[derive(Clone, Default)]
@@ -188,7 +188,7 @@ impl Location {
     }
 }
 
-pub fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -214,7 +214,7 @@ enum Handle {
 }
 
 /// Reads a part of a file, independently of other readers.
-pub type Section<'f> = Box<dyn Read + Send + 'f>;
+pub(crate) type Section<'f> = Box<dyn Read + Send + 'f>;
 
 impl OpenFile {
     pub fn section(&self, range: Range<u64>) -> Section<'_> {

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 const BLOCK_BYTES: u64 = 2 << 20;
 const REQUESTS_MAX: usize = 4;
 
-pub struct Reader<'o> {
+pub(super) struct Reader<'o> {
     object: &'o Object,
     e_tag: Option<&'o str>,
     /// The rest of the present block.
@@ -22,7 +22,7 @@ pub struct Reader<'o> {
 }
 
 impl<'o> Reader<'o> {
-    pub fn new(object: &'o Object, e_tag: Option<&'o str>, range: Range<u64>) -> Reader<'o> {
+    pub(super) fn new(object: &'o Object, e_tag: Option<&'o str>, range: Range<u64>) -> Reader<'o> {
         Reader { object, e_tag, block: Bytes::new(), requests: VecDeque::new(), unrequested: range }
     }
 

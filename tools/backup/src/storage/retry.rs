@@ -28,7 +28,7 @@ static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// Repeats a request for `wait_s` seconds after its first failure.
 #[derive(Debug)]
-pub struct Repeating<T> {
+pub(super) struct Repeating<T> {
     pub inner: T,
     pub wait_s: u32,
 }
@@ -75,6 +75,6 @@ fn is_temporary(reply: &HttpResponse, body: &[u8]) -> bool {
 }
 
 /// Returns the text after an opening tag.
-pub fn element<'x>(xml: &'x str, tag: &str) -> Option<&'x str> {
+pub(super) fn element<'x>(xml: &'x str, tag: &str) -> Option<&'x str> {
     Some(xml.split_once(tag)?.1.split_once('<')?.0)
 }

@@ -16,7 +16,7 @@ use survey::Error;
 /// A request that hangs is repeated before a node gives up its snapshot.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
+pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
     let mut settings = AmazonS3Builder::new()
         .with_client_options(client_options()?)
         .with_http_connector(Repeating { inner: ReqwestConnector::default(), wait_s })
@@ -51,7 +51,7 @@ pub fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder
     Ok(settings)
 }
 
-pub fn endpoint(settings: &AmazonS3Builder) -> Option<String> {
+pub(super) fn endpoint(settings: &AmazonS3Builder) -> Option<String> {
     settings.get_config_value(&Key::S3Endpoint).or_else(|| settings.get_config_value(&Key::Endpoint))
 }
 
@@ -103,7 +103,7 @@ fn unmet_form(key: Key, value: &str) -> Option<&'static str> {
 }
 
 /// Whether a text begins with a letter or a digit, and has only those and this punctuation.
-pub fn is_word(text: &str, punctuation: &str) -> bool {
+pub(super) fn is_word(text: &str, punctuation: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }

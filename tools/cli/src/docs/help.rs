@@ -21,14 +21,14 @@ const BOLD: &str = "1";
 const GREY: &str = "90";
 const YELLOW: &str = "33";
 
-pub fn print_overview(console: &mut Console, builtin: Builtin) -> Result {
+pub(crate) fn print_overview(console: &mut Console, builtin: Builtin) -> Result {
     console.println(builtin.version())?;
     console.println(OVERVIEW)
 }
 
 impl Docs {
     /// Describes the commands of a group such as `@list`, or those whose name starts with the words of `topic`.
-    pub fn print_help(&self, console: &mut Console, topic: &[Vec<u8>]) -> Result {
+    pub(crate) fn print_help(&self, console: &mut Console, topic: &[Vec<u8>]) -> Result {
         let group = topic.first().and_then(|word| word.strip_prefix(b"@"));
         let fits = |command: &&Command| {
             let mut name = command.name.split(' ');
@@ -66,7 +66,7 @@ impl Command {
 
 /// Checks the hints in a file. Each line has two quoted words: what is typed, and its hint. The exit code is the number
 /// of wrong hints.
-pub fn check_hints(console: &mut Console, docs: &Docs, path: &Path, is_verbose: bool) -> Result {
+pub(crate) fn check_hints(console: &mut Console, docs: &Docs, path: &Path, is_verbose: bool) -> Result {
     let file = std::fs::read(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let lines = file.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#"));
     let (mut cases, mut failed) = (0, 0);

@@ -2,7 +2,7 @@
 
 use crate::words::leading_number;
 
-pub struct Argument {
+pub(super) struct Argument {
     /// The placeholder for the value, such as `seconds`.
     pub name: String,
     /// The keyword before the value, such as `EX`.
@@ -14,7 +14,7 @@ pub struct Argument {
     pub repeats_token: bool,
 }
 
-pub enum Kind {
+pub(super) enum Kind {
     Text,
     Integer,
     Double,
@@ -32,7 +32,7 @@ struct Match {
 }
 
 /// Returns the syntax of what can follow `words`. It is empty if the words do not fit the arguments.
-pub fn hint(arguments: &[Argument], words: &[Vec<u8>]) -> String {
+pub(super) fn hint(arguments: &[Argument], words: &[Vec<u8>]) -> String {
     let found = match_sequence(arguments, words).filter(|found| found.words == words.len());
     found.map(|found| found.hint).unwrap_or_default()
 }

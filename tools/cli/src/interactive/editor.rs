@@ -14,13 +14,13 @@ use std::borrow::Cow;
 use std::io;
 use std::rc::Rc;
 
-pub struct LineEditor {
+pub(super) struct LineEditor {
     editor: Editor<Assistant, MemHistory>,
     file: Option<HistoryFile>,
 }
 
 impl LineEditor {
-    pub fn new() -> io::Result<LineEditor> {
+    pub(super) fn new() -> io::Result<LineEditor> {
         // Without bracketed paste, each pasted line is a command of its own.
         let config =
             Config::builder().bracketed_paste(false).max_history_size(LINES_MAX).map_err(io::Error::other)?;
@@ -32,24 +32,24 @@ impl LineEditor {
         Ok(LineEditor { editor, file })
     }
 
-    pub fn set_docs(&mut self, docs: Rc<Docs>) {
+    pub(super) fn set_docs(&mut self, docs: Rc<Docs>) {
         if let Some(assistant) = self.editor.helper_mut() {
             assistant.docs = Some(docs);
         }
     }
 
-    pub fn has_docs(&self) -> bool {
+    pub(super) fn has_docs(&self) -> bool {
         self.editor.helper().is_some_and(|assistant| assistant.docs.is_some())
     }
 
-    pub fn show_hints(&mut self, is_on: bool) {
+    pub(super) fn show_hints(&mut self, is_on: bool) {
         if let Some(assistant) = self.editor.helper_mut() {
             assistant.hides_hints = !is_on;
         }
     }
 
     /// Reads a line, and adds it to the history unless it may contain a password.
-    pub fn read_line(&mut self, prompt: &str) -> io::Result<Option<String>> {
+    pub(super) fn read_line(&mut self, prompt: &str) -> io::Result<Option<String>> {
         let line = read(&mut self.editor, prompt)?;
         if let Some(line) =
             line.as_deref().filter(|line| !line.trim().is_empty() && !line.lines().any(is_secret))
@@ -63,7 +63,7 @@ impl LineEditor {
 }
 
 /// Reads a line, and shows a star for each character.
-pub fn read_masked(prompt: &str) -> io::Result<Option<String>> {
+pub(super) fn read_masked(prompt: &str) -> io::Result<Option<String>> {
     let config = Config::builder().bracketed_paste(false).color_mode(ColorMode::Forced).build();
     read(&mut new_editor(config, Assistant { masks_line: true, ..Assistant::default() })?, prompt)
 }

@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::PathBuf;
 
-pub const LINES_MAX: usize = 100;
+pub(super) const LINES_MAX: usize = 100;
 const OWNER_ONLY: u32 = 0o600;
 
 /// Commands that always name a user or a password.
@@ -25,15 +25,15 @@ const SECRET_OPTIONS: &[(&str, &[&str])] = &[
     ]),
 ];
 
-pub struct HistoryFile(pub PathBuf);
+pub(super) struct HistoryFile(pub PathBuf);
 
 impl HistoryFile {
-    pub fn load(&self) -> Vec<String> {
+    pub(super) fn load(&self) -> Vec<String> {
         String::from_utf8_lossy(&fs::read(&self.0).unwrap_or_default()).lines().map(str::to_owned).collect()
     }
 
     /// Appends a line. Keeps the lines that other sessions have added.
-    pub fn add(&self, line: &str) -> io::Result<()> {
+    pub(super) fn add(&self, line: &str) -> io::Result<()> {
         let mut file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -60,7 +60,7 @@ impl HistoryFile {
 }
 
 /// Whether a line may contain a password.
-pub fn is_secret(line: &str) -> bool {
+pub(super) fn is_secret(line: &str) -> bool {
     // A line with a missing quote or a missing argument contains the password all the same.
     let unquoted = || line.replace(['"', '\''], " ").split_whitespace().map(Vec::from).collect();
     let words = words::split(line.as_bytes()).unwrap_or_else(unquoted);

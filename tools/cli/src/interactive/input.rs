@@ -10,13 +10,13 @@ use std::rc::Rc;
 const BUFFER_LEN: usize = 64 << 10;
 const CONTEXT: &str = "Reading from standard input";
 
-pub enum Input {
+pub(super) enum Input {
     Terminal(Box<LineEditor>),
     Stream(BufReader<Stdin>),
 }
 
 impl Input {
-    pub fn open() -> Result<Input> {
+    pub(super) fn open() -> Result<Input> {
         if io::stdin().is_terminal() {
             Ok(Input::Terminal(Box::new(LineEditor::new().map_err(Error::local(CONTEXT))?)))
         } else {
@@ -24,33 +24,33 @@ impl Input {
         }
     }
 
-    pub fn is_terminal(&self) -> bool {
+    pub(super) fn is_terminal(&self) -> bool {
         matches!(self, Input::Terminal(_))
     }
 
     /// Whether input has been read that is not used yet.
-    pub fn has_pending(&self) -> bool {
+    pub(super) fn has_pending(&self) -> bool {
         matches!(self, Input::Stream(reader) if !reader.buffer().is_empty())
     }
 
-    pub fn lacks_docs(&self) -> bool {
+    pub(super) fn lacks_docs(&self) -> bool {
         matches!(self, Input::Terminal(editor) if !editor.has_docs())
     }
 
-    pub fn set_docs(&mut self, docs: Rc<Docs>) {
+    pub(super) fn set_docs(&mut self, docs: Rc<Docs>) {
         if let Input::Terminal(editor) = self {
             editor.set_docs(docs);
         }
     }
 
-    pub fn show_hints(&mut self, is_on: bool) {
+    pub(super) fn show_hints(&mut self, is_on: bool) {
         if let Input::Terminal(editor) = self {
             editor.show_hints(is_on);
         }
     }
 
     /// Returns the next line, or `None` at the end of the input, and after Ctrl-C or Ctrl-D.
-    pub fn read_line(&mut self, prompt: impl FnOnce() -> String) -> Result<Option<Vec<u8>>> {
+    pub(super) fn read_line(&mut self, prompt: impl FnOnce() -> String) -> Result<Option<Vec<u8>>> {
         let line = match self {
             Input::Terminal(editor) => editor.read_line(&prompt()).map(|line| line.map(String::into_bytes)),
             Input::Stream(reader) => reader.split(b'\n').next().transpose(),
@@ -60,7 +60,7 @@ impl Input {
 }
 
 /// Reads a line without showing it. Leaves what follows it in standard input.
-pub fn ask_password(prompt: &str) -> Result<Option<Vec<u8>>> {
+pub(crate) fn ask_password(prompt: &str) -> Result<Option<Vec<u8>>> {
     if io::stdin().is_terminal() {
         return Ok(editor::read_masked(prompt).map_err(Error::local(CONTEXT))?.map(String::into_bytes));
     }

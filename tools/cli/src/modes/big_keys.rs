@@ -23,12 +23,12 @@ const MODULE_TYPES: [(&str, &str, &str); 2] =
     [("MBbloom--", "BF.CARD", "items"), ("ReJSON-RL", "MEMORY USAGE", "bytes")];
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Measure {
+pub(crate) enum Measure {
     Length,
     Memory,
 }
 
-pub struct TypeTotals {
+pub(crate) struct TypeTotals {
     pub name: String,
     /// The command that measures a key. The length of most modules' values is unknown.
     pub command: Option<&'static str>,
@@ -39,7 +39,7 @@ pub struct TypeTotals {
     pub biggest: Option<(u64, String)>,
 }
 
-pub struct Totals {
+pub(crate) struct Totals {
     measure: Measure,
     /// The options of MEMORY USAGE.
     memory_options: Vec<String>,
@@ -47,7 +47,7 @@ pub struct Totals {
     name_bytes: u64,
 }
 
-pub fn run(
+pub(crate) fn run(
     connection: &mut Connection,
     console: &mut Console,
     options: &Options,
@@ -77,7 +77,7 @@ pub fn run(
 }
 
 impl Totals {
-    pub fn new(measure: Measure, samples: Option<i64>) -> Totals {
+    pub(crate) fn new(measure: Measure, samples: Option<i64>) -> Totals {
         let memory_options =
             samples.iter().flat_map(|count| ["SAMPLES".to_owned(), count.to_string()]).collect();
         let mut totals = Totals { measure, memory_options, types: Vec::new(), name_bytes: 0 };
@@ -96,7 +96,7 @@ impl Totals {
     }
 
     /// Adds the type if it is unknown.
-    pub fn index_of(&mut self, name: &str) -> usize {
+    pub(crate) fn index_of(&mut self, name: &str) -> usize {
         let known = self.types.iter().position(|of_type| of_type.name == name);
         let module = MODULE_TYPES.into_iter().find(|(other, ..)| *other == name);
         let (command, unit) = module.map_or((None, "?"), |(_, command, unit)| (Some(command), unit));
@@ -104,7 +104,7 @@ impl Totals {
     }
 
     /// Returns the keys that still exist, each with the index of its type.
-    pub fn find_types(
+    pub(crate) fn find_types(
         &mut self,
         connection: &mut Connection,
         keys: Vec<Vec<u8>>,
@@ -127,7 +127,7 @@ impl Totals {
         Ok(typed)
     }
 
-    pub fn request_size(&self, connection: &mut Connection, key: &[u8], index: usize) {
+    pub(crate) fn request_size(&self, connection: &mut Connection, key: &[u8], index: usize) {
         if self.measure == Measure::Memory {
             let options = self.memory_options.iter().map(String::as_bytes);
             connection.queue(&[&b"MEMORY"[..], b"USAGE", key].into_iter().chain(options).collect::<Vec<_>>());
@@ -157,7 +157,7 @@ impl Totals {
 }
 
 impl TypeTotals {
-    pub fn receive_size(
+    pub(crate) fn receive_size(
         &self,
         connection: &mut Connection,
         console: &mut Console,
@@ -173,7 +173,7 @@ impl TypeTotals {
     }
 
     /// Counts a key. Returns a line for the user if it is the biggest one so far.
-    pub fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
+    pub(crate) fn add(&mut self, key: &[u8], size: u64) -> Option<String> {
         self.keys += 1;
         self.total_size = self.total_size.saturating_add(size);
         if size <= self.biggest.as_ref().map_or(0, |(size, _)| *size) {

@@ -7,7 +7,7 @@ use crate::output::Console;
 use crate::output::escape::to_quoted;
 use client::Connection;
 
-pub fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
     let mut search = KeySearch::start(connection, console, options, "hot")?;
     // Counters and quoted names, the hottest first.
     let mut hottest: Vec<(i64, String)> = Vec::new();

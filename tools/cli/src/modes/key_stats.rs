@@ -43,7 +43,7 @@ struct Stats {
     longest_name: u64,
 }
 
-pub fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
     let mut scan = Scan::new(options, 100)?;
     let all_keys = scan::prepare_reads(connection)?;
     let progress = |keys: u64| format!("{:6.2}% keys scanned", ratio(100 * keys, all_keys).min(100.0));

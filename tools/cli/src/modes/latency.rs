@@ -78,7 +78,7 @@ impl Times {
 }
 
 /// Measures forever in the standard format. In the other formats, prints one result and ends.
-pub fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let (format, start, mut times) = (options.style.format, clock::now(), Times::default());
     loop {
         times.add(sample(link, console, "PING")?.1);
@@ -91,7 +91,7 @@ pub fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Res
     }
 }
 
-pub fn history(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn history(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let (mut start, mut times) = (clock::now(), Times::default());
     loop {
         times.add(sample(link, console, "PING")?.1);
@@ -111,7 +111,7 @@ fn pause(console: &mut Console) -> Result {
     Ok(())
 }
 
-pub fn distribution(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn distribution(link: &mut Link, console: &mut Console, options: &Options) -> Result {
     let palette = if options.is_monochrome { GREYS } else { COLORS };
     loop {
         for line in 0..LINES_PER_LEGEND {
@@ -145,7 +145,7 @@ fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Res
 }
 
 /// Repeats a short calculation, and reports how long the system has kept the process from running.
-pub fn intrinsic(console: &mut Console, duration: Duration) -> Result {
+pub(crate) fn intrinsic(console: &mut Console, duration: Duration) -> Result {
     let stop = StopRequest::install()?;
     let (start, mut runs, mut worst_us) = (clock::now(), 0_u64, 0);
     let elapsed = loop {

@@ -13,7 +13,7 @@ const VALUE_LEN: usize = 5;
 /// With this exponent, a fifth of the keys gets four fifths of the requests.
 const SKEW: f64 = 7.2;
 
-pub fn run(connection: &mut Connection, console: &mut Console, keys: u64) -> Result {
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, keys: u64) -> Result {
     loop {
         let (start, mut hits, mut misses) = (clock::now(), 0, 0);
         while clock::now() - start < Duration::from_secs(1) {

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const CHUNK_LEN: usize = 128 << 10;
 const MARKER_LEN: usize = 20;
 
-pub fn run(connection: &mut Connection, console: &mut Console, timeout: Option<Duration>) -> Result {
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, timeout: Option<Duration>) -> Result {
     connection.socket().set_nonblocking(true).map_err(ClientError::Lost)?;
     let marker: String = std::iter::repeat_with(fastrand::alphanumeric).take(MARKER_LEN).collect();
     let mut input = Input { chunk: vec![0; CHUNK_LEN], unsent: 0..0, has_ended: false };

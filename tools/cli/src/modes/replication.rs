@@ -13,7 +13,12 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 /// Saves a snapshot at `path`. "-" is standard output.
-pub fn save(connection: &mut Connection, console: &mut Console, path: &Path, only_functions: bool) -> Result {
+pub(crate) fn save(
+    connection: &mut Connection,
+    console: &mut Console,
+    path: &Path,
+    only_functions: bool,
+) -> Result {
     configure(connection, console, "capa", "eof")?;
     configure(connection, console, "rdb-only", "1")?;
     if only_functions && !configure(connection, console, "rdb-filter-only", "functions")? {
@@ -74,7 +79,7 @@ fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Res
 }
 
 /// Asks for the replication stream without keys, and prints it.
-pub fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Result {
+pub(crate) fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Result {
     let connection = link.connection()?;
     configure(connection, console, "capa", "eof")?;
     configure(connection, console, "rdb-filter-only", "")?;
@@ -83,7 +88,7 @@ pub fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Resul
 }
 
 /// Sends the queued SYNC or PSYNC, skips the snapshot, and prints the commands after it until the connection ends.
-pub fn follow(link: &mut Link, console: &mut Console, style: &Style) -> Result {
+pub(crate) fn follow(link: &mut Link, console: &mut Console, style: &Style) -> Result {
     let connection = link.connection()?;
     match start(connection, console)? {
         Some(payload) => skip_snapshot(connection, console, payload)?,

@@ -12,7 +12,7 @@ const CLEAR_LINE: &str = "\r\x1b[0K";
 
 /// Returns the reply to `command` and the time that it took. If the connection ends while a terminal
 /// shows the output, connects again every second.
-pub fn sample(link: &mut Link, console: &mut Console, command: &str) -> Result<(Value, Duration)> {
+pub(super) fn sample(link: &mut Link, console: &mut Console, command: &str) -> Result<(Value, Duration)> {
     let mut attempt = 0_u64;
     loop {
         attempt += 1;

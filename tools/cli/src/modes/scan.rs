@@ -8,7 +8,7 @@ use client::Connection;
 use protocol::Value;
 use std::time::Duration;
 
-pub fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
     let mut scan = Scan::new(options, 1)?;
     let is_watched = crate::output::is_terminal() || options.interval.is_some();
     let mut lines = Vec::new();
@@ -42,7 +42,7 @@ enum Step {
     Complete,
 }
 
-pub struct Scan {
+pub(crate) struct Scan {
     /// The next SCAN. Its second word is the cursor.
     command: Vec<Vec<u8>>,
     step: Step,
@@ -54,7 +54,7 @@ pub struct Scan {
 
 impl Scan {
     /// From now on, Ctrl-C ends the walk.
-    pub fn new(options: &Options, pages_per_pause: u64) -> Result<Scan> {
+    pub(crate) fn new(options: &Options, pages_per_pause: u64) -> Result<Scan> {
         let mut command: Vec<Vec<u8>> = vec!["SCAN".into(), options.scan.cursor.to_string().into()];
         if let Some(pattern) = &options.scan.pattern {
             command.extend(["MATCH".into(), pattern.clone()]);
@@ -64,25 +64,25 @@ impl Scan {
         Ok(Scan { command, step: Step::Due, stop, pages: 0, interval: options.interval, pages_per_pause })
     }
 
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.stop.is_made()
     }
 
     /// Returns the cursor after the last page, unless the walk is complete.
-    pub fn cursor(&self) -> Option<String> {
+    pub(crate) fn cursor(&self) -> Option<String> {
         (self.step != Step::Complete).then(|| String::from_utf8_lossy(&self.command[1]).into_owned())
     }
 
     /// Queues the next SCAN, so that it needs no round trip of its own. Requires: the caller queues nothing after it
     /// before it calls [`Scan::next_page`].
-    pub fn request_ahead(&mut self, connection: &mut Connection) {
+    pub(crate) fn request_ahead(&mut self, connection: &mut Connection) {
         if self.step == Step::Due && self.interval.is_none() {
             connection.queue(&self.command);
             self.step = Step::Requested;
         }
     }
 
-    pub fn next_page(&mut self, connection: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
+    pub(crate) fn next_page(&mut self, connection: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
         if self.step == Step::Complete || self.is_stopped() {
             return Ok(None);
         }
@@ -111,7 +111,7 @@ impl Scan {
 }
 
 /// A walk through all keys that prints its progress, and ends with a summary.
-pub struct KeySearch {
+pub(crate) struct KeySearch {
     pub scan: Scan,
     total_keys: u64,
     pub sampled_keys: u64,
@@ -121,7 +121,7 @@ pub struct KeySearch {
 
 impl KeySearch {
     /// Prints the introduction, which names the `subject` of the search.
-    pub fn start(
+    pub(crate) fn start(
         connection: &mut Connection,
         console: &mut Console,
         options: &Options,
@@ -137,7 +137,7 @@ impl KeySearch {
         Ok(KeySearch { scan, total_keys, sampled_keys: 0, percent: 0.0 })
     }
 
-    pub fn next_page(
+    pub(crate) fn next_page(
         &mut self,
         connection: &mut Connection,
         console: &mut Console,
@@ -147,11 +147,11 @@ impl KeySearch {
         self.scan.next_page(connection)
     }
 
-    pub fn report(&self, console: &mut Console, text: &str) -> Result {
+    pub(crate) fn report(&self, console: &mut Console, text: &str) -> Result {
         console.println(format!("[{:05.2}%] {text}", self.percent))
     }
 
-    pub fn count_key(&mut self, console: &mut Console) -> Result {
+    pub(crate) fn count_key(&mut self, console: &mut Console) -> Result {
         self.sampled_keys += 1;
         if self.sampled_keys.is_multiple_of(1_000_000) {
             self.report(console, &format!("Sampled {} keys so far", self.sampled_keys))?;
@@ -160,7 +160,7 @@ impl KeySearch {
     }
 
     /// Prints the first lines of the summary.
-    pub fn finish(&self, console: &mut Console) -> Result {
+    pub(crate) fn finish(&self, console: &mut Console) -> Result {
         console.println("\n-------- summary -------\n")?;
         let text = format!("Sampled {} keys in the keyspace!", self.sampled_keys);
         if self.scan.is_stopped() { self.report(console, &text) } else { console.println(text) }
@@ -168,7 +168,7 @@ impl KeySearch {
 }
 
 /// Makes a connection ready to read all keys, and returns their number.
-pub fn prepare_reads(connection: &mut Connection) -> Result<u64> {
+pub(crate) fn prepare_reads(connection: &mut Connection) -> Result<u64> {
     let size = connection.call(&["DBSIZE"])?;
     if let Some(reply) = size.error() {
         return Err(Error::Refused { context: "Couldn't determine DBSIZE", reply });
@@ -179,6 +179,6 @@ pub fn prepare_reads(connection: &mut Connection) -> Result<u64> {
 }
 
 /// Returns 0 if `whole` is 0.
-pub fn ratio(part: u64, whole: u64) -> f64 {
+pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }

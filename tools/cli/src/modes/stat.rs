@@ -11,7 +11,7 @@ const HEADING: &str = "------- data ------ --------------------- load ----------
                        keys       mem      clients blocked requests            connections          ";
 const LINES_PER_HEADING: usize = 20;
 
-pub fn run(link: &mut Link, console: &mut Console, interval: Option<Duration>) -> Result {
+pub(crate) fn run(link: &mut Link, console: &mut Console, interval: Option<Duration>) -> Result {
     let mut previous_requests = None;
     loop {
         for line in 0..LINES_PER_HEADING {
@@ -53,7 +53,7 @@ fn row(info: &Info, previous_requests: &mut Option<u64>) -> String {
     )
 }
 
-pub fn human_bytes(bytes: u64) -> String {
+pub(crate) fn human_bytes(bytes: u64) -> String {
     let units = [('T', 1 << 40), ('G', 1 << 30), ('M', 1 << 20), ('K', 1 << 10)];
     match units.into_iter().find(|&(_, size)| bytes >= size) {
         Some((unit, size)) => format!("{:.2}{unit}", bytes as f64 / size as f64),

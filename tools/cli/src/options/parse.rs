@@ -29,14 +29,14 @@ const CLUSTER_SETTINGS: &[&str] = &[
     "timeout", "to",
 ];
 
-pub enum Parsed {
+pub(crate) enum Parsed {
     Run(Box<Options>),
     Help,
     Version,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum UsageError {
+pub(crate) enum UsageError {
     #[error("Unrecognized option or bad number of args for: '{0}'")]
     Unknown(String),
     #[error("Invalid value for {option}: '{value}'")]
@@ -68,7 +68,7 @@ pub enum UsageError {
 
 type Result<T> = std::result::Result<T, UsageError>;
 
-pub fn parse(args: Vec<OsString>) -> Result<Parsed> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<Parsed> {
     let rest = args.into_iter().map(OsString::into_vec).collect();
     let mut parser = Parser { args: Args { rest, option: String::new() }, ..Parser::default() };
     loop {

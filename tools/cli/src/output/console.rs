@@ -9,24 +9,24 @@ use std::io::{self, IsTerminal, Write};
 const BUFFER_LEN: usize = 64 * 1024;
 
 /// Returns whether standard output is a terminal, or FAKETTY says to behave as if it were one.
-pub fn is_terminal() -> bool {
+pub(crate) fn is_terminal() -> bool {
     io::stdout().is_terminal() || env::var_os("FAKETTY").is_some()
 }
 
 /// Returns whether TERM names a terminal for which redis-cli uses colours.
-pub fn has_colors() -> bool {
+pub(crate) fn has_colors() -> bool {
     env::var("TERM").is_ok_and(|name| name.contains("xterm"))
 }
 
 /// **Invariant:** only [`Console::control`] sends control sequences to a terminal, unless `--raw` was given.
-pub struct Console {
+pub(crate) struct Console {
     pending: Vec<u8>,
     escapes_output: bool,
     escapes_errors: bool,
 }
 
 impl Console {
-    pub fn new(is_raw: bool) -> Console {
+    pub(crate) fn new(is_raw: bool) -> Console {
         Console {
             pending: Vec::new(),
             escapes_output: !is_raw && is_terminal(),
@@ -34,17 +34,17 @@ impl Console {
         }
     }
 
-    pub fn print(&mut self, text: impl AsRef<[u8]>) -> Result {
+    pub(crate) fn print(&mut self, text: impl AsRef<[u8]>) -> Result {
         self.print_with(text.as_ref(), Notation::Hex)
     }
 
-    pub fn println(&mut self, text: impl AsRef<[u8]>) -> Result {
+    pub(crate) fn println(&mut self, text: impl AsRef<[u8]>) -> Result {
         self.print(text)?;
         self.print("\n")
     }
 
     /// Prints `text`. On a terminal, its control characters are written in `notation`.
-    pub fn print_with(&mut self, text: &[u8], notation: Notation) -> Result {
+    pub(crate) fn print_with(&mut self, text: &[u8], notation: Notation) -> Result {
         if self.escapes_output {
             escape::harmless(&mut self.pending, text, notation);
         } else if text.len() >= BUFFER_LEN {
@@ -57,19 +57,19 @@ impl Console {
     }
 
     /// Prints a control sequence. Requires: it contains no data from a server.
-    pub fn control(&mut self, sequence: &str) {
+    pub(crate) fn control(&mut self, sequence: &str) {
         self.pending.extend(sequence.as_bytes());
     }
 
     /// Prints `text` with the attributes of an SGR sequence, such as "1" for bold.
-    pub fn styled(&mut self, attributes: &str, text: impl AsRef<[u8]>) -> Result {
+    pub(crate) fn styled(&mut self, attributes: &str, text: impl AsRef<[u8]>) -> Result {
         self.control(&format!("\x1b[{attributes}m"));
         self.print(text)?;
         self.control("\x1b[0m");
         Ok(())
     }
 
-    pub fn flush(&mut self) -> Result {
+    pub(crate) fn flush(&mut self) -> Result {
         if self.pending.is_empty() {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl Console {
     }
 
     /// Prints a line to standard error, after the output so far.
-    pub fn warn(&mut self, text: impl AsRef<[u8]>) {
+    pub(crate) fn warn(&mut self, text: impl AsRef<[u8]>) {
         // The warning is worth printing even if standard output is closed.
         let _ = self.flush();
         let hidden = std::str::from_utf8(text.as_ref()).map(client::secrets::hide);

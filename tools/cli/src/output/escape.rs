@@ -3,7 +3,7 @@
 use std::io::Write;
 
 /// Appends `bytes` in double quotes, in printable ASCII. The CLI accepts this form as input.
-pub fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
         match byte {
@@ -21,14 +21,14 @@ pub fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Returns what [`quoted`] appends.
-pub fn to_quoted(bytes: &[u8]) -> String {
+pub(crate) fn to_quoted(bytes: &[u8]) -> String {
     let mut out = Vec::new();
     quoted(&mut out, bytes);
     String::from_utf8_lossy(&out).into_owned()
 }
 
 /// Appends `bytes` as a JSON string. Bytes that are not UTF-8 stay as they are.
-pub fn json(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn json(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
         match byte {
@@ -46,7 +46,7 @@ pub fn json(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Appends a JSON string whose value is the [`quoted`] form of `bytes`, without the outer quotes.
-pub fn quoted_json(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn quoted_json(out: &mut Vec<u8>, bytes: &[u8]) {
     let mut text = Vec::new();
     quoted(&mut text, bytes);
     json(out, &text[1..text.len() - 1]);
@@ -54,7 +54,7 @@ pub fn quoted_json(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// How an escaped character is written.
 #[derive(Clone, Copy)]
-pub enum Notation {
+pub(crate) enum Notation {
     /// `\x1b`
     Hex,
     /// `\u001b`
@@ -74,7 +74,7 @@ impl Notation {
 /// Appends `bytes`, and escapes what a terminal would obey: all control characters but tabs and line ends.
 ///
 /// This includes the codes from 0x80 to 0x9f, both in UTF-8 and as single bytes.
-pub fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
+pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
     for chunk in bytes.utf8_chunks() {
         let mut characters = chunk.valid().chars().peekable();
         while let Some(character) = characters.next() {
@@ -92,7 +92,7 @@ pub fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
 }
 
 /// Returns `bytes` as one line without any control character, for prompts and hints.
-pub fn harmless_line(bytes: &[u8]) -> String {
+pub(crate) fn harmless_line(bytes: &[u8]) -> String {
     let mut out = Vec::new();
     harmless(&mut out, bytes, Notation::Hex);
     String::from_utf8_lossy(&out).replace(char::is_control, " ")

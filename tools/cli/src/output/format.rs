@@ -6,7 +6,7 @@ use crate::error::Result;
 use protocol::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
+pub(crate) enum Format {
     /// With types, quotes and numbered elements.
     Standard,
     Raw,
@@ -16,7 +16,7 @@ pub enum Format {
 }
 
 #[derive(Clone, Debug)]
-pub struct Style {
+pub(crate) struct Style {
     pub format: Format,
     /// Stands between the elements of a raw reply.
     pub element_delimiter: Vec<u8>,
@@ -28,7 +28,7 @@ pub struct Style {
 type Quote = fn(&mut Vec<u8>, &[u8]);
 
 impl Style {
-    pub fn print(&self, console: &mut Console, value: &Value) -> Result {
+    pub(crate) fn print(&self, console: &mut Console, value: &Value) -> Result {
         let mut out = Vec::new();
         let mut notation = Notation::Json;
         match self.format {
@@ -49,7 +49,7 @@ impl Style {
     }
 
     /// Prints a reply in the raw format, without the delimiter after it.
-    pub fn print_bare(&self, console: &mut Console, value: &Value) -> Result {
+    pub(crate) fn print_bare(&self, console: &mut Console, value: &Value) -> Result {
         match value {
             Value::Null => Ok(()),
             Value::Error(text) => console.println(text),
@@ -75,7 +75,7 @@ impl Style {
     }
 
     /// Prints a push that is not the answer to a subscription.
-    pub fn print_push(&self, console: &mut Console, push: &Value) -> Result {
+    pub(crate) fn print_push(&self, console: &mut Console, push: &Value) -> Result {
         match push.items() {
             [Value::Bulk(kind), Value::Array(keys)]
                 if self.format == Format::Standard && kind == b"invalidate" =>

@@ -24,14 +24,14 @@ const TAGS: [(&str, &str); 7] = [
 ///  Off ──SCRIPT DEBUG──▶ Armed ──EVAL──▶ Running ──<endsession>──▶ Off
 /// ```
 #[derive(Clone, Copy)]
-pub enum Debugger {
+pub(super) enum Debugger {
     Off,
     Armed(Debugging),
     Running(Debugging),
 }
 
 impl Debugger {
-    pub fn observe(&mut self, command: &[Vec<u8>], reply: &Value) {
+    pub(super) fn observe(&mut self, command: &[Vec<u8>], reply: &Value) {
         *self = match (*self, command) {
             _ if matches!(reply, Value::Error(_)) => return,
             (Debugger::Armed(mode), _) if starts_with(command, "eval") => Debugger::Running(mode),
@@ -47,12 +47,12 @@ impl Debugger {
 }
 
 impl Session<'_> {
-    pub fn is_debugging(&self) -> bool {
+    pub(crate) fn is_debugging(&self) -> bool {
         matches!(self.debugger, Debugger::Running(_))
     }
 
     /// Makes the next EVAL start the debugger. Fails if the server refuses, because the script would run in earnest.
-    pub fn arm_debugger(&mut self, mode: Debugging) -> Result {
+    pub(crate) fn arm_debugger(&mut self, mode: Debugging) -> Result {
         let word = if mode == Debugging::Sync { "sync" } else { "yes" };
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
             return Err(Error::Refused { context: "SCRIPT DEBUG failed", reply });

@@ -28,7 +28,7 @@ impl Session<'_> {
     }
 
     /// Prints messages as long as there is a subscription.
-    pub fn print_messages(&mut self) -> Result {
+    pub(crate) fn print_messages(&mut self) -> Result {
         while self.link.state.is_subscribed() {
             let message = self.link.receive(self.console)?;
             tracking::observe_message(&mut self.link.state, &message);
@@ -38,7 +38,7 @@ impl Session<'_> {
     }
 
     /// Prints messages until standard input is readable. Ctrl-C ends the subscriptions with a new connection.
-    pub fn print_messages_until_input(&mut self, has_input: bool) -> Result {
+    pub(crate) fn print_messages_until_input(&mut self, has_input: bool) -> Result {
         let Some(interrupt) = self.interrupt.clone() else { return self.print_messages() };
         let (ctrl_c, single_keys, stdin) = (interrupt.catch(), SingleKeys::enter(), io::stdin());
         let has_banner = self.style.format != Format::Raw && output::is_terminal();

@@ -8,11 +8,11 @@ use crate::words::{is_any, leading_number};
 use protocol::Value;
 
 /// The commands that are confirmed by messages with their name.
-pub const SUBSCRIPTIONS: &[&str] =
+pub(super) const SUBSCRIPTIONS: &[&str] =
     &["subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ssubscribe", "sunsubscribe"];
 const MESSAGES: &[&str] = &["message", "pmessage", "smessage"];
 
-pub fn observe(link: &mut Link, console: &mut Console, command: &[Vec<u8>], reply: &Value) -> Result {
+pub(super) fn observe(link: &mut Link, console: &mut Console, command: &[Vec<u8>], reply: &Value) -> Result {
     let has_failed = matches!(reply, Value::Error(_));
     match (&command[0].to_ascii_lowercase()[..], &command[1..]) {
         (b"exec", []) if has_failed || *reply == Value::Null => abort_transaction(link),
@@ -56,7 +56,7 @@ fn abort_transaction(link: &mut Link) {
 }
 
 /// If `value` is a message of Pub/Sub, returns its kind, and notes how many subscriptions are left.
-pub fn observe_message<'a>(state: &mut State, value: &'a Value) -> Option<&'a [u8]> {
+pub(super) fn observe_message<'a>(state: &mut State, value: &'a Value) -> Option<&'a [u8]> {
     let items = match value {
         Value::Push(items) => items,
         Value::Array(items) if !state.is_resp3 => items,

@@ -18,7 +18,7 @@ use survey::Error;
 /// A master sends a line feed every second until its snapshot is ready.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let (console, folder) = (session.console, Path::new(OsStr::from_bytes(&session.args[1])));
     let cluster = &mut session.load(&session.address(0)?)?;
     let problems = check::count_problems(session, cluster, true)?;

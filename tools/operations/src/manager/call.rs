@@ -6,7 +6,7 @@ use client::{ClientError, Value, printable};
 
 const NODE_TIMEOUT_MIN_MS: u64 = 100;
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let (console, options, command) = (session.console, &session.options, &session.args[1..]);
     let mut cluster = session.load(&session.address(0)?)?;
     console.write_styled(Style::Step, ">>> Calling");
@@ -43,7 +43,7 @@ fn write_raw(out: &mut Vec<u8>, reply: &Value) {
     }
 }
 
-pub fn set_timeout(session: &Session) -> Outcome {
+pub(super) fn set_timeout(session: &Session) -> Outcome {
     let (console, seed, timeout) = (session.console, session.address(0)?, session.arg(1));
     if !timeout.parse::<u64>().is_ok_and(|ms| ms >= NODE_TIMEOUT_MIN_MS) {
         return Err(Failure::usage(format!(

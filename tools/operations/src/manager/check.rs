@@ -10,17 +10,17 @@ use client::topology::Direction;
 use common::print_line;
 use protocol::SLOT_COUNT;
 
-pub fn info(session: &Session) -> Outcome {
+pub(super) fn info(session: &Session) -> Outcome {
     print_masters(session.console, &mut session.load(&session.seed()?)?)
 }
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let mut cluster = session.load(&session.seed()?)?;
     print_masters(session.console, &mut cluster)?;
     require_no_problems(session, &mut cluster)
 }
 
-pub fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome {
+pub(super) fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome {
     let masters = cluster.masters();
     let mut total = 0i64;
     for &master in &masters {
@@ -39,12 +39,16 @@ pub fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome {
     Ok(())
 }
 
-pub fn require_no_problems(session: &Session, cluster: &mut Cluster) -> Outcome {
+pub(super) fn require_no_problems(session: &Session, cluster: &mut Cluster) -> Outcome {
     if count_problems(session, cluster, true)? == 0 { Ok(()) } else { Err(Failure::Printed) }
 }
 
 /// Prints the check, and returns the number of problems.
-pub fn count_problems(session: &Session, cluster: &mut Cluster, lists_nodes: bool) -> Result<usize, Failure> {
+pub(super) fn count_problems(
+    session: &Session,
+    cluster: &mut Cluster,
+    lists_nodes: bool,
+) -> Result<usize, Failure> {
     let console = session.console;
     let mut problems = usize::from(!agreement(console, cluster, lists_nodes));
     problems += open_slots(console, cluster);
@@ -61,7 +65,7 @@ pub fn count_problems(session: &Session, cluster: &mut Cluster, lists_nodes: boo
 }
 
 /// Returns whether the nodes agree about the slots.
-pub fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool {
+pub(super) fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool {
     console.step(format_args!("Performing Cluster Check (using node {})", at(cluster, 0)));
     if lists_nodes {
         (0..cluster.members.len()).for_each(|member| print_member(cluster, member, ""));
@@ -76,7 +80,7 @@ pub fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool
 }
 
 /// Returns the number of warnings about single nodes.
-pub fn open_slots(console: Console, cluster: &Cluster) -> usize {
+pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
     console.step("Check for open slots...");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let mut warnings = 0;
@@ -101,7 +105,7 @@ pub fn open_slots(console: Console, cluster: &Cluster) -> usize {
 }
 
 /// Returns the slots without an owner.
-pub fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
+pub(super) fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
     console.step("Check slots coverage...");
     let uncovered = cluster.uncovered();
     if uncovered.is_empty() {
@@ -113,12 +117,15 @@ pub fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
 }
 
 /// Whether `redis-cli` counts a master as an owner of the slot.
-pub fn is_owner(holder: &&Holder) -> bool {
+pub(super) fn is_owner(holder: &&Holder) -> bool {
     holder.claims || holder.keys > 0
 }
 
 /// Returns the slots that several masters claim or have keys of.
-pub fn shared_slots(console: Console, cluster: &mut Cluster) -> Result<Vec<(u16, Vec<Holder>)>, Failure> {
+pub(super) fn shared_slots(
+    console: Console,
+    cluster: &mut Cluster,
+) -> Result<Vec<(u16, Vec<Holder>)>, Failure> {
     console.step("Check for multiple slot owners...");
     let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
     let holders = repairer::holders(cluster, &slots)?;
@@ -129,7 +136,7 @@ pub fn shared_slots(console: Console, cluster: &mut Cluster) -> Result<Vec<(u16,
         .collect())
 }
 
-pub fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
+pub(super) fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[Holder]) {
     let owners = || holders.iter().filter(is_owner);
     console.error(format_args!("[WARNING] Slot {slot} has {} owners:", owners().count()));
     owners().for_each(|owner| console.error(format_args!("    {}", at(cluster, owner.node))));

@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal, Write};
 use survey::Error;
 
 #[derive(Clone, Copy)]
-pub enum Style {
+pub(super) enum Style {
     Step = 29,
     Error = 31,
     Success = 32,
@@ -18,31 +18,31 @@ pub enum Style {
 }
 
 #[derive(Clone, Copy)]
-pub struct Console {
+pub(super) struct Console {
     has_colours: bool,
     is_terminal: bool,
 }
 
 impl Console {
     /// As in `redis-cli`, `TERM` alone decides about colours.
-    pub fn from_environment() -> Console {
+    pub(super) fn from_environment() -> Console {
         let has_colours = std::env::var("TERM").is_ok_and(|term| term.contains("xterm"));
         Console { has_colours, is_terminal: io::stdout().is_terminal() }
     }
 
     /// Prints text without ending the line.
-    pub fn write(self, text: impl AsRef<[u8]>) {
+    pub(super) fn write(self, text: impl AsRef<[u8]>) {
         let mut stdout = io::stdout();
         // A closed output must not interrupt a change of the cluster.
         let _ = stdout.write_all(text.as_ref()).and_then(|()| stdout.flush());
     }
 
     /// Prints keys or values: as they are for a program, and without control sequences for a terminal.
-    pub fn write_data(self, data: &[u8]) {
+    pub(super) fn write_data(self, data: &[u8]) {
         if self.is_terminal { self.write(printable_lines(data)) } else { self.write(data) }
     }
 
-    pub fn write_styled(self, style: Style, text: impl Display) {
+    pub(super) fn write_styled(self, style: Style, text: impl Display) {
         if self.has_colours {
             self.write(format!("\x1b[{};1m{text}\x1b[0m", style as u8))
         } else {
@@ -50,29 +50,29 @@ impl Console {
         }
     }
 
-    pub fn step(self, text: impl Display) {
+    pub(super) fn step(self, text: impl Display) {
         self.write_styled(Style::Step, format_args!(">>> {text}\n"));
     }
 
-    pub fn ok(self, text: impl Display) {
+    pub(super) fn ok(self, text: impl Display) {
         self.write_styled(Style::Success, format_args!("[OK] {text}\n"));
     }
 
-    pub fn warn(self, text: impl Display) {
+    pub(super) fn warn(self, text: impl Display) {
         self.write_styled(Style::Warning, format_args!("{text}\n"));
     }
 
-    pub fn error(self, text: impl Display) {
+    pub(super) fn error(self, text: impl Display) {
         self.write_styled(Style::Error, format_args!("{text}\n"));
     }
 
     /// Prints an error, and returns the failure of the command.
-    pub fn fail(self, text: impl Display) -> Failure {
+    pub(super) fn fail(self, text: impl Display) -> Failure {
         self.error(text);
         Failure::Printed
     }
 
-    pub fn report(self, failure: &Failure) {
+    pub(super) fn report(self, failure: &Failure) {
         match failure {
             Failure::Printed => {}
             Failure::Usage(text) => print_error!("{text}"),
@@ -80,7 +80,7 @@ impl Console {
         }
     }
 
-    pub fn report_error(self, error: &Error) {
+    pub(super) fn report_error(self, error: &Error) {
         match error {
             Error::Node(NodeError { address, cause: ClientError::Reply(text) }) => {
                 self.error(format_args!("Node {} replied with error:\n{}", At(address), printable(text)));
@@ -105,7 +105,7 @@ impl Console {
     }
 
     /// Prints the events that look the same in all subcommands.
-    pub fn notice(self, event: &Event<'_>) {
+    pub(super) fn notice(self, event: &Event<'_>) {
         match event {
             Event::Begins { .. } | Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
             // `redis-cli` has no such lines, so they stay out of the output that scripts parse.
@@ -127,7 +127,7 @@ impl Console {
     }
 }
 
-pub fn connection_error(address: &Address, cause: &ClientError) -> String {
+pub(super) fn connection_error(address: &Address, cause: &ClientError) -> String {
     let ClientError::Unreachable(_) = cause else { return format!("Error: {}: {cause}", At(address)) };
     let text = cause.to_string();
     let reason = text
@@ -141,7 +141,7 @@ pub fn connection_error(address: &Address, cause: &ClientError) -> String {
 }
 
 /// Shows an address as `redis-cli` does: without brackets around an IPv6 address.
-pub struct At<'a>(pub &'a Address);
+pub(super) struct At<'a>(pub &'a Address);
 
 impl Display for At<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -149,20 +149,20 @@ impl Display for At<'_> {
     }
 }
 
-pub fn print_move(slot: u16, source: &Address, target: &Address, keys: u64) {
+pub(super) fn print_move(slot: u16, source: &Address, target: &Address, keys: u64) {
     print_line!("Moving slot {slot} from {} to {}: {}", At(source), At(target), ".".repeat(keys as usize));
 }
 
-pub fn ranges_text(ranges: &[SlotRange]) -> String {
+pub(super) fn ranges_text(ranges: &[SlotRange]) -> String {
     ranges.iter().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
 }
 
-pub fn flags_text(node: &Node) -> String {
+pub(super) fn flags_text(node: &Node) -> String {
     node.flags.iter().map(String::as_str).filter(|&flag| flag != "myself").collect::<Vec<_>>().join(",")
 }
 
 /// Describes a node in two or three lines.
-pub fn describe(node: &Node, replicas: usize, indent: &str) -> String {
+pub(super) fn describe(node: &Node, replicas: usize, indent: &str) -> String {
     let role = if node.is_master() { 'M' } else { 'S' };
     let (slots, count, flags) = (ranges_text(&node.slots), node.slot_count(), flags_text(node));
     let head = format!(

@@ -20,7 +20,7 @@ const READY_TIMEOUT_MS: u64 = 10_000;
 /// The interval of the hint that a bus port may be closed.
 const HINT_SECONDS: u64 = 20;
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let console = session.console;
     let cluster = &mut connect(session)?;
     let plan = make_plan(session, cluster)?;
@@ -124,7 +124,7 @@ fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approva
 }
 
 /// Prints a dot, and from time to time the nodes to which others have no link.
-pub fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
+pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
     console.write(".");
     let mut unreachable: BTreeMap<(&str, u16), Vec<At<'_>>> = BTreeMap::new();
     for member in cluster.members.iter().filter(|_| seconds.is_multiple_of(HINT_SECONDS)) {
@@ -147,7 +147,7 @@ pub fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
 }
 
 /// Waits until all nodes know all roles and slots, have their links, and accept commands. Scripts use the cluster at once.
-pub fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
+pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
     let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
         cluster.refresh()?;
         for member in &mut cluster.members {

@@ -17,7 +17,7 @@ use survey::{Error, Interrupt, prompt};
 /// The time to wait for all nodes to hear of the repairs, so that a check that follows succeeds.
 const GOSSIP_TIMEOUT_MS: u64 = 10_000;
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let console = session.console;
     let cluster = &mut session.load(&session.seed()?)?;
     check::print_masters(console, cluster)?;

@@ -5,7 +5,7 @@ use super::session::{Failure, Outcome, Session};
 use common::print_line;
 
 /// Prints the subcommands. As with `redis-cli`, the exit code is 1.
-pub fn run(_: &Session) -> Outcome {
+pub(super) fn run(_: &Session) -> Outcome {
     print_line!("Cluster Manager Commands:");
     for subcommand in SUBCOMMANDS {
         print_line!("  {:<15}{}", subcommand.name, subcommand.usage[0]);

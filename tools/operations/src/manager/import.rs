@@ -9,7 +9,7 @@ use client::{Address, Auth, Client, ClientError, Info, Value, printable};
 use std::collections::HashMap;
 use survey::prompt;
 
-pub fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &Session) -> Outcome {
     let (console, seed) = (session.console, session.seed()?);
     let from = session.options.from.as_ref();
     let from = from.ok_or_else(|| {

@@ -10,7 +10,7 @@ use common::approval::{Approval, Plan};
 use common::print_line;
 use survey::{Error, Interrupt};
 
-pub fn add(session: &Session) -> Outcome {
+pub(super) fn add(session: &Session) -> Outcome {
     let console = session.console;
     let (seed, address) = (session.address(1)?, session.address(0)?);
     console.step(format_args!("Adding node {} to cluster {}", At(&address), At(&seed)));
@@ -94,7 +94,7 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
 }
 
 /// Removes a node without slots, even one that does not answer.
-pub fn delete(session: &Session) -> Outcome {
+pub(super) fn delete(session: &Session) -> Outcome {
     let (console, interrupt) = (session.console, &Interrupt::default());
     let (seed, given) = (session.address(0)?, session.arg(1));
     console.step(format_args!("Removing node {given} from cluster {}", At(&seed)));

@@ -6,7 +6,7 @@ use client::printable;
 use std::str::FromStr;
 
 #[derive(Default)]
-pub struct Options {
+pub(super) struct Options {
     pub yes: bool,
     pub is_verbose: bool,
     pub replicas: u16,
@@ -32,7 +32,7 @@ pub struct Options {
 }
 
 impl Options {
-    pub fn parse(given: &[(String, Vec<String>)], is_verbose: bool) -> Result<Options, Failure> {
+    pub(super) fn parse(given: &[(String, Vec<String>)], is_verbose: bool) -> Result<Options, Failure> {
         let mut options = Options {
             yes: std::env::var_os("REDISCLI_CLUSTER_YES").is_some_and(|value| value == "1"),
             is_verbose,

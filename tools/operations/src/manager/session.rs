@@ -12,7 +12,7 @@ use survey::Error;
 /// The time for a node to accept a connection or to reply, unless the user has set one.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub enum Failure {
+pub(super) enum Failure {
     /// The reason has been printed.
     Printed,
     /// A text for stderr.
@@ -20,10 +20,10 @@ pub enum Failure {
     Error(Error),
 }
 
-pub type Outcome = Result<(), Failure>;
+pub(super) type Outcome = Result<(), Failure>;
 
 impl Failure {
-    pub fn usage(text: impl Into<String>) -> Failure {
+    pub(super) fn usage(text: impl Into<String>) -> Failure {
         Failure::Usage(text.into())
     }
 }
@@ -34,7 +34,7 @@ impl<E: Into<Error>> From<E> for Failure {
     }
 }
 
-pub struct Session {
+pub(super) struct Session {
     pub args: Vec<Vec<u8>>,
     pub options: Options,
     pub auth: Auth,
@@ -42,7 +42,7 @@ pub struct Session {
 }
 
 /// Parses `host:port`, and ignores a bus port after `@`.
-pub fn parse_address(text: &str) -> Option<Address> {
+pub(super) fn parse_address(text: &str) -> Option<Address> {
     text.split('@').next()?.parse().ok()
 }
 
@@ -54,29 +54,29 @@ fn invalid_address() -> Failure {
 }
 
 impl Session {
-    pub fn new(args: Vec<Vec<u8>>, options: Options, mut auth: Auth, console: Console) -> Session {
+    pub(super) fn new(args: Vec<Vec<u8>>, options: Options, mut auth: Auth, console: Console) -> Session {
         auth.socket.timeouts.connect.get_or_insert(TIMEOUT);
         auth.socket.timeouts.io.get_or_insert(TIMEOUT);
         Session { args, options, auth, console }
     }
 
-    pub fn arg(&self, at: usize) -> String {
+    pub(super) fn arg(&self, at: usize) -> String {
         printable(&self.args[at])
     }
 
-    pub fn address(&self, at: usize) -> Result<Address, Failure> {
+    pub(super) fn address(&self, at: usize) -> Result<Address, Failure> {
         parse_address(&self.arg(at)).ok_or_else(invalid_address)
     }
 
     /// Returns the address in the arguments `host:port` or `host port`.
-    pub fn seed(&self) -> Result<Address, Failure> {
+    pub(super) fn seed(&self) -> Result<Address, Failure> {
         if self.args.len() == 1 {
             return self.address(0);
         }
         parse_address(&format!("{}:{}", self.arg(0), self.arg(1))).ok_or_else(invalid_address)
     }
 
-    pub fn connect(&self, address: &Address) -> Result<Client, Error> {
+    pub(super) fn connect(&self, address: &Address) -> Result<Client, Error> {
         Ok(Client::open(address, &self.auth)?)
     }
 
@@ -91,7 +91,7 @@ impl Session {
         Err(self.console.fail(format_args!("[ERR] Node {} {problem}", At(client.address()))))
     }
 
-    pub fn empty_node(&self, mut client: Client) -> Result<Member, Failure> {
+    pub(super) fn empty_node(&self, mut client: Client) -> Result<Member, Failure> {
         self.require_cluster_node(&mut client)?;
         let mut member = Member::of(client)?;
         if membership::content(&mut member)?.is_none() {
@@ -105,7 +105,7 @@ impl Session {
     }
 
     /// Connects to all nodes, and prints those that do not answer.
-    pub fn load(&self, seed: &Address) -> Result<Cluster, Failure> {
+    pub(super) fn load(&self, seed: &Address) -> Result<Cluster, Failure> {
         self.require_cluster_node(&mut self.connect(seed)?)?;
         let cluster = Cluster::load(seed, &self.auth)?;
         for absent in cluster.absent.iter().filter(|absent| !absent.node.is("noaddr")) {
@@ -128,11 +128,11 @@ impl Session {
     }
 }
 
-pub fn at(cluster: &Cluster, member: usize) -> At<'_> {
+pub(super) fn at(cluster: &Cluster, member: usize) -> At<'_> {
     At(&cluster.node(member).address)
 }
 
-pub fn print_member(cluster: &Cluster, member: usize, indent: &str) {
+pub(super) fn print_member(cluster: &Cluster, member: usize, indent: &str) {
     let node = cluster.node(member);
     print_line!("{}", describe(node, cluster.replicas_of(&node.id).len(), indent));
 }

@@ -18,7 +18,7 @@ use survey::{Error, Interrupt, prompt};
 /// The time to wait for all nodes to hear of the new owners, so that the next subcommand finds that they agree.
 const GOSSIP_TIMEOUT_MS: u64 = 5000;
 
-pub fn reshard(session: &Session) -> Outcome {
+pub(super) fn reshard(session: &Session) -> Outcome {
     let (console, options) = (session.console, &session.options);
     let cluster = &mut session.load(&session.seed()?)?;
     if check::count_problems(session, cluster, true)? > 0 {
@@ -151,7 +151,7 @@ fn move_failed(console: Console, prefix: &str, error: Error) -> Failure {
     Failure::Printed
 }
 
-pub fn rebalance(session: &Session) -> Outcome {
+pub(super) fn rebalance(session: &Session) -> Outcome {
     let (console, options) = (session.console, &session.options);
     let cluster = &mut session.load(&session.seed()?)?;
     let mut masters = cluster.masters();

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 #[derive(Default)]
-pub struct Cluster {
+pub(super) struct Cluster {
     /// The view that is shown.
     chosen: Option<Arc<ClusterView>>,
     /// By the ID of the master. A replaced master stays in its shard until it has become a replica.
@@ -27,7 +27,7 @@ struct FormerShard {
 
 impl Cluster {
     /// Returns `None` if no node has ever sent its view.
-    pub fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Option<Layout> {
+    pub(super) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Option<Layout> {
         if scope == Scope::Live || self.chosen.is_none() {
             self.choose(targets);
         }

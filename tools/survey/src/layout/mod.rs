@@ -2,7 +2,7 @@
 
 mod cluster;
 mod replication;
-pub mod sentinel;
+pub(crate) mod sentinel;
 
 use super::cluster_view::ClusterView;
 use super::details::Request;
@@ -13,7 +13,7 @@ use client::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use crate::table::listed;
+pub(crate) use crate::table::listed;
 use sentinel::SentinelGroup;
 
 /// The most nodes that are asked. Clients can announce replicas and Sentinels that do not exist.
@@ -124,18 +124,18 @@ impl Member {
 
 /// Remembers the deployment, so that it stays known while nodes do not answer.
 #[derive(Default)]
-pub struct Discovery {
+pub(crate) struct Discovery {
     cluster: cluster::Cluster,
     replication: replication::Replication,
     sentinels: sentinel::Sentinels,
 }
 
 impl Discovery {
-    pub fn distrust_replicas(&mut self) {
+    pub(crate) fn distrust_replicas(&mut self) {
         self.replication.distrusts_replicas = true;
     }
 
-    pub fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets, now_ms: u64) -> Layout {
+    pub(crate) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets, now_ms: u64) -> Layout {
         let kind = targets.get(seed).and_then(Target::last).map_or(Kind::Unknown, |sample| sample.kind);
         let layout = match kind {
             Kind::Cluster => self.cluster.update(seed, scope, targets),

@@ -22,7 +22,7 @@ struct Known {
 }
 
 #[derive(Default)]
-pub struct Replication {
+pub(super) struct Replication {
     /// Only the replicas of the seed are shown, and they are not asked.
     pub distrusts_replicas: bool,
     nodes: BTreeMap<Address, Known>,
@@ -31,7 +31,7 @@ pub struct Replication {
 }
 
 impl Replication {
-    pub fn update(&mut self, seed: &Address, targets: &Targets, now_ms: u64) -> Layout {
+    pub(super) fn update(&mut self, seed: &Address, targets: &Targets, now_ms: u64) -> Layout {
         self.note(seed.clone(), now_ms);
         self.merge_aliases(seed, targets);
         let answers = targets.iter().filter_map(|(address, target)| Some((address, &target.current()?.info)));

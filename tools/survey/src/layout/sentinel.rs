@@ -45,13 +45,13 @@ impl SentinelGroup {
 }
 
 #[derive(Default)]
-pub struct Sentinels {
+pub(crate) struct Sentinels {
     /// The answers of the last poll in which a Sentinel has answered.
     answers: Vec<(Address, SentinelAnswer)>,
 }
 
 impl Sentinels {
-    pub fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Layout {
+    pub(crate) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Layout {
         let mut answers: Vec<(Address, SentinelAnswer)> = targets
             .iter()
             .filter_map(|(address, target)| Some((address.clone(), target.current()?.sentinel.clone()?)))
@@ -119,7 +119,7 @@ fn latest_views(answers: &[(Address, SentinelAnswer)]) -> BTreeMap<&str, &View> 
     latest
 }
 
-pub fn no_sentinel(address: &Address) -> Error {
+pub(crate) fn no_sentinel(address: &Address) -> Error {
     Error::refused(address, "is not a Sentinel")
 }
 

@@ -28,7 +28,7 @@ impl Link {
 
 /// Returns a sentence for the user about links without authentication. Returns `None` if there are none, or if no node
 /// reports its links, as in a cluster of Redis nodes.
-pub fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &[Node]) -> Option<String> {
+pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &[Node]) -> Option<String> {
     let mut links = Vec::new();
     for own in views {
         let Some(reporter) = own.view.myself() else { continue };

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// From this lag on, there is a warning.
 const LAG_BYTES_MAX: u64 = 64 << 20;
 
-pub fn problems(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
     let mut problems = lost_shards(overview, layout, targets);
     let mut groups: BTreeMap<_, Vec<&Node>> = BTreeMap::new();
     let servers =
@@ -62,7 +62,7 @@ fn is_gone(node: &Node) -> bool {
 }
 
 /// Whether a shard has data, and its master is gone.
-pub fn is_lost(shard: &Shard, kind: Kind) -> bool {
+pub(super) fn is_lost(shard: &Shard, kind: Kind) -> bool {
     has_data(shard, kind)
         && shard.nodes.first().is_some_and(|master| master.role == Role::Master && is_gone(master))
 }

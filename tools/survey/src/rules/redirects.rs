@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 /// The address and the view of a node that answers.
 type Witness<'a> = (&'a Address, &'a ClusterView);
 
-pub fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
     let views = layout
         .members()
         .filter_map(|member| Some((&member.address, member.sample(targets)?.view.as_deref()?)));

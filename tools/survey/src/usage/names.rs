@@ -6,7 +6,7 @@ const SEGMENTS_MAX: usize = 8;
 const SEGMENT_BYTES_MAX: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Segment {
+pub(super) struct Segment {
     pub text: Vec<u8>,
     /// `None` for the end of a name.
     pub separator: Option<u8>,
@@ -14,7 +14,7 @@ pub struct Segment {
 
 impl Segment {
     /// Stands for any rest of a name.
-    pub fn rest() -> Segment {
+    pub(super) fn rest() -> Segment {
         Segment { text: b"*".to_vec(), separator: None }
     }
 
@@ -23,7 +23,7 @@ impl Segment {
     }
 
     /// Replaces the words from the first to the last digit: `job-7f3a-01.log` gives `job-*.log`, and `user42` gives `user*`.
-    pub fn without_id(&self) -> Segment {
+    pub(super) fn without_id(&self) -> Segment {
         let text = &self.text[..];
         let (Some(first), Some(last)) =
             (text.iter().position(u8::is_ascii_digit), text.iter().rposition(u8::is_ascii_digit))
@@ -38,19 +38,19 @@ impl Segment {
     }
 
     /// Keeps only the first of several words: `session_qwerty` gives `session_*`.
-    pub fn first_word(&self) -> Segment {
+    pub(super) fn first_word(&self) -> Segment {
         let ends_word = |pair: &[u8]| pair[0].is_ascii_alphanumeric() && b"_-.#= ".contains(&pair[1]);
         let end = self.text.windows(2).take(SEGMENT_BYTES_MAX).position(ends_word);
         self.with_star(&self.text[..end.map_or(0, |at| at + 2)], b"")
     }
 
-    pub fn any(&self) -> Segment {
+    pub(super) fn any(&self) -> Segment {
         self.with_star(b"", b"")
     }
 }
 
 /// The last segment has no ID, because that would make a prefix of each key.
-pub fn segments<'n>(name: &'n [u8], separators: &'n [u8]) -> impl Iterator<Item = Segment> + 'n {
+pub(super) fn segments<'n>(name: &'n [u8], separators: &'n [u8]) -> impl Iterator<Item = Segment> + 'n {
     let mut end = 0;
     name.splitn(SEGMENTS_MAX + 1, |byte| separators.contains(byte)).enumerate().map(move |(depth, text)| {
         end += text.len() + 1;

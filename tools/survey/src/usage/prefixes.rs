@@ -22,7 +22,7 @@ const MERGES: [(Generalize, f64); 3] =
     [(Segment::without_id, 0.05), (Segment::first_word, 0.005), (Segment::any, 0.005)];
 
 #[derive(Default)]
-pub struct Tree {
+pub(super) struct Tree {
     root: Node,
     new_nodes: usize,
     /// Nodes of up to this size were merged the last time.
@@ -38,7 +38,7 @@ struct Node {
 }
 
 impl Tree {
-    pub fn add(&mut self, name: impl Iterator<Item = Segment>, type_number: u64, sums: &Sums) {
+    pub(super) fn add(&mut self, name: impl Iterator<Item = Segment>, type_number: u64, sums: &Sums) {
         let mut node = &mut self.root;
         node.by_type.add(type_number, sums);
         for segment in name {
@@ -55,7 +55,7 @@ impl Tree {
     }
 
     /// Returns the prefix of all keys, with at least one other in it if there are keys.
-    pub fn finish(mut self, type_name: &dyn Fn(u64) -> String) -> Prefix {
+    pub(super) fn finish(mut self, type_name: &dyn Fn(u64) -> String) -> Prefix {
         let small_bytes = self.root.bytes() * PRECISION;
         self.root.compact(&|node, kept_bytes| node.bytes() < small_bytes.max(kept_bytes));
         self.root.prefix(b"", type_name)

@@ -16,7 +16,7 @@ const DATABASE_SAMPLES_MIN: u64 = 1000;
 
 /// How many keys are drawn.
 #[derive(Clone, Copy)]
-pub struct Rate {
+pub(super) struct Rate {
     pub one_in: u64,
     /// With [`Method::Usage`], each key of this size is drawn.
     pub certain_bytes: u64,
@@ -46,7 +46,7 @@ struct Pass {
     outliers: BTreeSet<Vec<u8>>,
 }
 
-pub struct Reader {
+pub(super) struct Reader {
     client: Client,
     pub source: String,
     pub info: Info,
@@ -60,7 +60,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn open(
+    pub(super) fn open(
         address: &Address,
         auth: &Auth,
         rate: Rate,
@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// Begins a round. Returns false if the sample is complete.
-    pub fn send(&mut self, tally: &mut Tally) -> Result<bool, ClientError> {
+    pub(super) fn send(&mut self, tally: &mut Tally) -> Result<bool, ClientError> {
         if self.pass.as_ref().is_none_or(|pass| pass.wanted == 0 && pass.names.is_empty()) {
             self.pass = self.next_pass(tally)?;
         }
@@ -130,7 +130,7 @@ impl Reader {
     }
 
     /// Ends a round. Returns the number of keys that it stands for.
-    pub fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
+    pub(super) fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
         let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
         let (database, source, weight) = (pass.database, source.as_str(), pass.one_in as f64);
         let blank = Key { name: b"", type_name: "", bytes: 0, has_expiry: false, database, source, weight };

@@ -19,7 +19,7 @@ pub struct Key<'k> {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Sums {
+pub(super) struct Sums {
     pub bytes: f64,
     variance: f64,
     keys: f64,
@@ -28,7 +28,7 @@ pub struct Sums {
 }
 
 impl Sums {
-    pub fn of(key: &Key<'_>) -> Sums {
+    pub(super) fn of(key: &Key<'_>) -> Sums {
         let (keys, bytes) = (key.weight, key.weight * key.bytes as f64);
         // This is an upper bound, whether or not a key can be drawn twice.
         let variance = if keys > 1.0 { bytes * bytes } else { 0.0 };
@@ -45,7 +45,7 @@ impl Sums {
         self.keys_without_expiry += other.keys_without_expiry;
     }
 
-    pub fn amount(&self) -> Amount {
+    pub(super) fn amount(&self) -> Amount {
         let whole = |number: f64| number.round() as u64;
         Amount {
             bytes: whole(self.bytes),
@@ -59,10 +59,10 @@ impl Sums {
 
 /// Sums by the number of a type or a database, in the order of these numbers.
 #[derive(Clone, Default)]
-pub struct Breakdown(Vec<(u64, Sums)>);
+pub(super) struct Breakdown(Vec<(u64, Sums)>);
 
 impl Breakdown {
-    pub fn add(&mut self, number: u64, sums: &Sums) {
+    pub(super) fn add(&mut self, number: u64, sums: &Sums) {
         match self.0.binary_search_by_key(&number, |(number, _)| *number) {
             Ok(at) => self.0[at].1.add(sums),
             Err(at) => {
@@ -72,17 +72,17 @@ impl Breakdown {
         }
     }
 
-    pub fn merge(&mut self, other: &Breakdown) {
+    pub(super) fn merge(&mut self, other: &Breakdown) {
         other.0.iter().for_each(|(number, sums)| self.add(*number, sums));
     }
 
-    pub fn total(&self) -> Sums {
+    pub(super) fn total(&self) -> Sums {
         let mut total = Sums::default();
         self.0.iter().for_each(|(_, sums)| total.add(sums));
         total
     }
 
-    pub fn parts(&self, name_of: &dyn Fn(u64) -> String) -> Vec<Part> {
+    pub(super) fn parts(&self, name_of: &dyn Fn(u64) -> String) -> Vec<Part> {
         let parts =
             self.0.iter().map(|(number, sums)| Part { name: name_of(*number), amount: sums.amount() });
         let mut parts: Vec<Part> = parts.collect();

@@ -31,7 +31,7 @@ fn exact(number: f64) -> String {
     format!("{number:.0}")
 }
 
-pub fn commands(overview: &Overview) -> Table {
+pub(super) fn commands(overview: &Overview) -> Table {
     let columns = [
         Column::text("COMMAND").cut_to(20).key(),
         Column::figure("CALLS/S"),
@@ -55,7 +55,7 @@ pub fn commands(overview: &Overview) -> Table {
     })
 }
 
-pub fn clients(overview: &Overview) -> Table {
+pub(super) fn clients(overview: &Overview) -> Table {
     let columns = [
         NODE.optional(1),
         Column::figure("ID").optional(7).key(),
@@ -89,7 +89,7 @@ pub fn clients(overview: &Overview) -> Table {
     })
 }
 
-pub fn slow_log(overview: &Overview) -> Table {
+pub(super) fn slow_log(overview: &Overview) -> Table {
     let columns = [
         NODE,
         Column::figure("ID").optional(3).key(),
@@ -113,7 +113,7 @@ pub fn slow_log(overview: &Overview) -> Table {
     })
 }
 
-pub fn hot_slots(overview: &Overview) -> Table {
+pub(super) fn hot_slots(overview: &Overview) -> Table {
     let [slot, cpu, input, output, keys] = ["SLOT", "CPU", "IN/S", "OUT/S", "KEYS"].map(Column::figure);
     table(
         &overview.hot_slots,
@@ -133,7 +133,7 @@ pub fn hot_slots(overview: &Overview) -> Table {
     )
 }
 
-pub fn hot_keys(overview: &Overview) -> Table {
+pub(super) fn hot_keys(overview: &Overview) -> Table {
     let columns = [NODE, Column::figure("TIME"), Column::figure("NET"), Column::text("KEY").cut_to(20).key()];
     table(&overview.hot_keys, "No key was used.", columns, |row| {
         let cells = [

@@ -2,7 +2,7 @@
 
 mod details;
 mod nodes;
-pub mod summary;
+pub(crate) mod summary;
 
 use crate::table::Table;
 use admin::View;
@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use survey::{Overview, Request};
 
 /// The views in the order of their keys, with their names.
-pub const VIEWS: [(View, &str); 7] = [
+pub(crate) const VIEWS: [(View, &str); 7] = [
     (View::Nodes, "Nodes"),
     (View::Commands, "Commands"),
     (View::Clients, "Clients"),
@@ -21,11 +21,11 @@ pub const VIEWS: [(View, &str); 7] = [
 ];
 
 /// The last operations per second of each node, by its ID.
-pub type Trends = HashMap<String, VecDeque<Option<f64>>>;
+pub(crate) type Trends = HashMap<String, VecDeque<Option<f64>>>;
 
 /// Where a table is shown.
 #[derive(Clone, Copy)]
-pub enum Medium<'a> {
+pub(crate) enum Medium<'a> {
     Screen {
         width: usize,
         trends: &'a Trends,
@@ -35,7 +35,7 @@ pub enum Medium<'a> {
 }
 
 /// Returns what the nodes must be asked for a view. `node` is the ID of the only one to ask.
-pub fn request(view: View, node: Option<String>) -> Request {
+pub(crate) fn request(view: View, node: Option<String>) -> Request {
     Request {
         p99: true,
         setup: true,
@@ -48,7 +48,7 @@ pub fn request(view: View, node: Option<String>) -> Request {
     }
 }
 
-pub fn table(view: View, overview: &Overview, medium: Medium) -> Table {
+pub(crate) fn table(view: View, overview: &Overview, medium: Medium) -> Table {
     match view {
         View::Nodes => nodes::table(overview, medium),
         View::Commands => details::commands(overview),

@@ -48,7 +48,7 @@ const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 /// The columns that give way to those, and to the figures of a problem, if the screen is narrow.
 const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
-pub fn table(overview: &Overview, medium: Medium) -> Table {
+pub(super) fn table(overview: &Overview, medium: Medium) -> Table {
     let mut rows = Vec::new();
     let mut shards: Vec<&Shard> = overview.shards.iter().collect();
     if let Medium::Screen { .. } = medium {

@@ -7,10 +7,10 @@ use ratatui::style::Style;
 use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 
 /// The width of the widest label of a problem.
-pub const LABEL_WIDTH: usize = "CRITICAL".len();
+pub(crate) const LABEL_WIDTH: usize = "CRITICAL".len();
 
 /// Such as `cluster: 3 shards, 6 nodes`, or `standalone: 2 nodes, sync`.
-pub fn deployment(overview: &Overview) -> String {
+pub(crate) fn deployment(overview: &Overview) -> String {
     let is_sync = |node: &Node| node.in_sync.as_ref().is_some_and(|own| own.mode == ReplicationMode::Sync);
     let answering = || overview.servers().filter(|node| node.figures.keys.is_some());
     let mode = if !answering().any(is_sync) {
@@ -44,7 +44,7 @@ fn size(overview: &Overview) -> String {
 }
 
 /// Returns the names and values of the totals, the most important first. There are none if no node reports figures.
-pub fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
+pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     if overview.servers().all(|node| node.figures.memory_bytes.is_none()) {
         return Vec::new();
     }
@@ -74,10 +74,10 @@ pub fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     all
 }
 
-pub const MIGRATION_LABEL: &str = "MOVING";
+pub(crate) const MIGRATION_LABEL: &str = "MOVING";
 
 /// Such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. A narrow screen cuts off the end.
-pub fn migration(migration: &Migration) -> String {
+pub(crate) fn migration(migration: &Migration) -> String {
     let Migration { source, target, slots, state, .. } = migration;
     let keys = || migration.keys.map(|keys| format!("{} keys", format::count(keys as f64)));
     let parts = [
@@ -89,7 +89,7 @@ pub fn migration(migration: &Migration) -> String {
     format::visible(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }
 
-pub fn label(severity: Severity) -> (&'static str, Style) {
+pub(crate) fn label(severity: Severity) -> (&'static str, Style) {
     match severity {
         Severity::Critical => ("CRITICAL", Style::new().red().bold()),
         Severity::Warning => ("WARNING", Style::new().yellow().bold()),
@@ -98,7 +98,7 @@ pub fn label(severity: Severity) -> (&'static str, Style) {
 }
 
 /// Returns all problems, and then the changes with their time.
-pub fn problems(overview: &Overview, medium: Medium) -> Table {
+pub(crate) fn problems(overview: &Overview, medium: Medium) -> Table {
     let room = match medium {
         Medium::Screen { width, .. } => width.saturating_sub(LABEL_WIDTH + 1),
         Medium::Plain => usize::MAX,

@@ -6,7 +6,8 @@ use keyspace::types::hash::HashValue;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-pub const TEMPLATE_KINDS: RangeInclusive<u8> = kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF;
+pub(crate) const TEMPLATE_KINDS: RangeInclusive<u8> =
+    kind::HASH_TEMPLATE_LISTPACK..=kind::HASH_TEMPLATE_ARRAY_REF;
 
 const DAMAGED: &str = "Hash template integrity check failed.";
 
@@ -14,11 +15,11 @@ type Names = Vec<Vec<u8>>;
 
 /// The templates of a file, by their IDs.
 #[derive(Default)]
-pub struct Templates(BTreeMap<u64, Names>);
+pub(crate) struct Templates(BTreeMap<u64, Names>);
 
 impl Templates {
     /// Reads the record of a template.
-    pub fn read(&mut self, input: &mut Input<impl Read>) -> Result<(), RdbError> {
+    pub(crate) fn read(&mut self, input: &mut Input<impl Read>) -> Result<(), RdbError> {
         match self.0.insert(input.len()?, counted_names(input)?) {
             Some(_) => Err(input.corrupt("Duplicate hash template ID")),
             None => Ok(()),

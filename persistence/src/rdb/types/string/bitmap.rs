@@ -5,7 +5,7 @@ use crate::rdb::types::prelude::*;
 use roaring::RoaringBitmap;
 
 /// The longest string that SETBIT makes by default. The offsets of its bits have 32 bits.
-pub const BITMAP_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const BITMAP_BYTES_MAX: u64 = 512 << 20;
 
 #[cold]
 pub(super) fn decode(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<u8>, RdbError> {

@@ -12,7 +12,7 @@ pub(super) fn at_most(cx: &Cx<'_>, args: &Args<'_>, most: usize) -> HandlerResul
     Err(ReplyError::subcommand_syntax(cx.argv.name(), cx.argv.get(1)))
 }
 
-pub fn slot(bytes: &[u8]) -> Result<Slot, ReplyError> {
+pub(crate) fn slot(bytes: &[u8]) -> Result<Slot, ReplyError> {
     let slot = parse_i64(bytes).and_then(|n| u16::try_from(n).ok()).and_then(Slot::new);
     slot.ok_or(ReplyError::fixed("ERR Invalid or out of range slot"))
 }

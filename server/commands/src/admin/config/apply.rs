@@ -15,7 +15,7 @@ use threads::ExclusiveProof;
 const PORT_IS_TAKEN: &str = "Unable to listen on this port. Check server logs.";
 
 /// A change that could not be applied.
-pub struct Failure {
+pub(super) struct Failure {
     /// The parameter that has probably caused it.
     pub name: &'static str,
     pub reason: String,
@@ -26,7 +26,7 @@ fn failure(name: &'static str, reason: impl Into<String>) -> Failure {
 }
 
 /// Replaces the configuration and performs the reactions. If this fails, restores the old configuration.
-pub fn replace(
+pub(super) fn replace(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
     old: Values,

@@ -65,5 +65,5 @@ const CONFIG: &[CommandSpec] = &[
         .syntax("option value"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("ft.config", flags!(), CONFIG).since("1.0.0").summary("The parameters of search.")];

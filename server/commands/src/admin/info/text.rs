@@ -7,26 +7,26 @@ use std::fmt::{Display, Write};
 
 /// The text of the reply.
 #[derive(Default)]
-pub struct Text {
+pub(super) struct Text {
     text: String,
     /// While a group is written as one line: what comes before its next figure.
     separator: Option<&'static str>,
 }
 
 impl Text {
-    pub fn title(&mut self, title: &str) {
+    pub(super) fn title(&mut self, title: &str) {
         if !self.text.is_empty() {
             self.text.push_str("\r\n");
         }
         let _ = write!(self.text, "# {title}\r\n");
     }
 
-    pub fn show(&mut self, groups: impl IntoIterator<Item = impl Group>) {
+    pub(super) fn show(&mut self, groups: impl IntoIterator<Item = impl Group>) {
         groups.into_iter().for_each(|group| group.show(self));
     }
 
     /// Writes a line for each module, as stock does.
-    pub fn modules(&mut self) {
+    pub(super) fn modules(&mut self) {
         for module in protocol::Module::ALL {
             let (name, version) = (module.name(), module.version());
             let _ = write!(
@@ -36,7 +36,7 @@ impl Text {
         }
     }
 
-    pub fn finish(self) -> String {
+    pub(super) fn finish(self) -> String {
         self.text
     }
 

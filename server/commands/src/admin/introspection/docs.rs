@@ -5,7 +5,7 @@ use command_table::Command;
 use protocol::{Module, Reply};
 
 /// Replies with the documentation of a command.
-pub fn reply(reply: &mut Reply<'_>, command: &Command) {
+pub(super) fn reply(reply: &mut Reply<'_>, command: &Command) {
     let docs = command.docs;
     let flags = [("deprecated", docs.deprecated.is_some()), ("syscmd", docs.is_internal)];
     let flags: Vec<String> =

@@ -15,7 +15,7 @@ use super::{reply_statuses, reply_texts};
 use protocol::Reply;
 
 /// Replies with the arguments in a line.
-pub fn reply(reply: &mut Reply<'_>, line: &'static str) {
+pub(super) fn reply(reply: &mut Reply<'_>, line: &'static str) {
     write_all(reply, &Parser { rest: line }.all(' '));
 }
 

@@ -203,7 +203,7 @@ fn add_item(filter: &mut BloomValue, item: &[u8], room: Room<'_>) -> Result<bool
     }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.reserve", -4, flags!(WRITE | DENYOOM), reserve)
         .acl(acl!(BLOOM | FAST))
         .keys(WRITES)

@@ -50,7 +50,7 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.scandump", 3, flags!(READONLY | FAST), scandump)
         .keys(READS)
         .since("1.0.0")

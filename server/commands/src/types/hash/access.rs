@@ -160,7 +160,7 @@ fn hgetdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hsetex", -6, flags!(WRITE | DENYOOM | FAST), hsetex)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.0.0")

@@ -66,7 +66,7 @@ fn hpersist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     timed::persist::<HashValue>(cx, key, fields)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hexpire", -6, flags!(WRITE | FAST), hexpire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")

@@ -250,7 +250,7 @@ fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::hash("hset", -4, flags!(WRITE | DENYOOM | FAST), hset)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("2.0.0")

@@ -24,7 +24,7 @@ const FIELDS_MISSING: ReplyError =
 const COUNT_MISMATCH: ReplyError =
     ReplyError::fixed("ERR The `numfields` parameter must match the number of arguments");
 /// Valkey's one error for both.
-pub const INVALID_COUNT: ReplyError =
+pub(crate) const INVALID_COUNT: ReplyError =
     ReplyError::fixed("ERR numfields should be greater than 0 and match the provided number of fields");
 
 /// Whether Valkey's rules apply. They refuse nothing that a master of either fork sends.
@@ -40,7 +40,7 @@ fn unless_wrong_type(cx: &mut Cx<'_>, key: &[u8], error: ReplyError) -> ReplyErr
 }
 
 /// Converts the argument for the expiry of a field to an absolute time.
-pub fn at_ms(cx: &Cx<'_>, unit: ExpiryUnit, text: &[u8]) -> Result<i64, ReplyError> {
+pub(crate) fn at_ms(cx: &Cx<'_>, unit: ExpiryUnit, text: &[u8]) -> Result<i64, ReplyError> {
     let time = parse_i64(text).ok_or(ReplyError::NOT_INTEGER)?;
     match unit.absolute_ms(time, cx.now_ms) {
         _ if time < 0 && !follows_valkey(cx) => {
@@ -70,7 +70,7 @@ fn fields_to_end<'a>(
 }
 
 /// Parses `FIELDS numfields field …` of a command without options. `mismatch` is Valkey's error for a wrong number.
-pub fn only_fields<'a>(
+pub(crate) fn only_fields<'a>(
     cx: &mut Cx<'_>,
     key: &[u8],
     args: &mut Args<'a>,
@@ -92,7 +92,12 @@ pub fn only_fields<'a>(
 // ---- HEXPIRE ---------------------------------------------------------------------------------------------
 
 impl<'a> ExpireArgs<'a> {
-    pub fn parse(cx: &mut Cx<'_>, key: &[u8], args: &Args<'a>, unit: ExpiryUnit) -> Result<Self, ReplyError> {
+    pub(crate) fn parse(
+        cx: &mut Cx<'_>,
+        key: &[u8],
+        args: &Args<'a>,
+        unit: ExpiryUnit,
+    ) -> Result<Self, ReplyError> {
         match Self::parse_as_redis(cx, args.clone(), unit) {
             Ok(parsed) => Ok(parsed),
             Err(_) if follows_valkey(cx) => Self::parse_as_valkey(cx, args.clone(), unit),
@@ -131,7 +136,7 @@ impl<'a> ExpireArgs<'a> {
 
 /// HSETEX or HGETEX.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     Set,
     Get,
 }
@@ -154,7 +159,7 @@ impl Access {
 }
 
 /// The arguments of HSETEX or HGETEX, after the key.
-pub struct AccessArgs<'a> {
+pub(crate) struct AccessArgs<'a> {
     /// True for XX, false for NX.
     pub key_must_exist: Option<bool>,
     /// True for FXX, false for FNX.
@@ -171,7 +176,12 @@ fn existence_of_fields(word: &[u8], earlier: Option<bool>) -> Option<bool> {
 }
 
 impl<'a> AccessArgs<'a> {
-    pub fn parse(cx: &mut Cx<'_>, key: &[u8], args: &Args<'a>, access: Access) -> Result<Self, ReplyError> {
+    pub(crate) fn parse(
+        cx: &mut Cx<'_>,
+        key: &[u8],
+        args: &Args<'a>,
+        access: Access,
+    ) -> Result<Self, ReplyError> {
         match Self::parse_as_redis(cx, args.clone(), access) {
             Ok(parsed) => Ok(parsed),
             Err(_) if follows_valkey(cx) => Self::parse_as_valkey(cx, key, args, access),
@@ -250,7 +260,7 @@ impl<'a> AccessArgs<'a> {
     }
 }
 
-pub fn only_one_of(options: &str) -> ReplyError {
+pub(crate) fn only_one_of(options: &str) -> ReplyError {
     ReplyError::new(format!("ERR Only one of {options} arguments can be specified"))
 }
 

@@ -120,7 +120,7 @@ fn arrtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     results.reply(&mut cx.reply, NO_ARRAY, reply_length)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.arrappend", -3, flags!(WRITE | DENYOOM), arrappend)
         .keys(WRITES)
         .since("1.0.0")

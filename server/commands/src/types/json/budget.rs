@@ -7,29 +7,29 @@ use foldhash::HashSet;
 use json::{Budget, Copies, Value};
 
 /// A command of the master or the AOF has been accepted before, so it has no limit.
-pub fn of(cx: &Cx<'_>) -> Budget {
+pub(super) fn of(cx: &Cx<'_>) -> Budget {
     if cx.session.must_obey() { Budget::unlimited() } else { Budget::default() }
 }
 
 /// The budget of a command with several keys. Naming a key again adds nothing to it.
-pub struct OfKeys<'k> {
+pub(super) struct OfKeys<'k> {
     pub budget: Budget,
     seen: HashSet<&'k [u8]>,
 }
 
 impl<'k> OfKeys<'k> {
-    pub fn new(cx: &Cx<'_>) -> OfKeys<'k> {
+    pub(super) fn new(cx: &Cx<'_>) -> OfKeys<'k> {
         OfKeys { budget: of(cx), seen: HashSet::default() }
     }
 
-    pub fn with(&mut self, key: &'k [u8], document: &Value) -> &mut Budget {
+    pub(super) fn with(&mut self, key: &'k [u8], document: &Value) -> &mut Budget {
         if self.seen.insert(key) { self.budget.with(document) } else { &mut self.budget }
     }
 }
 
 /// Pays for putting values at further places than the first, which is admitted like any write. The copies have so many
 /// bytes, and replace values of `freed_bytes`.
-pub fn pay_for_copies(
+pub(super) fn pay_for_copies(
     budget: &mut Budget,
     room: Room<'_>,
     bytes: usize,

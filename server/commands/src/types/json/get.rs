@@ -133,7 +133,7 @@ fn keys_of_mget(argv: Argv<'_>, found: &mut dyn FnMut(usize, KeyFlags)) {
     (1..argv.len().saturating_sub(1)).for_each(|position| found(position, key!(RO | ACCESS)));
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.get", -2, flags!(READONLY), get)
         .keys(READS)
         .since("1.0.0")

@@ -174,7 +174,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.type", -2, flags!(READONLY), type_of)
         .keys(READS)
         .since("1.0.0")

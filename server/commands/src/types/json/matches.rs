@@ -7,7 +7,7 @@ use json::{Copies, Location, Value, View};
 use protocol::Reply;
 
 /// What a command does with each match.
-pub struct Change<'a> {
+pub(super) struct Change<'a> {
     pub key: &'a [u8],
     pub path: &'a [u8],
     /// Whether a match has the type of the command.
@@ -21,7 +21,7 @@ pub struct Change<'a> {
 }
 
 /// The results of the matches, in their order. A match of another type has none.
-pub struct Results<R> {
+pub(super) struct Results<R> {
     pub all: Vec<Option<R>>,
     /// The index of the match that was changed last. A path of the older dialect gets only its result.
     last: Option<usize>,
@@ -29,14 +29,14 @@ pub struct Results<R> {
 }
 
 impl<'a> Change<'a> {
-    pub fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
+    pub(super) fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> Change<'a> {
         Change { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
     }
 
     /// Calls `change` for each match that it applies to. If a call fails, the document stays as it was.
     ///
     /// Requires: a call that fails has not changed its value.
-    pub fn run<R>(
+    pub(super) fn run<R>(
         &self,
         cx: &mut Cx<'_>,
         mut change: impl FnMut(&mut Value, &Location, Copies) -> Result<R, ReplyError>,
@@ -76,18 +76,18 @@ impl<'a> Change<'a> {
     }
 
     /// Counts the change and publishes the event, if the command has applied to a match.
-    pub fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
+    pub(super) fn announce<R>(&self, cx: &mut Cx<'_>, results: &Results<R>, event: &str) {
         cx.keys.changed_by(results.last.is_some().into(), self.key, Classes::MODULE, event);
     }
 }
 
 impl<R> Results<R> {
-    pub fn last(&self) -> Option<&R> {
+    pub(super) fn last(&self) -> Option<&R> {
         self.all[self.last?].as_ref()
     }
 
     /// Replies as the dialect of the path requires. `no_match` is the error of the older one.
-    pub fn reply(
+    pub(super) fn reply(
         &self,
         reply: &mut Reply<'_>,
         no_match: ReplyError,
@@ -101,7 +101,7 @@ impl<R> Results<R> {
         Ok(())
     }
 
-    pub fn reply_all(&self, reply: &mut Reply<'_>, write: impl Fn(&mut Reply<'_>, &R)) {
+    pub(super) fn reply_all(&self, reply: &mut Reply<'_>, write: impl Fn(&mut Reply<'_>, &R)) {
         reply.array(self.all.len());
         for result in &self.all {
             match result {
@@ -112,6 +112,6 @@ impl<R> Results<R> {
     }
 }
 
-pub fn reply_length(reply: &mut Reply<'_>, length: &usize) {
+pub(super) fn reply_length(reply: &mut Reply<'_>, length: &usize) {
     reply.integer(*length as i64);
 }

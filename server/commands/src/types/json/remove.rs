@@ -57,7 +57,7 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.del", -2, flags!(WRITE), del)
         .keys(WRITES)
         .since("1.0.0")

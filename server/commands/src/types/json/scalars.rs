@@ -108,7 +108,7 @@ fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.numincrby", 4, flags!(WRITE), numincrby)
         .keys(READS_AND_WRITES)
         .since("1.0.0")

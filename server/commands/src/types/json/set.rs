@@ -199,7 +199,7 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.set", -4, flags!(WRITE | DENYOOM), set)
         .keys(WRITES)
         .since("1.0.0")

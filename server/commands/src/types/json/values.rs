@@ -6,7 +6,7 @@ use protocol::{Reply, ReplyError};
 
 /// The argument of FORMAT.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Form {
+pub(super) enum Form {
     /// JSON text.
     Text,
     /// EXPAND1: text for strings and containers, and otherwise as [`Form::Native`].
@@ -17,14 +17,14 @@ pub enum Form {
 
 impl Form {
     /// `text` is the command's word for [`Form::Text`].
-    pub fn named(word: &[u8], text: &str) -> Result<Form, ReplyError> {
+    pub(super) fn named(word: &[u8], text: &str) -> Result<Form, ReplyError> {
         let forms = [(text, Form::Text), ("EXPAND1", Form::NativeScalars), ("EXPAND", Form::Native)];
         let found = forms.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
         found.map(|(_, form)| form).ok_or(ReplyError::fixed("ERR wrong reply format"))
     }
 }
 
-pub const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
+pub(super) const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
 
 struct Text<'r, 'b>(&'r mut Reply<'b>);
 
@@ -36,7 +36,7 @@ impl Output for Text<'_, '_> {
 }
 
 /// Replies with JSON text as a bulk string.
-pub fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_>) {
+pub(super) fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_>) {
     let start = reply.out.len();
     format.write(selection, &mut Text(reply));
     let len = reply.out.len() - start;
@@ -44,7 +44,7 @@ pub fn text(reply: &mut Reply<'_>, selection: &Selection<'_>, format: &Format<'_
     reply.raw(b"\r\n");
 }
 
-pub fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Format<'_>) {
+pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Format<'_>) {
     match (value, form) {
         _ if reply.overflow.is_some() => {}
         (_, Form::Text) | (View::String(_) | View::Array(_) | View::Object(_), Form::NativeScalars) => {
@@ -68,7 +68,7 @@ pub fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: Form, format: &Form
     }
 }
 
-pub fn number(reply: &mut Reply<'_>, number: Number) {
+pub(super) fn number(reply: &mut Reply<'_>, number: Number) {
     match number {
         Number::Int(value) => reply.integer(value),
         _ => score(reply, number.as_f64()),
@@ -76,7 +76,7 @@ pub fn number(reply: &mut Reply<'_>, number: Number) {
 }
 
 /// The form of JSON.RESP: a container is an array that begins with its bracket.
-pub fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
+pub(super) fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}
         View::Null => reply.null(),

@@ -373,7 +373,7 @@ fn lpos(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::list("lpush", -3, flags!(WRITE | DENYOOM | FAST), lpush)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("1.0.0")

@@ -111,7 +111,7 @@ fn blmovem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 const KEYS: &[KeySpec] =
     &[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE)), KeySpec::index(2).flags(key!(RW | INSERT))];
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("lmovem", -5, flags!(WRITE | DENYOOM), lmovem)
         .keys(KEYS)
         .since("8.10.0")

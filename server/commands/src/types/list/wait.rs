@@ -122,7 +122,7 @@ fn brpoplpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("blpop", -3, flags!(WRITE | BLOCKING), blpop)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("2.0.0")

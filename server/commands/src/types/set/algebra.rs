@@ -328,7 +328,7 @@ fn sdiffcard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_count(cx, args, Operation::Subtract)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sinter", -2, flags!(READONLY), sinter)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")

@@ -141,7 +141,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     Ok(changes)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("saddex", -5, flags!(WRITE | DENYOOM | FAST), saddex)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")

@@ -219,7 +219,7 @@ fn srandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::set("sadd", -3, flags!(WRITE | DENYOOM | FAST), sadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("1.0.0")

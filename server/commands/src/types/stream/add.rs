@@ -351,7 +351,7 @@ fn xlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xadd", -5, flags!(WRITE | DENYOOM | FAST), xadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")

@@ -9,7 +9,7 @@ use std::cell::Cell;
 /// No entry takes fewer bytes in a reply.
 const ENTRY_BYTES_MIN: usize = 16;
 
-pub struct Budget {
+pub(super) struct Budget {
     /// COUNT: the maximum number of entries for each stream; 0 for no limit.
     per_stream: usize,
     /// The number of entries that all streams together may still add. It begins at MAXCOUNT, and is set to 0 at MAXSIZE.
@@ -21,7 +21,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    pub fn unlimited(reply: &Reply<'_>) -> Budget {
+    pub(super) fn unlimited(reply: &Reply<'_>) -> Budget {
         Budget {
             per_stream: 0,
             entries_left: Cell::new(usize::MAX),
@@ -31,7 +31,7 @@ impl Budget {
     }
 
     /// Reads the next option if it is a limit. Returns whether it is.
-    pub fn read(&mut self, args: &mut Args<'_>) -> Result<bool, ReplyError> {
+    pub(super) fn read(&mut self, args: &mut Args<'_>) -> Result<bool, ReplyError> {
         if option(args, "COUNT") {
             self.per_stream = args.i64()?.max(0) as usize;
         } else if option(args, "MAXCOUNT") {
@@ -47,12 +47,12 @@ impl Budget {
         Ok(true)
     }
 
-    pub fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.entries_left.get() > 0
     }
 
     /// Returns the most entries that the next stream can add.
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         no_limit_if_zero(self.per_stream)
             .min(self.entries_left.get())
             .min(self.max_bytes / ENTRY_BYTES_MIN + 1)
@@ -60,7 +60,7 @@ impl Budget {
 
     /// Counts an entry that was added to the reply. Returns whether another may follow.
     #[inline]
-    pub fn spend(&self, reply: &Reply<'_>) -> bool {
+    pub(super) fn spend(&self, reply: &Reply<'_>) -> bool {
         let is_full = reply.out.len().saturating_sub(self.start) >= self.max_bytes;
         self.entries_left.set(if is_full { 0 } else { self.entries_left.get() - 1 });
         self.has_room()

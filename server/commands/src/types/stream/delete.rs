@@ -142,7 +142,7 @@ fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     deletion.finish(cx, key, ids.len())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xdel", -3, flags!(WRITE | FAST), xdel)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("5.0.0")

@@ -123,7 +123,7 @@ pub(super) fn report_change(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.effects.keep_out_of_log();
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xcfgset", -2, flags!(WRITE | FAST), xcfgset)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.6.0")

@@ -238,5 +238,5 @@ const XINFO: &[CommandSpec] = &[
         .complexity("O(1)"),
 ];
 
-pub const COMMANDS: &[CommandSpec] =
+pub(super) const COMMANDS: &[CommandSpec] =
     &[row::container("xinfo", flags!(), XINFO).since("5.0.0").summary("Facts about streams.")];

@@ -26,7 +26,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub fn of(group: &ConsumerGroup) -> Progress {
+    pub(super) fn of(group: &ConsumerGroup) -> Progress {
         Progress { last_id: group.last_id(), entries_read: group.entries_read() }
     }
 
@@ -159,7 +159,7 @@ pub(super) fn release(cx: &mut Cx<'_>, key: &[u8], group: &[u8], released: &[(St
 }
 
 /// Logs the state of an extended stream after RESTORE, because Redis 8 does not find it in the logged payload.
-pub fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
+pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
     if let Some(stream) = cx.keys.held_stream(key).filter(|stream| stream.is_extended()).cloned() {
         wrapped(cx, key, |log| log.whole_state(&stream, false));
     }

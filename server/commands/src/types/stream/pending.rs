@@ -103,7 +103,7 @@ fn xpending(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::stream("xpending", -3, flags!(READONLY), xpending)
+pub(super) const COMMANDS: &[CommandSpec] = &[row::stream("xpending", -3, flags!(READONLY), xpending)
     .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
     .since("5.0.0")
     .summary("Shows entries not acknowledged yet.")

@@ -36,7 +36,7 @@ fn xrevrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     range(cx, args, true)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xrange", -4, flags!(READONLY), xrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("5.0.0")

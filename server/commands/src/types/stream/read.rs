@@ -411,7 +411,7 @@ fn xreadgroup(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     read(cx, args, true)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xread", -4, flags!(BLOCKING | READONLY), xread)
         .keys(&[KeySpec::keyword("STREAMS", 1).range(-1, 1, 2).flags(key!(RO | ACCESS))])
         .since("5.0.0")

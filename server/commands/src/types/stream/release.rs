@@ -61,7 +61,7 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::stream("xnack", -7, flags!(WRITE | FAST), xnack)
+pub(super) const COMMANDS: &[CommandSpec] = &[row::stream("xnack", -7, flags!(WRITE | FAST), xnack)
     .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
     .since("8.8.0")
     .summary("Gives pending entries back to their group, so that any consumer can claim them at once.")

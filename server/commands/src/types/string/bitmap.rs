@@ -436,7 +436,7 @@ fn bitfield_key_flags(argv: Argv<'_>) -> KeyFlags {
     if has(b"SET") || has(b"INCRBY") { key!(RW | ACCESS | UPDATE) } else { key!(RO | ACCESS) }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitcount", -2, flags!(READONLY), bitcount)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.6.0")

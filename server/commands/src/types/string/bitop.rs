@@ -183,7 +183,7 @@ const KEYS: &[KeySpec] =
     &[KeySpec::index(2).flags(key!(OW | UPDATE)), KeySpec::index(3).range(-1, 1, 0).flags(key!(RO | ACCESS))];
 const SYNTAX: &str = "operation(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) destkey:key key:key#1...";
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitop", -4, flags!(WRITE | DENYOOM), bitop)
         .keys(KEYS)
         .since("2.6.0")

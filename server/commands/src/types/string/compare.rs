@@ -128,7 +128,7 @@ fn delifeq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("digest", 2, flags!(READONLY | FAST), digest)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.4.0")

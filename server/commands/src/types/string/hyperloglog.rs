@@ -242,7 +242,7 @@ fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hyperloglog("pfadd", -2, flags!(WRITE | DENYOOM | FAST), pfadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.8.9")

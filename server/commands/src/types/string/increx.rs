@@ -243,13 +243,14 @@ fn reply_result<N: Number>(reply: &mut Reply<'_>, value: N, applied_increment: N
     applied_increment.reply(reply);
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::string("increx", -2, flags!(WRITE | DENYOOM | FAST), increx)
-    .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
-    .since("8.8.0")
-    .summary("Adds to a number within bounds, and changes when it ends.")
-    .complexity("O(1)")
-    .syntax(
-        "key:key [increment(BYFLOAT=float:double|BYINT=integer:integer)] [SATURATE] [LBOUND=lowerbound] \
+pub(super) const COMMANDS: &[CommandSpec] =
+    &[row::string("increx", -2, flags!(WRITE | DENYOOM | FAST), increx)
+        .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
+        .since("8.8.0")
+        .summary("Adds to a number within bounds, and changes when it ends.")
+        .complexity("O(1)")
+        .syntax(
+            "key:key [increment(BYFLOAT=float:double|BYINT=integer:integer)] [SATURATE] [LBOUND=lowerbound] \
          [UBOUND=upperbound] [expiration(EX=seconds:integer|PX=milliseconds:integer|\
          EXAT=unix-time-seconds:unix-time|PXAT=unix-time-milliseconds:unix-time|PERSIST)] [ENX]",
-    )];
+        )];

@@ -154,7 +154,7 @@ fn reply_matches(reply: &mut Reply<'_>, runs: &[Run], len: u32, options: &Option
     reply.integer(i64::from(len));
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::string("lcs", -3, flags!(READONLY), lcs)
+pub(super) const COMMANDS: &[CommandSpec] = &[row::string("lcs", -3, flags!(READONLY), lcs)
     .keys(&[KeySpec::index(1).range(1, 1, 0).flags(key!(RO | ACCESS))])
     .since("7.0.0")
     .summary("Finds the longest common subsequence of two strings.")

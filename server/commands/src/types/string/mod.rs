@@ -111,7 +111,10 @@ fn settle(cx: &mut Cx<'_>, key: &[u8]) {
 }
 
 /// Calls `f` with the bytes of a string, or with no bytes if the key does not exist.
-pub fn with_bytes<R>(value: Option<ValueRef<'_>>, f: impl FnOnce(&[u8]) -> R) -> Result<R, ReplyError> {
+pub(super) fn with_bytes<R>(
+    value: Option<ValueRef<'_>>,
+    f: impl FnOnce(&[u8]) -> R,
+) -> Result<R, ReplyError> {
     match value {
         None => Ok(f(b"")),
         Some(ValueRef::Bytes(bytes)) => Ok(f(bytes)),
@@ -121,7 +124,7 @@ pub fn with_bytes<R>(value: Option<ValueRef<'_>>, f: impl FnOnce(&[u8]) -> R) ->
 }
 
 /// Like [`with_bytes`], for a part of the string. `range` gets the length of the string.
-pub fn with_range<R>(
+pub(super) fn with_range<R>(
     value: Option<ValueRef<'_>>,
     range: impl FnOnce(usize) -> Range<usize>,
     f: impl FnOnce(&[u8]) -> R,
@@ -145,7 +148,7 @@ fn with_pieces<R>(
 }
 
 /// Returns the length of a string, or 0 if the key does not exist.
-pub fn len_of(value: Option<ValueRef<'_>>) -> Result<usize, ReplyError> {
+pub(super) fn len_of(value: Option<ValueRef<'_>>) -> Result<usize, ReplyError> {
     match value.as_ref().and_then(ValueRef::object) {
         Some(object) if object.type_of() == Type::String => Ok(object.len()),
         _ => with_bytes(value, <[u8]>::len),
@@ -295,7 +298,7 @@ fn msetnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("set", -3, flags!(WRITE | DENYOOM | BRIEF), set)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE | VARIABLE_FLAGS))])
         .variable_flags(set_key_flags)

@@ -197,7 +197,7 @@ fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
     }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[row::string("msetex", -4, flags!(WRITE | DENYOOM), msetex)
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::string("msetex", -4, flags!(WRITE | DENYOOM), msetex)
     .keys(&[KeySpec::index(1).keynum(0, 1, 2).flags(key!(OW | UPDATE))])
     .since("8.4.0")
     .summary("Sets several strings and when they end.")

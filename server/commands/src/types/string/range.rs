@@ -85,7 +85,7 @@ fn range_of(len: usize, start: i64, end: i64) -> Range<usize> {
     if start > end || len == 0 { 0..0 } else { start as usize..end as usize + 1 }
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("append", 3, flags!(WRITE | DENYOOM | FAST), append)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.0.0")

@@ -311,7 +311,7 @@ fn zintercard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zunion", -3, flags!(READONLY), zunion)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("6.2.0")

@@ -15,7 +15,7 @@ use keyspace::types::zset::{AddOptions, Added, ZSetValue};
 
 /// The options of ZADD.
 #[derive(Default)]
-pub struct AddCommand {
+pub(crate) struct AddCommand {
     pub options: AddOptions,
     /// CH: reply with the number of changed members instead of new ones.
     pub changed: bool,
@@ -85,7 +85,12 @@ fn scored<'a>(
 }
 
 /// Adds members to a sorted set, for ZADD, ZINCRBY and GEOADD.
-pub fn add(cx: &mut Cx<'_>, key: &[u8], command: &AddCommand, elements: Vec<(f64, &[u8])>) -> HandlerResult {
+pub(crate) fn add(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    command: &AddCommand,
+    elements: Vec<(f64, &[u8])>,
+) -> HandlerResult {
     let (options, limits) = (command.options, &cx.settings.limits);
     if options.xx && cx.keys.find_typed::<ZSetValue>(key)?.is_none() {
         if options.incr {
@@ -207,7 +212,7 @@ fn zrevrank(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     rank(cx, args, true)
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zadd", -4, flags!(WRITE | DENYOOM | FAST), zadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.2.0")

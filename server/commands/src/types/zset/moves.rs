@@ -116,7 +116,7 @@ const KEYS: &[KeySpec] =
     &[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE)), KeySpec::index(2).flags(key!(RW | UPDATE))];
 const COMPLEXITY: &str = "O(K*log(N)) for K members, where N is the size of the larger sorted set.";
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zmove", -4, flags!(WRITE | DENYOOM), zmove)
         .keys(KEYS)
         .since("8.12.0")

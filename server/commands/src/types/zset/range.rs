@@ -258,7 +258,7 @@ fn zremrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     remove(cx, args, By::Lex, "zremrangebylex")
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zcount", 4, flags!(READONLY | FAST), zcount)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")

@@ -5,7 +5,7 @@ use crate::extensions::{DEPTH_MAX, list_for};
 use crate::meter::{BYTES_PER_STEP, PIECE};
 use crate::{Buffer, Error, Lua, Result, Str, Value, number};
 
-pub fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
         return Err(lua.arg_error(1, "expected 1 argument"));
     }

@@ -5,7 +5,7 @@ use crate::extensions::{DEPTH_MAX, Indices};
 use crate::meter::PIECE;
 use crate::{Buffer, Error, Lua, Result, Str, Table, Value, View, number};
 
-pub fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     if lua.arg_count() != 1 {
         return Err(lua.arg_error(1, "expected 1 argument"));
     }

@@ -77,7 +77,7 @@ const METHODS: &[(&str, Method)] = &[
     ("new", |lua, _| library(lua, &Rc::default()).and_then(|library| lua.give(library))),
 ];
 
-pub fn library(lua: &mut Lua, settings: &Rc<Settings>) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua, settings: &Rc<Settings>) -> Result<Table> {
     let library = lua.table(0, 0)?;
     for &(name, method) in METHODS {
         let settings = settings.clone();

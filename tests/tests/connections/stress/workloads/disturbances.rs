@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Connections that send random commands.
 const RANDOM: usize = 4;
 
-pub fn start<'scope>(
+pub(crate) fn start<'scope>(
     scope: &'scope Scope<'scope, '_>,
     run: &'scope Run,
 ) -> Vec<ScopedJoinHandle<'scope, ()>> {
@@ -143,7 +143,7 @@ fn scan(run: &Run) {
 }
 
 /// The keys in [`CHECKED_DB`], with digests of their values.
-pub fn digest(node: &Server) -> Vec<String> {
+pub(crate) fn digest(node: &Server) -> Vec<String> {
     let mut client = node.client();
     let mut ask = |argv: &[&str]| client.call(argv);
     ask(&["SELECT", CHECKED_DB]);

@@ -23,7 +23,7 @@ enum Subscription {
 
 const ALL: [Subscription; 3] = [Subscription::Channel, Subscription::Pattern, Subscription::Shard];
 
-pub struct Messages {
+pub(crate) struct Messages {
     /// The number of messages that each publisher has sent.
     sent: [AtomicUsize; PUBLISHERS],
     /// The number of messages that each subscriber has received from each publisher.
@@ -32,11 +32,11 @@ pub struct Messages {
 }
 
 impl Messages {
-    pub fn new() -> Messages {
+    pub(crate) fn new() -> Messages {
         Messages { sent: Default::default(), received: Mutex::default(), subscribed: AtomicUsize::new(0) }
     }
 
-    pub fn start<'scope>(
+    pub(crate) fn start<'scope>(
         &'scope self,
         scope: &'scope Scope<'scope, '_>,
         run: &'scope Run,
@@ -115,7 +115,7 @@ impl Messages {
         self.received.lock().expect("no thread panics").push((kind, received));
     }
 
-    pub fn check(&self) {
+    pub(crate) fn check(&self) {
         let sent = self.sent.each_ref().map(|sent| sent.load(Ordering::Relaxed));
         let received = self.received.lock().expect("no thread panics");
         assert_eq!(received.len(), ALL.len() * SUBSCRIBERS);

@@ -45,7 +45,7 @@ impl Ledger {
     }
 }
 
-pub struct Queues {
+pub(crate) struct Queues {
     items: Ledger,
     due: Ledger,
     tasks: Ledger,
@@ -56,7 +56,7 @@ pub struct Queues {
 }
 
 impl Queues {
-    pub fn new() -> Queues {
+    pub(crate) fn new() -> Queues {
         let ledgers = Ledger::default;
         Queues {
             items: ledgers(),
@@ -67,7 +67,7 @@ impl Queues {
         }
     }
 
-    pub fn start<'scope>(
+    pub(crate) fn start<'scope>(
         &'scope self,
         scope: &'scope Scope<'scope, '_>,
         run: &'scope Run,
@@ -186,7 +186,7 @@ impl Queues {
         }
     }
 
-    pub fn check(&self, run: &Run, node: &Server) {
+    pub(crate) fn check(&self, run: &Run, node: &Server) {
         let seed = run.seed;
         self.items.check("items", seed);
         self.due.check("due items", seed);

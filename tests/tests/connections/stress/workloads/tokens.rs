@@ -168,7 +168,7 @@ fn move_entry(c: &mut Connection, _: &mut fastrand::Rng, from: &str, to: &str) -
     .map(drop)
 }
 
-pub fn start<'scope>(
+pub(crate) fn start<'scope>(
     scope: &'scope Scope<'scope, '_>,
     run: &'scope Run,
 ) -> Vec<ScopedJoinHandle<'scope, ()>> {
@@ -238,7 +238,7 @@ fn check_kind(run: &Run, connection: &mut Connection, kind: &Kind) {
 }
 
 /// Checks the tokens after the run.
-pub fn check(run: &Run) {
+pub(crate) fn check(run: &Run) {
     let mut connection = run.connect();
     KINDS.iter().for_each(|kind| check_kind(run, &mut connection, kind));
 }

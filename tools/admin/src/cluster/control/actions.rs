@@ -21,14 +21,14 @@ use survey::Error;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::sentinel::{address_of, has_flag};
 
-pub fn kill(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+pub(super) fn kill(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::kill(node)?;
     deployment.local.kill(|other| other.port == node.port);
     Ok(())
 }
 
-pub fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+pub(super) fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, deployment);
     process::signal(node, Signal::SIGSTOP)?;
     wait_for("the node to pause", steady::PATIENCE_MS, deployment.interrupt, || {
@@ -53,13 +53,13 @@ fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
     }
 }
 
-pub fn resume(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
+pub(super) fn resume(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(), Error> {
     process::signal(node, Signal::SIGCONT)?;
     wait_ready_if_complete(deployment)
 }
 
 /// Shuts a running node down or kills a paused one, and starts it with its files.
-pub fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
+pub(super) fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Result<(), Error> {
     if State::of(node) == State::Running {
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
     }
@@ -76,7 +76,7 @@ fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
 
 /// Replaces a master without a loss of writes, and returns the port of the new one. In a cluster, `port` is that of
 /// the master or of the replica to promote.
-pub fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+pub(super) fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
         (Shape::Cluster, Some(port)) => promote(port, deployment),
         (Shape::Cluster, None) => Err(Error::Usage("give the port of a master or of a replica".into())),
@@ -129,7 +129,7 @@ fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
 }
 
 /// Moves a slot with its keys to the master on `port`, or else to any other master. Returns the port of that master.
-pub fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
+pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
     let mut cluster = ready_cluster(deployment)?;
     let other = cluster.masters().into_iter().find(|&master| !cluster.node(master).owns(slot));
     let member = match port {

@@ -17,7 +17,7 @@ use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
 /// A node that is silent for this time counts as held by the test, with a script or CLIENT PAUSE.
-pub const PATIENCE_MS: u64 = 2000;
+pub(super) const PATIENCE_MS: u64 = 2000;
 
 /// The commands of `@admin` that leave nothing behind.
 #[rustfmt::skip]
@@ -50,7 +50,7 @@ const MARK: &str = "cmdstat_module|help";
 
 const CONNECTION_NAME: &str = "balas-control";
 
-pub struct Baseline(Vec<Link>);
+pub(super) struct Baseline(Vec<Link>);
 
 /// A connection to a node, and the state of that node at its start.
 struct Link {
@@ -86,20 +86,20 @@ impl TestClient {
 }
 
 /// Returns `auth` with a timeout of [`PATIENCE_MS`].
-pub fn impatient(auth: &Auth) -> Auth {
+pub(super) fn impatient(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
     auth.socket.timeouts.io = Some(Duration::from_millis(PATIENCE_MS));
     auth
 }
 
 impl Baseline {
-    pub fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
+    pub(super) fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
         let auth = impatient(&local.auth);
         in_parallel(&local.folder.nodes, |node| Link::open(node, &auth)).map(Baseline)
     }
 
     /// Empties all nodes. Fails if that is not enough to restore their first state.
-    pub fn restore(&mut self) -> Result<(), Error> {
+    pub(super) fn restore(&mut self) -> Result<(), Error> {
         let offsets = in_parallel(&mut self.0, |link| {
             link.release_clients()?;
             link.require_unchanged()?;

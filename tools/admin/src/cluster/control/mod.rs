@@ -66,7 +66,7 @@ impl SlotOrKey {
     }
 }
 
-pub fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
     end_with_parent();
     let options = args.nodes.options(Starter::Control);
     let blueprint = Blueprint::new(&options)?;

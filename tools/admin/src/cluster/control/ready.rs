@@ -14,7 +14,7 @@ use survey::Error;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, is_down};
 
-pub fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
+pub(super) fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
     let timeout_ms = timeout_ms.unwrap_or(steady::PATIENCE_MS);
     wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
         let checked = match deployment.shape {
@@ -27,7 +27,7 @@ pub fn wait(deployment: &Temporary<'_>, timeout_ms: Option<u64>) -> Result<(), E
 }
 
 /// Connects to the running nodes of a cluster.
-pub fn cluster(local: &LocalDeployment<'_>) -> Result<Cluster, Error> {
+pub(super) fn cluster(local: &LocalDeployment<'_>) -> Result<Cluster, Error> {
     let members = running(local).map(|node| Member::connect(&node.address(), &local.auth));
     Ok(Cluster::of_strangers(members.collect::<Result<_, _>>()?, &local.auth))
 }

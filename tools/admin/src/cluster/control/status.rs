@@ -13,14 +13,14 @@ use survey::Error;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub(super) enum State {
     Running,
     Paused,
     Stopped,
 }
 
 impl State {
-    pub fn of(node: &NodeFolder) -> State {
+    pub(super) fn of(node: &NodeFolder) -> State {
         match process::pid_of(node) {
             Some(pid) if process::is_paused(pid) => State::Paused,
             Some(_) => State::Running,
@@ -30,19 +30,19 @@ impl State {
 }
 
 #[derive(Serialize)]
-pub struct Process {
+pub(super) struct Process {
     state: State,
     pid: Option<i32>,
 }
 
 impl Process {
-    pub fn of(node: &NodeFolder) -> Process {
+    pub(super) fn of(node: &NodeFolder) -> Process {
         Process { state: State::of(node), pid: process::pid_of(node).map(Pid::as_raw) }
     }
 }
 
 #[derive(Serialize)]
-pub struct Server {
+pub(super) struct Server {
     port: u16,
     /// The port of its master, if it is a replica.
     master: Option<u64>,
@@ -50,12 +50,12 @@ pub struct Server {
     slots: Option<Vec<SlotRange>>,
 }
 
-pub fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
+pub(super) fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
     local.folder.nodes.iter().filter(|node| State::of(node) == State::Running)
 }
 
 /// Asks the running servers for their roles.
-pub fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
+pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
     let ask = |node: &NodeFolder| {
         let mut client = Client::open(&node.address(), &local.auth)?;
         let master = client.info()?.number("master_port");
@@ -66,7 +66,7 @@ pub fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
 }
 
 /// Returns the port that a new client should use: that of the first running master, or else of any running server.
-pub fn entry(local: &LocalDeployment<'_>) -> u16 {
+pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
     let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
     let auth = impatient(&local.auth);
     let is_master = |node: &NodeFolder| {
@@ -78,7 +78,7 @@ pub fn entry(local: &LocalDeployment<'_>) -> u16 {
 }
 
 /// Returns the port of the running master of a slot. Outside a cluster, the master has all slots.
-pub fn master_of(local: &LocalDeployment<'_>, slot: u16) -> Result<u16, Error> {
+pub(super) fn master_of(local: &LocalDeployment<'_>, slot: u16) -> Result<u16, Error> {
     let has_slot = |slots: &[SlotRange]| slots.iter().any(|range| (range.first..=range.last).contains(&slot));
     let mut masters = roles(local)?;
     masters.retain(|server| server.master.is_none() && server.slots.as_deref().is_none_or(has_slot));

@@ -126,7 +126,7 @@ fn geopos(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(super) const COMMANDS: &[CommandSpec] = &[
     row::geo("geoadd", -5, flags!(WRITE | DENYOOM), geoadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("3.2.0")

@@ -13,7 +13,7 @@ const SHORT: usize = 7;
 const LONG: usize = 40;
 
 /// Sorts `slice` so that its first `count` elements are the smallest ones, in order.
-pub fn sort_front<T>(slice: &mut [T], count: usize, mut compare: impl FnMut(&T, &T) -> Ordering) {
+pub(super) fn sort_front<T>(slice: &mut [T], count: usize, mut compare: impl FnMut(&T, &T) -> Ordering) {
     if count == 0 {
         return;
     }

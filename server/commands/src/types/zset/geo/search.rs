@@ -365,7 +365,7 @@ fn geosearchstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     search(cx, args, Form::Search { stores: true })
 }
 
-pub const COMMANDS: &[CommandSpec] = &[
+pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::geo("geosearch", -7, flags!(READONLY), geosearch)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
