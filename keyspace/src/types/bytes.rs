@@ -35,8 +35,8 @@ impl PackBytes {
     }
 
     /// Moves the bytes to a [smaller block](smaller_block), if there is one.
-    pub(crate) fn shrink_if_sparse(&mut self) {
-        if let Some(capacity) = smaller_block(self.len(), self.capacity()) {
+    pub(crate) fn shrink_if_sparse(&mut self, elements: usize) {
+        if let Some(capacity) = smaller_block(self.len(), elements, self.capacity()) {
             // With `shrink_to`, the allocator would keep a block that is at least half full.
             let mut copy = Vec::with_capacity(capacity);
             copy.extend_from_slice(self);

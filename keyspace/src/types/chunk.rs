@@ -242,8 +242,8 @@ impl Chunk {
 
     /// Moves the elements to a [smaller block](smaller_block), if there is one.
     #[inline]
-    pub(super) fn shrink_if_sparse(&mut self) {
-        if let Some(capacity) = smaller_block(self.byte_len(), self.capacity()) {
+    pub(super) fn shrink_if_sparse(&mut self, elements: usize) {
+        if let Some(capacity) = smaller_block(self.byte_len(), elements, self.capacity()) {
             self.arrange(capacity, Size::default());
         }
     }

@@ -243,7 +243,7 @@ impl<const PARTS: usize> Flat<PARTS> {
     pub(super) fn remove_at(&mut self, place: Place) {
         self.resize(place.bytes, 0);
         self.set_len(self.len() - 1);
-        self.bytes.shrink_if_sparse();
+        self.bytes.shrink_if_sparse(self.len());
     }
 
     /// Keeps only the records for which `keep` returns true.
@@ -261,7 +261,7 @@ impl<const PARTS: usize> Flat<PARTS> {
         kept.extend_from_slice(&self.bytes[from..]);
         self.bytes = kept.into();
         self.set_len(len);
-        self.bytes.shrink_if_sparse();
+        self.bytes.shrink_if_sparse(self.len());
     }
 
     fn set_len(&mut self, len: usize) {

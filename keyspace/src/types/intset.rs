@@ -174,7 +174,7 @@ impl Intset {
         let start = HEADER_LEN + index * self.width();
         let width = self.width();
         self.bytes.edit(0).drain(start..start + width);
-        self.bytes.shrink_if_sparse();
+        self.bytes.shrink_if_sparse(self.len());
         self.write_count();
         Some(value)
     }

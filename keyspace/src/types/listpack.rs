@@ -432,7 +432,7 @@ impl Listpack {
         bytes.copy_within(stop.., start);
         bytes.truncate(bytes.len() - (stop - start));
         self.write_header(-(removed as i64));
-        self.bytes.shrink_if_sparse();
+        self.bytes.shrink_if_sparse(header_count(&self.bytes) as usize);
         self.pos(start)
     }
 
@@ -465,7 +465,7 @@ impl Listpack {
         bytes.truncate(to);
         bytes.push(END);
         self.write_header(-removed);
-        self.bytes.shrink_if_sparse();
+        self.bytes.shrink_if_sparse(header_count(&self.bytes) as usize);
     }
 
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.

@@ -64,15 +64,15 @@ pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     }
 }
 
-/// Returns the size of a smaller block for `len` bytes that have one of `capacity`, if it is worth a copy. It has a little
-/// room, so that a value which shrinks and grows in turns is not copied each time.
+/// Returns the size of a smaller block for `len` bytes that have one of `capacity`, if it is worth a copy. It has room for
+/// one more of the `elements`, so that a value which shrinks and grows in turns is not copied each time.
 #[inline]
-fn smaller_block(len: usize, capacity: usize) -> Option<usize> {
+fn smaller_block(len: usize, elements: usize, capacity: usize) -> Option<usize> {
     const WORTH_BYTES: usize = 256;
     if capacity <= len + WORTH_BYTES.min(len + 32) {
         return None;
     }
-    Some(growing(usable(len + len / 64))).filter(|&smaller| smaller < capacity)
+    Some(growing(usable(len + len.div_ceil(elements.clamp(1, 64))))).filter(|&smaller| smaller < capacity)
 }
 
 /// Returns the index of the part that contains a rank, and the rank within it. `lens` has the number of elements of each

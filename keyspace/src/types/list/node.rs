@@ -329,8 +329,9 @@ impl PackedNode {
 
     /// See [`Chunk::shrink_if_sparse`]. Does nothing if a snapshot shares the memory.
     pub fn shrink_if_sparse(&mut self) {
+        let elements = self.len();
         if let Some(chunk) = Arc::get_mut(&mut self.chunk) {
-            chunk.shrink_if_sparse();
+            chunk.shrink_if_sparse(elements);
         }
     }
 

@@ -254,3 +254,16 @@ fn a_capped_list_gives_back_the_memory_of_removed_elements() {
         assert!(held <= used + used / 4 + 300, "step {step}: {held} bytes for {used}");
     }
 }
+
+#[test]
+fn a_short_queue_keeps_its_block() {
+    let (limits, mut list) = (Limits::default(), ListValue::new());
+    let capacity = |list: &ListValue| match list.encoding() {
+        ListEncoding::Listpack(pack) => pack.capacity(),
+        ListEncoding::Quicklist(_) => panic!("the list is short"),
+    };
+    (0..4).for_each(|_| list.push(End::Head, &[b'x'; 500], &limits));
+    let before = capacity(&list);
+    list.pop(End::Tail, &limits);
+    assert_eq!(capacity(&list), before);
+}
