@@ -1,13 +1,17 @@
 //! Eviction: selects the next key to delete.
 //!
-//! As in Redis, the order is approximate: a victim is the best of `maxmemory-samples` keys of each database. But one larger
-//! sample serves many victims, because its keys can be loaded from memory together.
+//! As in Redis, the order is approximate: keys are sampled, and the best candidates of all samples are kept in a pool. But one
+//! larger sample pays for many victims, because its keys can be loaded from memory together.
+//!
+//! A *round* begins with a sample of each database, because one with few keys may have the oldest. A database that has given as
+//! many victims as its sample pays for may have more such keys, so it is sampled again within the round.
 //!
 //! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
 
 mod sweep;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use protocol::slot::Slot;
@@ -18,7 +22,7 @@ use crate::entry::Entry;
 use crate::hash::hash;
 use crate::prefetch::Address;
 use crate::table::Item;
-use sweep::{MIN_STEP_KEYS, Population, Sweep};
+use sweep::{Population, STEP_KEYS, Sweep};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -88,6 +92,10 @@ impl Policy {
         matches!(self, Policy::VolatileLfu | Policy::AllkeysLfu)
     }
 
+    const fn is_random(self) -> bool {
+        matches!(self, Policy::VolatileRandom | Policy::AllkeysRandom)
+    }
+
     /// Returns the score of a key. The key with the highest score is evicted first.
     fn score(self, entry: &Entry, now_ms: i64, lfu: LfuKnobs) -> u64 {
         match self {
@@ -140,6 +148,13 @@ impl Default for Knobs {
     }
 }
 
+impl Knobs {
+    /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that.
+    fn keys_per_victim(self) -> usize {
+        if self.policy.is_random() { STEP_KEYS } else { self.samples + 1 }
+    }
+}
+
 /// The next key to evict. It exists, and its slot is locked.
 pub struct Victim<'k> {
     pub slot: SlotGuard<'k>,
@@ -155,13 +170,26 @@ pub enum NoVictim {
     GaveUp,
 }
 
-/// Selects keys to evict, and remembers the next ones.
+/// Selects keys to evict, and remembers other good candidates.
 #[derive(Default)]
 pub struct Evictor {
     knobs: Knobs,
+    /// At most [`POOL`] candidates, with the best one at the end. A key can be there twice.
+    pool: Vec<Candidate>,
+    sources: BTreeMap<usize, Source>,
+    /// The number of victims until the next round.
+    victims_left: usize,
+    /// The size of the sample of one database in this round.
+    sample_keys: usize,
+    /// The database that must be sampled before the next victim.
+    exhausted: Option<usize>,
+}
+
+/// A database that has been sampled.
+struct Source {
     sweep: Sweep,
-    /// At most [`MAX_CANDIDATES`], with the best one at the end.
-    candidates: Vec<Candidate>,
+    /// The number of victims for which its last sample still pays.
+    victims_left: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -183,10 +211,11 @@ impl Candidate {
     }
 }
 
-/// The size of the samples of all databases together, unless there are many. Reading so many keys takes about 30 µs.
-const SAMPLE_KEYS: usize = 256;
-/// Keys that are written after a sample wait for at most this many victims before they can be evicted.
-const MAX_CANDIDATES: usize = 64;
+const POOL: usize = 144;
+/// The size of the first samples of a round together, unless there are few keys or many databases.
+const ROUND_KEYS: usize = 256;
+/// A round evicts at most this fraction of the keys, because better victims may have been written since it began.
+const ROUND_FRACTION: usize = 128;
 
 impl Evictor {
     /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`](crate::Db::lock_unless).
@@ -200,43 +229,82 @@ impl Evictor {
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<Victim<'k>, NoVictim> {
-        if std::mem::replace(&mut self.knobs, knobs) != knobs {
-            self.candidates.clear();
+        if self.knobs != knobs {
+            *self = Evictor { knobs, ..Evictor::default() };
         }
         let policy = knobs.policy;
+        // The loop repeats if all candidates were used or removed, or if a sample has met only empty buckets.
         loop {
-            while let Some(Candidate { db, slot, hash, stamp, .. }) = self.candidates.pop() {
+            let exhausted = self.exhausted.take().and_then(|db| keyspace.db(db));
+            if self.victims_left == 0 || self.pool.is_empty() {
+                self.begin_round(keyspace, now_ms, rng, gives_up)?;
+            } else if let Some(population) = exhausted.and_then(|db| Population::of(db, policy.is_volatile()))
+            {
+                self.sample(&[population], now_ms, rng, gives_up)?;
+            }
+            while let Some(Candidate { db, slot, hash, stamp, .. }) = self.pool.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
                 let slot = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
-                self.candidates.last().inspect(|next| next.value.prefetch(1));
+                self.pool.last().inspect(|next| next.value.prefetch(1));
                 let is_unchanged = |entry: &&Entry| {
                     policy.stamp(entry) == stamp && (!policy.is_volatile() || entry.has_expiry())
                 };
                 let Some(entry) = slot.with_hash(hash).find(is_unchanged) else { continue };
                 entry.prefetch_for_reuse();
+                self.count_victim(db.index());
                 return Ok(Victim { key: entry.key().into(), slot });
             }
-            self.find_candidates(keyspace, now_ms, rng, gives_up)?;
         }
     }
 
-    /// Samples each database, because one with few keys may have the oldest. It can find nothing, if it reads only empty buckets.
-    #[inline(never)]
-    fn find_candidates(
+    fn count_victim(&mut self, db: usize) {
+        self.victims_left = self.victims_left.saturating_sub(1);
+        if let Some(source) = self.sources.get_mut(&db) {
+            source.victims_left = source.victims_left.saturating_sub(1);
+            self.exhausted = (source.victims_left == 0).then_some(db);
+        }
+    }
+
+    fn begin_round(
         &mut self,
         keyspace: &Keyspace,
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<(), NoVictim> {
-        let Knobs { policy, samples, lfu } = self.knobs;
-        let populations = populations(keyspace, policy, rng);
-        let share = SAMPLE_KEYS.checked_div(populations.len()).ok_or(NoVictim::NoneAllowed)?;
-        let wanted = share.max(samples * MIN_STEP_KEYS);
-        let (mut found, mut min_score) = (Vec::with_capacity(SAMPLE_KEYS * 3 / 2), 0);
-        for population in populations {
+        let populations = populations(keyspace, self.knobs.policy, rng);
+        let keys: usize = populations.iter().map(|population| population.keys).sum();
+        if keys == 0 {
+            return Err(NoVictim::NoneAllowed);
+        }
+        if self.knobs.policy.is_random() {
+            self.pool.clear();
+        }
+        let keys_per_victim = self.knobs.keys_per_victim();
+        let victims = (ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
+        self.sample_keys = (victims / populations.len()).max(STEP_KEYS) * keys_per_victim;
+        self.victims_left = victims.min(self.sample(&populations, now_ms, rng, gives_up)?);
+        Ok(())
+    }
+
+    /// Adds a sample of each population to the pool. Returns the number of victims for which they pay.
+    fn sample(
+        &mut self,
+        populations: &[Population<'_>],
+        now_ms: i64,
+        rng: &mut fastrand::Rng,
+        gives_up: &dyn Fn() -> bool,
+    ) -> Result<usize, NoVictim> {
+        let Knobs { policy, lfu, .. } = self.knobs;
+        let (mut found, mut victims) = (Vec::with_capacity(POOL + self.sample_keys * 3 / 2), 0);
+        for &population in populations {
+            if found.len() > 2 * POOL {
+                keep_best(&mut found);
+            }
             let (db, start) = (population.db.index(), found.len());
-            self.sweep.sample(population, wanted, rng.usize(..), gives_up, |slot, entry| {
+            let source =
+                self.sources.entry(db).or_insert_with(|| Source { sweep: Sweep::new(rng), victims_left: 0 });
+            source.sweep.sample(population, self.sample_keys, gives_up, |slot, entry| {
                 found.push(Candidate {
                     score: policy.score(entry, now_ms, lfu),
                     lot: rng.u16(..),
@@ -247,14 +315,18 @@ impl Evictor {
                     value: entry.object_arc().map_or(entry.address(), |object| Address::of(&**object)),
                 });
             })?;
-            let quota = (found.len() - start) / samples.max(1);
-            // When these are evicted, the database may have more such keys. Worse ones must wait for the next sample.
-            min_score = min_score.max(keep_best(&mut found, start, quota));
-            keep_best(&mut found, 0, MAX_CANDIDATES);
+            source.victims_left = (found.len() - start) / self.knobs.keys_per_victim();
+            victims += source.victims_left;
         }
-        self.candidates.extend(found.iter().filter(|candidate| candidate.score >= min_score));
-        self.candidates.sort_unstable_by_key(Candidate::rank);
-        Ok(())
+        keep_best(&mut found);
+        found.sort_unstable_by_key(Candidate::rank);
+        found.append(&mut self.pool);
+        // The stable sort only merges the two sorted parts.
+        found.sort_by_key(Candidate::rank);
+        let best = &found[found.len().saturating_sub(POOL)..];
+        self.pool.reserve_exact(best.len());
+        self.pool.extend_from_slice(best);
+        Ok(victims)
     }
 }
 
@@ -275,13 +347,11 @@ fn populations<'k>(keyspace: &'k Keyspace, policy: Policy, rng: &mut fastrand::R
     }
 }
 
-/// Of the candidates from `start` on, keeps the best `count`, and at least one. Returns their lowest score, or 0 without any.
-fn keep_best(candidates: &mut Vec<Candidate>, start: usize, count: usize) -> u64 {
-    let Some(last) = count.max(1).min(candidates.len() - start).checked_sub(1) else { return 0 };
-    let score =
-        candidates[start..].select_nth_unstable_by_key(last, |candidate| Reverse(candidate.rank())).1.score;
-    candidates.truncate(start + last + 1);
-    score
+fn keep_best(candidates: &mut Vec<Candidate>) {
+    if candidates.len() > POOL {
+        candidates.select_nth_unstable_by_key(POOL, |candidate| Reverse(candidate.rank()));
+        candidates.truncate(POOL);
+    }
 }
 
 #[cfg(test)]

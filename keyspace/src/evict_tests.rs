@@ -179,3 +179,29 @@ fn the_keys_of_a_hash_tag_are_compared_with_those_of_other_slots() {
         assert_eq!(used_victims(10_000, 1_500, describe), 0);
     }
 }
+
+#[test]
+fn few_used_keys_are_lost_if_neighbors_have_one_age() {
+    for per_tag in [1, 20, 200] {
+        let describe = |n: i64| (0, format!("{{{}}}", n / per_tag), n / per_tag % 10 < 3);
+        // Redis loses 20 to 80.
+        let lost = used_victims(20_000, 2_000, describe);
+        assert!(lost < 60, "{lost} with {per_tag} keys per tag");
+    }
+}
+
+#[test]
+fn among_few_keys_a_better_victim_is_found_at_once() {
+    let keyspace = Keyspace::new(2);
+    let write = |db: usize, n, at_ms| {
+        keyspace.dbs()[db].lock_write(Slot::of(&key(n))).upsert(&key(n), NewValue::Int(n), Some(at_ms));
+    };
+    (0..250).for_each(|n| write(0, n, NOW_MS + 9_000));
+    let knobs = Knobs { policy: Policy::VolatileTtl, ..Knobs::default() };
+    let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
+    let mut db_of_victim =
+        || evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap().slot.db_index();
+    assert_eq!(db_of_victim(), 0);
+    write(1, 0, NOW_MS);
+    assert_eq!(db_of_victim(), 1);
+}

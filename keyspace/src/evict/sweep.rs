@@ -10,7 +10,6 @@
 //! So neighbors share the cache misses for their slot and bucket. And each key is read at regular intervals, whereas random
 //! samples miss some old keys for long. One cursor would not do: all keys around it can have the same hash tag, and be in use.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use protocol::Slot;
@@ -20,9 +19,8 @@ use crate::census::Visible;
 use crate::db::Db;
 use crate::entry::Entry;
 
-const MAX_CURSORS: usize = 32;
-/// A cursor reads at least this many keys for a sample, which is about one bucket.
-pub(super) const MIN_STEP_KEYS: usize = 4;
+/// A cursor reads this many keys for a sample, which is about one bucket.
+pub(super) const STEP_KEYS: usize = 4;
 
 /// The keys of a database that may be evicted.
 #[derive(Clone, Copy)]
@@ -57,33 +55,36 @@ impl Population<'_> {
     }
 }
 
-#[derive(Default)]
+/// The cursors of one database.
 pub(super) struct Sweep {
-    /// For each database, the number of keys before its first cursor.
-    offsets: BTreeMap<usize, usize>,
+    /// The number of keys before the first one.
+    offset: usize,
 }
 
 impl Sweep {
+    /// Begins at a random place, so that threads find different keys.
+    pub(super) fn new(rng: &mut fastrand::Rng) -> Sweep {
+        Sweep { offset: rng.u32(..) as usize }
+    }
+
     /// Calls `visit` for about `wanted` keys, or for all if there are no more. For `gives_up`, see [`Db::lock_unless`].
     pub(super) fn sample(
         &mut self,
         population: Population<'_>,
         wanted: usize,
-        seed: usize,
         gives_up: &dyn Fn() -> bool,
         mut visit: impl FnMut(Slot, &Entry),
     ) -> Result<(), NoVictim> {
         let Population { db, keys, only_expiring, .. } = population;
-        let cursors = if keys <= wanted { 1 } else { (wanted / MIN_STEP_KEYS).clamp(1, MAX_CURSORS) };
-        let step = wanted.min(keys) / cursors;
-        let offset = self.offsets.entry(db.index()).or_insert(seed % keys);
-        *offset = (*offset + step) % keys;
+        let (cursors, step) =
+            if keys <= wanted { (1, keys) } else { (wanted.div_ceil(STEP_KEYS), STEP_KEYS) };
+        self.offset = (self.offset + step) % keys;
         let mut places = Vec::with_capacity(2 * cursors);
         for cursor in 0..cursors {
-            places.extend(population.places(*offset + cursor * keys / cursors, step));
+            places.extend(population.places(self.offset + cursor * keys / cursors, step));
         }
         db.prefetch_slots(&places);
-        db.prefetch_in_slots(&places, 2, |data, ranks| data.sample_address(only_expiring, ranks));
+        db.prefetch_in_slots(&places, 1, |data, ranks| data.sample_address(only_expiring, ranks));
         for (slot, ranks) in places {
             let mut guard = db.lock_unless(slot, gives_up).ok_or(NoVictim::GaveUp)?;
             guard.sample(only_expiring, &ranks, |entry| visit(slot, entry));

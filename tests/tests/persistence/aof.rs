@@ -130,7 +130,6 @@ fn with_always_clients_read_only_what_is_on_the_disk() {
     }
 }
 
-/// The cron adds PINGs for the replicas to the log.
 #[test]
 fn with_always_a_thread_that_holds_several_replies_does_not_hang_with_the_disk() {
     let directives = ["appendonly yes", "appendfsync always", "io-threads 1", "enable-debug-command yes"];
@@ -147,6 +146,7 @@ fn with_always_a_thread_that_holds_several_replies_does_not_hang_with_the_disk()
     wait_until("the writers continue", SOON, || counts.iter().all(|count| count.load(Relaxed) > 1));
 }
 
+/// The cron adds PINGs for the replicas to the log.
 #[test]
 fn with_always_clients_can_read_when_nobody_writes() {
     let directives = ["appendonly yes", "appendfsync always", "repl-diskless-sync-delay 0"];
