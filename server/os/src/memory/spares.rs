@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn the_next_block_of_a_size_is_the_freed_one_unless_it_must_move_or_be_zeroed() {
         keep_spare_blocks();
-        let address = |block: Vec<u8>| std::hint::black_box(block).as_ptr().addr();
+        let address = |block: Vec<u8>| std::hint::black_box(&block).as_ptr().addr();
         let freed = address(vec![1; 1000]);
         assert_eq!(address(vec![2; 1020]), freed);
         assert_ne!(without_spare_blocks(|| address(vec![3; 1000])), freed);
