@@ -1,4 +1,5 @@
-//! A master whose candidate has disappeared stands for election itself. Its new epoch voids the votes for the candidate.
+//! A master stands for election itself if the replica that ran to replace it (the candidate) has disappeared. The master's new
+//! epoch voids the pledges: the votes for the candidate that still bind the voters. A set is an in-sync set.
 //!
 //! ```text
 //!  master                                   voters
@@ -18,7 +19,7 @@ use super::vote::MEMBER_VOTE_MS;
 use super::{Cx, Machine};
 use crate::in_sync::Pledge;
 
-/// What the votes for a lost candidate keep its master from.
+/// Why a master needs a re-election: what it cannot do while voters are pledged to a candidate that has disappeared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reelection {
     /// The voters store no in-sync set of this master.
@@ -80,7 +81,8 @@ impl Machine {
 
     /// Whether this asynchronous master has all data of its shard, and would accept writes if it had a lease.
     fn lacks_only_a_lease(&self, cx: &Cx<'_>) -> bool {
-        // A predecessor that has not stepped down may have been re-elected, and still has its lease.
+        // Another master in this shard is a predecessor that has not stepped down. It may have been re-elected, and still have
+        // its lease, so it may have newer writes.
         let may_have_more = |node: &Node| node.is_master() || node.repl_offset > self.replication.repl_offset;
         self.writes_until_ms <= cx.steady_ms
             && !self.state.is_restarted_master
@@ -89,7 +91,8 @@ impl Machine {
             && self.can_outbid_winner()
     }
 
-    /// Whether a winner that the voters have not heard of cannot have accepted a write, and this master is not shutting down.
+    /// Whether this master can take a greater epoch without losing writes: it is not shutting down, and a candidate that has won
+    /// unnoticed cannot have accepted a write, because it needs a lease from the voters.
     fn can_outbid_winner(&self) -> bool {
         let grants_leases = |(idx, node): (NodeIdx, &Node)| {
             idx == self.me || !node.is_voter() || node.abilities.grants_leases
@@ -101,8 +104,8 @@ impl Machine {
             && self.shard_peers().all(can_step_down)
     }
 
-    /// Whether this asynchronous master needs backing, for the elections of other shards. A winner in its shard serves at once, so
-    /// its candidate gets the node timeout to show up.
+    /// Whether this asynchronous master needs backing, so that its votes count in synchronous shards. A winner in its own shard
+    /// serves at once, so the master waits until a replica has failed: that gives the candidate the node timeout to show up.
     fn needs_backing_as_voter(&self) -> bool {
         self.has_synchronous_shard()
             && self.me().is_voter()
@@ -116,7 +119,7 @@ impl Machine {
             .all(|(idx, node)| idx == self.me || node.in_handshake() || node.abilities.knows_reelection)
     }
 
-    /// Requires: this master has its new epoch.
+    /// Ends a re-election, and announces the result to all nodes. Requires: this master has its new epoch.
     pub(crate) fn continue_as_master(&mut self, cx: &mut Cx<'_>) {
         self.election.forget();
         self.propose_set_again();

@@ -44,7 +44,7 @@ pub(crate) struct Decisions {
 impl Decisions {
     pub(crate) fn add(&self, decision: Apply) {
         let mut queue = self.queue.lock();
-        // The routing table is read when the decision is applied.
+        // Two routing changes in a row need one entry, because the routing table is read when the decision is applied.
         let is_routing = |decision: &Apply| matches!(decision, Apply::Action(Action::RoutingChanged));
         if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
             queue.push_back(decision);
@@ -100,7 +100,7 @@ pub fn run(cluster: &Cluster) {
     }
 }
 
-/// Lets the `cluster` thread sleep, which would stop all clients only to find the decisions applied.
+/// Keeps new decisions from waking the `cluster` thread, which would stop all clients only to find them applied.
 ///
 /// Requires: the caller has exclusive access, and calls [`settle`] before it gives that up.
 pub fn promise_to_settle(cluster: &Cluster) {
@@ -144,7 +144,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             let before = cluster.routing();
             cluster.refresh_routing(proof);
             let routing = cluster.routing();
-            // As in Redis, also if the slot moves to another node of this shard.
+            // As in Redis, a shard channel is dropped even if its slot moves to another node of this shard.
             cluster.data.pubsub().drop_shard_channels(&cluster.mailboxes, |slot| {
                 let owner = |routing: &Routing| routing.owner(slot).map(|node| node.id);
                 routing.is_in_my_shard(slot) && owner(&before) == owner(&routing)
@@ -164,7 +164,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             let master =
                 Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };
             cluster.replication.follow(exclusive, master, is_successor);
-            // At once, because the stream of the new master must not serve a blocked client that writes.
+            // Blocked clients are redirected at once, because the new master's stream must not serve one that writes.
             execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
         }
         Action::BecomeMaster => {
@@ -177,10 +177,10 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         }
         Action::FlushData => {
             cluster.data.empty(&proof.into());
-            // Otherwise, a restart would bring the keys back, and the node would claim their slots.
+            // Without FLUSHALL in the log, a restart would bring the keys back, and the node would claim their slots.
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);
             cluster.replication.replace_dump_soon();
-            // No node of the old shard may continue from here.
+            // A new replication ID keeps the nodes of the old shard from getting a partial resync.
             cluster.data.history().begin(os::random::hex(40));
         }
         Action::PauseWrites { until_ms } => {
@@ -207,12 +207,12 @@ fn finish_valkey_imports(cluster: &Cluster) {
     }
 }
 
-/// Requires: no transaction or script is running.
+/// Tells the state machine at which offset writes are paused. Requires: no transaction or script is running.
 fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     // If writes were resumed meanwhile, the state machine does not wait for this event any more.
     if cluster.data.holds().has(HoldOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
-            // The last replies leave before the role changes, and the offset stays as it is afterwards.
+            // GETACK is logged now, so that the last replies leave before the role changes, and the offset is final.
             cluster.replication.request_acks();
             cluster.mailboxes.post_all(|| Mail::LogMoved);
         }

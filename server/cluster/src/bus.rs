@@ -81,16 +81,16 @@ pub fn bind(cluster: &Cluster, settings: &Settings) -> io::Result<Vec<TcpListene
     os::bind_each(settings, cluster.bus_port, "cluster", BACKLOG)
 }
 
-/// Runs the bus thread. `hold` blocks it while the node cannot serve, and returns whether it has.
+/// Runs the bus thread. `hold` blocks it while the node cannot serve, and returns whether it has blocked.
 pub fn run(
     cluster: Arc<Cluster>,
     listeners: Vec<TcpListener>,
     hold: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
-    // The bus thread never waits for the gate. With this, an attempt counts as a second entry.
+    // The bus thread must never wait for the gate. With the gate marked as held, the lock order check catches an attempt.
     let _no_gate = Held::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // A task, because tokio polls the sockets each time before it resumes the future of `block_on`.
+    // The loop is spawned as a task, because tokio polls the sockets each time before it resumes the future of `block_on`.
     runtime.block_on(runtime.spawn(async move { Bus::new(&cluster)?.serve(listeners, hold).await }))?
 }
 
@@ -153,7 +153,7 @@ impl<'s> Bus<'s> {
             tokio::select! {
                 _ = tick.tick() => {
                     if hold() {
-                        // The messages that have arrived meanwhile come before the timeouts.
+                        // Skips this tick, so that messages that arrived during the hold are read before timeouts are checked.
                         tick.reset();
                         continue;
                     }

@@ -28,7 +28,7 @@ pub(crate) struct ConfFile {
     name: String,
     /// The serial of the newest synced draft. Locked during a save, and before `held`.
     synced: Mutex<u64>,
-    /// Is not locked during a sync.
+    /// The present file. This mutex is free during a sync, so that `write` does not wait for the disk.
     held: Mutex<LockedFile>,
 }
 
@@ -90,7 +90,7 @@ impl ConfFile {
         renamed.map_err(failed("Could not rename tmp cluster config file"))?;
         if is_newest {
             *held = LockedFile { _locked: locked, serial: draft.serial, is_synced: true };
-            // Usually, there is none.
+            // The error is ignored, because the fallback file usually does not exist.
             let _ = fs::remove_file(fallback);
         }
         drop(held);

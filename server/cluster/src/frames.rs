@@ -37,7 +37,7 @@ pub(crate) async fn transfer(
     let (reader, writer) = tokio::io::split(opened.stream);
     let send = async {
         match send_all(writer, cipher.as_ref(), to_send, unsent).await {
-            // The other side has closed the connection. Reading gets its last messages, and shows how it has done that.
+            // The peer has closed the connection. The reader gets its last messages, and tells an orderly close from a reset.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::future::pending().await,
             result => result,
         }
@@ -67,7 +67,7 @@ async fn receive_all(
         while let Some(frame) = deframer.next_frame().map_err(io::Error::other)? {
             receive(window.admit(frame).await);
         }
-        // A node has two links to each other one, and most of the time they are idle.
+        // The buffer is trimmed, because a node has two links to each other node, and most of the time they are idle.
         let capacity = deframer.trim(0);
         _large_buffer = (capacity > USUAL_BUFFER_BYTES).then(|| BUS.charge_blocks([capacity]));
     }
@@ -110,7 +110,7 @@ async fn send_all(
             next = to_send.try_recv().ok();
         }
         write(&mut writer, cipher, &mut pieces, &batch).await?;
-        // TLS keeps the end of a message until then.
+        // TLS buffers the end of a message until the flush.
         writer.flush().await?;
         unsent.sent(batched_bytes);
     }

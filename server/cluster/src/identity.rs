@@ -112,7 +112,7 @@ impl Identities {
         self.keys.lock().is_changed
     }
 
-    /// Must be called before a handshake. Other nodes remember this one's key, and would refuse a new one after a crash.
+    /// Saves this node's key before a handshake. Other nodes remember the key, and would refuse a new one after a crash.
     pub(crate) async fn save_own_key(self: &Arc<Self>) {
         if !self.keys.lock().has_file {
             self.keys.lock().is_changed = true;
@@ -378,7 +378,7 @@ mod tests {
             let (_, at_b) = shake((&attacker, id, "s"), (&b, b.own_id(), "s"));
             assert!(matches!(at_b, Err(HandshakeError::OtherKey(other)) if other == id));
         }
-        // After a restart, too.
+        // `b` still knows the keys after a restart.
         b.save_changes().expect("the folder exists");
         let b = node_in(&folder, "b");
         assert!(shake((&attacker, old_id, "s"), (&b, b.own_id(), "s")).1.is_err());

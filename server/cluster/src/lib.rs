@@ -285,7 +285,7 @@ impl Cluster {
             let is_inherited =
                 |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
             let mut slots = self.data.imports().take_slots(is_inherited);
-            // The keys of a restored backup are the only copy.
+            // Discarded slots keep their keys after a restore, because the keys of a restored backup are the only copy.
             slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots
@@ -308,7 +308,7 @@ impl Cluster {
     /// Lets this node take part as a master, because its data is loaded.
     pub fn note_loaded(&self) {
         self.is_starting.store(false, Ordering::Release);
-        // A replica can ask to take over before the next tick.
+        // The state machine is told at once, because a replica can ask to take over before the next tick.
         self.event(Event::Replication(self.facts()));
     }
 
@@ -317,7 +317,7 @@ impl Cluster {
         let config = bus_config(settings, self.bus_port);
         self.with(|machine, cx| machine.reconfigure(cx, config));
         if self.is_synchronous() {
-            // The next write waits for the replicas already.
+            // The commit rule is updated at once, so that the very next write waits for the replicas.
             self.review_replicas(false);
         }
     }
@@ -334,7 +334,7 @@ impl Cluster {
         }
     }
 
-    /// Sending to the bus fails only if the process is ending.
+    /// Logs an action, or passes it to the thread that performs it. Sending to the bus fails only if the process is ending.
     fn carry_out(&self, core: &mut Core, action: Action, last: &mut Option<(Arc<[u8]>, Arc<Outgoing>)>) {
         match action {
             Action::Send { .. } if core.saves.forbids_messages() => {}
@@ -352,7 +352,7 @@ impl Cluster {
             | Action::SaveConfig { .. } => {
                 let _ = self.to_bus.send(Task::Other(Box::new(action)));
             }
-            // The bus thread has taken out the published messages.
+            // `DeliverPublish` does not get here, because the bus thread has taken it out of the actions.
             other => self.decisions.add(Apply::Action(other)),
         }
     }

@@ -24,7 +24,7 @@ const PROBE_PAUSE_MS: (i64, i64) = (2000, 60 * 60 * 1000);
 /// How a link was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Proof {
-    /// `None` without authentication.
+    /// The secret that both nodes know. `None` without authentication.
     pub secret: Option<Secret>,
     pub has_tls: bool,
 }
@@ -32,7 +32,7 @@ pub struct Proof {
 /// The ways to open a link that the settings allow.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Policy {
-    /// The best one is the first.
+    /// The accepted secrets, the preferred one first.
     pub secrets: Vec<Secret>,
     pub has_tls: bool,
     pub is_auth_required: bool,
@@ -81,7 +81,7 @@ struct OpenLink {
     /// The ID that the other node has proved, or that its messages contain.
     node: Option<NodeId>,
     proof: Proof,
-    /// `None` for an accepted link.
+    /// Where and when to probe the other node. `None` for an accepted link.
     probes: Option<Probes>,
 }
 

@@ -93,7 +93,7 @@ impl Cluster {
         let draft = self.core.lock().draft();
         let result = self.conf.save(&draft);
         self.note_saved(&mut self.core.lock(), &draft, &result);
-        // Tells the state machine.
+        // Even an empty call tells the state machine which in-sync sets are saved.
         self.with(|_, _| ());
         result
     }
@@ -125,7 +125,7 @@ impl Cluster {
         core.saves.is_behind = true;
         drop(core);
         if self.conf.write(&draft).is_err() {
-            // The file system may have no hard links. Other errors are logged.
+            // `write` needs hard links, which the file system may lack. `save` needs none, and logs other errors.
             let _ = self.save();
         }
     }
@@ -150,7 +150,7 @@ impl Cluster {
     /// Carries out the actions that wait for a save.
     pub(crate) fn finish_saves(&self) {
         if self.core.lock().saves.is_awaited() {
-            // An error is logged.
+            // `save` logs its error.
             let _ = self.save();
         }
     }
@@ -163,7 +163,7 @@ impl Cluster {
         if fsync && !self.is_synchronous() {
             return self.save_locked(core);
         }
-        // Otherwise, each command of a pipeline of CLUSTER SETSLOT would wake the bus thread.
+        // A polling bus thread is told only once, or each command of a pipeline of CLUSTER SETSLOT would wake it.
         let is_known = std::mem::replace(&mut core.saves.is_behind, true) && core.saves.is_bus_polling;
         if !is_known || core.is_save_awaited() {
             self.carry_out(core, Action::SaveConfig { fsync }, &mut None);

@@ -42,7 +42,7 @@ pub(crate) struct Opened {
     pub ends: Ends,
     /// `None` for a node without authentication, such as a stock node.
     pub peer: Option<Authenticated>,
-    /// The first bytes of its first message, which were read to find out what it speaks.
+    /// The beginning of the peer's first message, which was read to find out whether the peer authenticates.
     pub first: Vec<u8>,
     pub has_tls: bool,
 }

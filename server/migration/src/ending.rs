@@ -19,7 +19,7 @@ impl Task<'_> {
     pub(crate) fn conclude(&self) {
         let (job, mut backoff) = (self.job, Backoff::default());
         while let Some((stage, is_known)) = self.stage() {
-            // The routing table must show the decision.
+            // The job waits until the shard knows the decision and the routing table shows it.
             match stage {
                 _ if !is_known || !self.cluster.is_settled() => backoff.sleep(),
                 Stage::Left | Stage::Abandoned => {
@@ -98,7 +98,7 @@ impl Task<'_> {
         }
     }
 
-    /// Returns early if this node becomes a replica.
+    /// Deletes the keys in the job's slots that this node does not own. Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
         let _reprieve = self.data.eviction().reprieve();
         let (mut pace, mut backoff) = (Pace::default(), Backoff::default());

@@ -141,7 +141,7 @@ impl Export<'_> {
         self.db = None;
         job.set_state(State::Replicating);
         self.await_message(Message::RequestPause)?;
-        // A short snapshot ends before the target has introduced itself.
+        // The usage may still be due, because a short snapshot ends before the target has asked for it.
         self.send_usage()?;
         let has_stock_peer = !self.out.link.peer.is_balas;
         if !has_stock_peer {
@@ -157,12 +157,13 @@ impl Export<'_> {
         cluster.with(|machine, cx| machine.hold_slots(cx, name));
         self.forward_until(|export| export.task.is_held())?;
         job.set_state(State::FailoverPaused);
-        // A node that gives away its last slot becomes a replica, and could not confirm these writes any more.
+        // The last writes must be committed first: a node that gives away its last slot becomes a replica, and could not confirm
+        // them any more.
         let (end, ticket) = (data.log().end(), data.commits().ticket_for_all(data.log()));
         self.forward_until(|export| {
             export.out.watch.writes.are_taken_up_to(end) && data.commits().fate(ticket) != Fate::Pending
         })?;
-        // Keys can still expire or be evicted here. The target does that for itself.
+        // Keys can still expire or be evicted here. These deletions are not sent, because the target makes its own.
         self.out.watch.writes.follow_none();
         self.out.send(Message::Paused)?;
         self.await_message(Message::RequestFailover)?;
@@ -213,7 +214,7 @@ impl Export<'_> {
             if let Some(offset) = snapshots.begin(slot) {
                 break offset;
             }
-            // A slow script has the slot.
+            // A slow script has locked the slot. The link is kept alive meanwhile.
             self.out.watch.check()?;
             self.out.flush_buffer()?;
             self.out.link.keep_alive()?;
@@ -226,7 +227,7 @@ impl Export<'_> {
         })
     }
 
-    /// Does nothing if the target has not asked for the usage of the keys, or has got it.
+    /// Sends the idle times and frequencies of the keys once, if the target has asked for them.
     fn send_usage(&mut self) -> Result<(), Failure> {
         if std::mem::take(&mut self.out.link.peer.wants_usage) {
             for message in self.task.usage_messages() {
@@ -342,7 +343,7 @@ impl Output<'_> {
     }
 }
 
-/// For the snapshot. The job has the reason of an error.
+/// The writer for the snapshot. The reason for an error is stored in the job, not in the `io::Error`.
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes).map(|()| bytes.len()).map_err(|failure| {

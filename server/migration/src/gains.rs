@@ -9,12 +9,12 @@ use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
 use store::Dataset;
 
-/// The slots of this time share one save.
+/// The delay of the save, so that slots that are gained within this time share one.
 const DELAY_MS: i64 = 1000;
 
 pub(crate) struct Gains {
     routing: Arc<Routing>,
-    /// By the steady clock.
+    /// When the next save is due, by the steady clock.
     save_at_ms: Option<i64>,
 }
 

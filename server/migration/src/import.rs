@@ -28,7 +28,7 @@ pub trait Applier {
     /// Must be called when this thread has begun to prevent exclusive access, or has got it.
     fn begin_batch(&mut self);
 
-    /// `slot` is that of the first argument, if it is a key.
+    /// Runs a command. `slot` is the slot of its first argument, if that is a key.
     fn apply(
         &mut self,
         argv: Argv<'_>,
@@ -49,7 +49,7 @@ pub enum Applied {
     Done,
     /// The command has not run.
     NeedsExclusive,
-    /// The text of its error.
+    /// The command has failed with this error text.
     Failed(Vec<u8>),
 }
 
@@ -66,7 +66,7 @@ struct Import<'t> {
     link: Link<'t>,
     applier: Box<dyn Applier + Send>,
     has_keys: bool,
-    /// Set while the import has keys and this node cannot evict: if memory is short, the import fails, and no write of a client.
+    /// Set while the import has keys and this node cannot evict, so that a lack of memory fails the import, not clients' writes.
     reprieve: Option<Reprieve<'t>>,
     /// The end of the snapshot in the write log.
     snapshot_end: Option<u64>,
@@ -74,7 +74,7 @@ struct Import<'t> {
     progress: Option<(Progress, i64)>,
     /// The bytes of the commands since the last look at the search indexes.
     unindexed_bytes: usize,
-    /// The replicas that have not reached it in time.
+    /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
     /// The count of changes at the end of the snapshot, and whether a save has been started for them.
     changes_to_save: u64,
@@ -118,7 +118,7 @@ impl Task<'_> {
         self.conclude();
     }
 
-    /// Returns when the slots are hidden.
+    /// Records the import in the state machine, and waits until its slots are hidden from clients.
     fn begin_import(&self) -> Result<(), Failure> {
         let (job, mut backoff) = (self.job, Backoff::default());
         self.begin(Stage::Importing)?;
@@ -158,7 +158,7 @@ fn unsaved() -> Failure {
 }
 
 impl Import<'_> {
-    /// Returns when the shard has all writes before the grant.
+    /// Applies the source's commands up to FAILOVER-GRANTED, and waits until this shard has all of them.
     fn receive_all(&mut self) -> Result<(), Failure> {
         let (Task { job, data, cluster, .. }, mut pace) = (self.task, Pace::default());
         self.link.write_unchecked(b"+OK\r\n")?;
@@ -169,7 +169,7 @@ impl Import<'_> {
             self.task.check()?;
             backoff.sleep();
         }
-        // Keys that an earlier, unfinished migration has left here would come back.
+        // Keys that an earlier, unfinished migration has left here are deleted, or they would reappear with the slots.
         if job.slots.iter().any(|slot| data.keys_in_slot(slot) > 0) {
             self.task.delete_keys();
         }
@@ -195,7 +195,7 @@ impl Import<'_> {
                 }
                 (_, Some(Message::Ack)) => {}
                 (State::ReceivingSnapshot, Some(Message::SnapshotEof)) if self.snapshot_end.is_none() => {
-                    // The writes of Valkey begin there without a SELECT, wherever its snapshot has ended.
+                    // After its snapshot, Valkey assumes database 0 without a SELECT, wherever the snapshot has ended.
                     self.applier.select_first_db();
                     self.sync_aof(true)?;
                     self.changes_to_save = data.changes();
@@ -219,7 +219,7 @@ impl Import<'_> {
         }
         job.set_state(State::FailoverGranted);
         self.await_shard()?;
-        // Until the decision, this node cannot give the memory back.
+        // The reprieve ends, because this node cannot free the imported keys until the owner of the slots is decided.
         self.reprieve = None;
         let has_stock_peer = !self.link.peer.is_balas;
         cluster.with(|machine, cx| machine.prepare_import(cx, &job.name, has_stock_peer));
@@ -249,7 +249,7 @@ impl Import<'_> {
         let mut backoff = Backoff::default();
         while let Some((Stage::Prepared, _)) = self.task.stage() {
             if let Err(failure) = self.link.receive(0).and_then(|_| self.link.next_message()) {
-                // A stock source may serve the slots again. A Balas one answers on the bus.
+                // A stock source may serve the slots again, so the import gives up. A Balas source still answers on the bus.
                 return if self.link.peer.is_balas {
                     self.task.job.fail(failure)
                 } else {
@@ -260,7 +260,7 @@ impl Import<'_> {
         }
     }
 
-    /// Asks for the hold when the replicas, the search indexes and the files have the snapshot, so that it is short.
+    /// Asks the source to hold the slots once replicas, search indexes and files have the snapshot, so that the hold is short.
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
         let Some(offset) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
@@ -280,7 +280,7 @@ impl Import<'_> {
         self.link.send(Message::RequestPause)
     }
 
-    /// Whether the search indexes have the keys. `has_more` input would reach them only after the handover.
+    /// Whether the search indexes have the keys. `has_more`: there is input that they would get only after the handover.
     fn can_search(&self, has_more: bool) -> bool {
         let indexes = self.task.data.indexes();
         let has_definitions = indexes.current().catalog.last_version() >= self.link.peer.catalog_version;
@@ -306,7 +306,7 @@ impl Import<'_> {
             self.least_growth.0 = u64::MAX;
             return Ok(false);
         }
-        // Writes can keep the indexes behind for ever.
+        // The wait ends after a node timeout without progress, because writes can keep the indexes behind for ever.
         self.least_growth = self.least_growth.min((bytes, now_ms));
         let is_stuck = now_ms.abs_diff(self.least_growth.1) > self.task.settings().cluster_node_timeout_ms;
         if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
@@ -333,7 +333,7 @@ impl Import<'_> {
         Ok(true)
     }
 
-    /// Waits until a restart or a failover would not lose more of the slots than of this node's own.
+    /// Waits until the imported keys are as safe from a restart or a failover as this node's own keys.
     fn await_shard(&mut self) -> Result<(), Failure> {
         let (data, mut backoff) = (self.task.data, Backoff::default());
         let ticket = data.commits().term().map(|term| data.commits().ticket(term, data.log().end(), true));
@@ -399,7 +399,7 @@ impl Import<'_> {
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
         let (mut step, mut last_slot) = (None, None);
-        // Once the hold is requested, the clients of the source wait for these commands.
+        // Only the snapshot waits for the indexes: once the hold is requested, the source's clients wait for these commands.
         let is_paced = task.data.indexes().is_any() && task.job.status().state == State::ReceivingSnapshot;
         let result = loop {
             let (argv, _) = match input.next() {

@@ -86,7 +86,7 @@ pub struct Job {
     pub(crate) ranges: String,
     pub(crate) source: NodeId,
     pub(crate) target: NodeId,
-    /// In Unix time, like the other times.
+    /// When the job was created. All its timestamps are in Unix time.
     pub(crate) created_ms: i64,
     status: Mutex<Status>,
     pub(crate) acked_ms: AtomicI64,

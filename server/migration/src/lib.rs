@@ -48,7 +48,7 @@ pub struct Migrations {
     replication: Arc<Replication>,
     disk: Arc<Disk>,
     cluster: Arc<Cluster>,
-    /// The newest first. Locked before the state machine.
+    /// The jobs, the newest first. This lock is taken before that of the state machine.
     jobs: Mutex<VecDeque<Arc<Job>>>,
     /// The statistics of the threads that have ended, for the next ones.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
@@ -60,7 +60,7 @@ pub struct Migrations {
 pub struct Totals {
     pub succeeded: u64,
     pub failed: u64,
-    /// Sent and received.
+    /// The bytes that migrations have sent and received.
     pub bytes: u64,
     /// How long commands for the slots of the last export have waited.
     pub last_hold_micros: u64,
@@ -194,7 +194,7 @@ impl Migrations {
         self.stop(job, Failure::Cancelled)
     }
 
-    /// Must be called when a database is emptied, or only a slot.
+    /// Fails the migrations that a flush affects. Must be called when a database (`None`) or a slot is emptied.
     pub fn note_flush(&self, slot: Option<Slot>) {
         self.running()
             .iter()

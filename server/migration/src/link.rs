@@ -28,7 +28,7 @@ pub(crate) const USAGE: &str = "balas-usage";
 /// With a number behind them, these tell the [`Size`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
-/// This one tells the last version in the source's catalog of search indexes.
+/// The prefix of the last version in the source's catalog of search indexes.
 pub(crate) const CATALOG: &str = "balas-catalog=";
 
 /// The subcommands of CLUSTER SYNCSLOTS that follow the handshake.
@@ -59,12 +59,12 @@ pub(crate) struct Link<'t> {
 #[derive(Default)]
 pub(crate) struct Introduction {
     pub is_balas: bool,
-    /// Only Balas names them.
+    /// The modules of the other node. Only Balas names them.
     pub modules: Modules,
     pub wants_usage: bool,
-    /// The keys of a source. Zero if it has not told it.
+    /// The size of the source's keys. Zero if the source has not told it.
     pub size: Size,
-    /// Zero if a source has no search index, or has not told it.
+    /// The last version in the source's catalog of search indexes. Zero if it has no index, or has not told the version.
     pub catalog_version: u64,
 }
 

@@ -9,7 +9,7 @@ use threads::Locked;
 
 /// A migration waits while a reader is further behind than this.
 const LAG_MAX_BYTES: u64 = 8 << 20;
-/// It does not wait for replicas that have read nothing for this time.
+/// A migration does not wait for replicas that have read nothing for this time.
 const PROGRESS_MS: i64 = 500;
 
 /// Decides when a migration may append more to the log.
@@ -55,7 +55,7 @@ impl Task<'_> {
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
     }
 
-    /// Like [`Task::enter`], but waits for the end of a pause. Fails if the migration has.
+    /// Like [`Task::enter`], but waits for the end of a pause. Fails if the migration has failed.
     pub(crate) fn await_step(&self) -> Result<Locked<'_, ()>, Failure> {
         let mut backoff = Backoff::default();
         loop {
@@ -68,7 +68,7 @@ impl Task<'_> {
         }
     }
 
-    /// Ends such a step, and passes its writes on as an IO thread does after a batch.
+    /// Ends a step that [`Task::enter`] has begun, and passes its writes on as an IO thread does after a batch.
     pub(crate) fn leave(&self, step: Locked<'_, ()>) {
         let (replication, settings) = (self.replication, self.settings());
         replication.request_commit();

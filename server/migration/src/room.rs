@@ -13,7 +13,7 @@ use store::{AtLimit, import_overshoot_bytes};
 /// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
 /// allocate the slots of a database, and the deletion of its keys fills the backlog.
 const SPARE_BYTES: u64 = 2 << 20;
-/// About a key's share of its table.
+/// The approximate memory that a key takes in its hash table.
 const TABLE_BYTES_PER_KEY: u64 = 12;
 
 /// The memory of some keys.
@@ -84,7 +84,7 @@ impl Task<'_> {
         }
         let (settings, routing) = (self.settings(), self.cluster.routing());
         let is_volatile = settings.maxmemory_policy.is_volatile();
-        // Imported keys are evicted for the overshoot after the handover.
+        // The import may exceed the memory limit by this much, because imported keys can be evicted after the handover.
         let overshoot_bytes = import_overshoot_bytes(&settings).min(if is_volatile {
             announced.volatile_bytes
         } else {

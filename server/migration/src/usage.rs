@@ -29,7 +29,7 @@ impl Task<'_> {
         })
     }
 
-    /// Applies such a message. Returns `None` if it is invalid.
+    /// Applies a USAGE message to the imported keys. Returns `None` if it is invalid.
     pub(crate) fn apply_usage(&self, argv: Argv<'_>) -> Option<()> {
         let (policy, now_ms) = (self.settings().maxmemory_policy, clock::now_ms());
         let mut words = argv.iter().skip(3);

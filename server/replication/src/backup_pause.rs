@@ -11,7 +11,7 @@ pub const BACKUP_PAUSE_MAX_MS: i64 = 10_000;
 
 pub(crate) struct Pause {
     client: u64,
-    /// By [`clock::steady_ms`].
+    /// When the pause times out, by [`clock::steady_ms`].
     until_ms: i64,
 }
 

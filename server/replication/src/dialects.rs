@@ -74,7 +74,7 @@ pub(crate) struct ReplicaDialects {
     /// A bit for each dialect that is present. It changes while `logs` is locked.
     present: AtomicU16,
     logs: Mutex<[LogForDialect; Dialect::ALL.len()]>,
-    /// By the addresses of replicas.
+    /// The full syncs that may have been in vain, by the address of the replica.
     attempts: Mutex<HashMap<String, Attempts>>,
     /// The addresses of replicas that have not told their version, but have loaded a snapshot for Redis 7.4.
     proven: Mutex<HashSet<String>>,
@@ -98,7 +98,7 @@ struct Attempts {
     why: Unreadable,
 }
 
-/// False for Balas, and for tools that only read the stream.
+/// Whether a replica is Redis or Valkey. False for Balas, and for tools that only read the stream.
 fn is_stock(said: &ReplicaHandshake) -> bool {
     !said.is_balas && said.listening_port != 0
 }
@@ -267,7 +267,7 @@ impl Replication {
 
     /// Forgets the dialects whose replicas have disconnected, and cannot continue from the backlog any more.
     pub(crate) fn forget_absent_dialects(&self) {
-        // They may follow the master of this node, and come back when it is promoted.
+        // A replica forgets none: its former replicas may follow its master, and come back when this node is promoted.
         if self.is_replica() {
             return;
         }
@@ -305,7 +305,7 @@ impl Replication {
     /// Disconnects the replicas that cannot apply a command of this node's master. They would skip it, and still
     /// acknowledge its offset. If the command ends a transaction, `held` is the rest of it.
     ///
-    /// Requires: neither is in the log yet.
+    /// Requires: neither `held` nor the command is in the log yet.
     #[inline]
     pub(crate) fn stop_replicas_that_lack(&self, held: &[u8], argv: Argv<'_>) {
         if self.dialects.present.load(Ordering::Relaxed) == 0 {

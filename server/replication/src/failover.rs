@@ -73,7 +73,7 @@ impl Failover {
         self.state.lock().phase != Phase::None
     }
 
-    /// A replica has acknowledged an offset.
+    /// Wakes a waiting failover, because a replica has acknowledged an offset.
     pub(crate) fn note_ack(&self) {
         if self.waits_for_sync() {
             self.bell.ring();

@@ -105,7 +105,7 @@ pub struct FullSyncs {
 /// The snapshot for replicas that is being created or sent.
 struct Running {
     kind: Kind,
-    /// `None` before the snapshot begins.
+    /// The encoding of the snapshot. `None` before the snapshot begins.
     encoding: Option<Encoding>,
     /// The client IDs of all its replicas.
     clients: Vec<u64>,

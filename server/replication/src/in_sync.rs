@@ -34,7 +34,7 @@ pub struct CommitRule {
 #[derive(Default)]
 pub(crate) struct InSync {
     rule: Mutex<Option<CommitRule>>,
-    /// Only outside a cluster.
+    /// The in-sync replicas of a synchronous master outside a cluster.
     roster: Mutex<Option<Roster<String>>>,
     awaits_replicas: AtomicBool,
     /// The offset after the last GETACK.
@@ -45,7 +45,7 @@ pub(crate) struct InSync {
     pub(crate) applies_until_ms: AtomicI64,
     /// The thread that runs these writes.
     pub(crate) applying_thread: AtomicU32,
-    /// On a replica: the master is Balas.
+    /// On a replica: acknowledgements may contain SAFE, because the master is Balas.
     pub(crate) tells_safe_offset: AtomicBool,
     /// Copies of `Machine::is_intact` and `Machine::must_keep_data`, which can be read without the lock of the bus.
     pub(crate) is_intact: AtomicBool,
@@ -94,7 +94,7 @@ impl Replication {
         is_needed
     }
 
-    /// Returns up to where a replica has all writes, if it has confirmed `offset`. It answers GETACK before it counts it.
+    /// Returns up to where a replica that has confirmed `offset` has all writes. Its answer to GETACK excludes that GETACK.
     pub(crate) fn confirmed_by(&self, offset: u64) -> u64 {
         let asked = self.in_sync.asked_offset.load(Relaxed);
         debug_assert!(
@@ -132,7 +132,7 @@ impl Replication {
         let rule = rule.as_ref().filter(|_| !self.is_replica());
         let progress = rule.map(|CommitRule { awaited, is_in_force }| {
             let replicas = self.replicas.lock();
-            // An old connection of the same replica may still be there.
+            // The newest connection counts, because an old one of the same replica may still be listed.
             let newest = |name: &String| replicas.values().rfind(|replica| replica.name == *name);
             let reached =
                 awaited.iter().map(|name| newest(name).and_then(|replica| replica.safe_offset).unwrap_or(0));
@@ -184,7 +184,7 @@ impl Replication {
         (round, acked.filter_map(|replica| Some((replica.name.clone(), replica.safe_offset?))).collect())
     }
 
-    /// Outside a cluster: takes one look at the replicas. Nobody stores the set, so a drop counts at once.
+    /// Updates the in-sync set outside a cluster. No other node stores the set, so the removal of a replica counts at once.
     ///
     /// Requires: the role cannot change.
     pub fn review_alone(&self, is_busy: bool) {

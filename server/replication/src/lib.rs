@@ -98,7 +98,7 @@ pub struct Replication {
     link_down_since_ms: AtomicI64,
     /// This process has been connected to the current master, and still has the dataset of that time.
     ever_synced: AtomicBool,
-    /// The end of [`Replication::is_catching_up_after_start`].
+    /// The offset at which [`Replication::is_catching_up_after_start`] becomes false.
     catches_up_at: AtomicU64,
     /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
     backlog_used_ms: AtomicI64,
@@ -245,7 +245,7 @@ impl Replication {
             self.watched().inspect(|watched| watched.link_ended(conn));
         }
         if conn.feed().is_some() {
-            // The `snapshot` thread may have another handle for the socket.
+            // Closing would not end the connection, because the `snapshot` thread may have another handle for the socket.
             conn.socket().shutdown();
             self.replica_gone(conn.session().id());
         }
@@ -357,7 +357,7 @@ impl Replication {
             let link = self.link();
             if link != 0 {
                 self.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
-                // A link to an old address can be dead without having been closed.
+                // The timeout is shorter if the master has moved: a link to its old address can be dead without being closed.
                 let patience_ms = match self.target.lock().has_moved {
                     true => timeout_ms.min((settings.repl_ping_period_seconds as i64 + 2) * 1000),
                     false => timeout_ms,
@@ -370,7 +370,7 @@ impl Replication {
         } else if self.has_replicas() && second.is_multiple_of(settings.repl_ping_period_seconds.max(1)) {
             // Prevents a change of role: a replica must not append to its master's stream.
             let _no_exclusive = self.gate.enter_background();
-            // While writes are paused, a failover may wait until a replica has reached the end of the log.
+            // No ping is logged while writes are paused, because a failover may wait for a replica to reach the end of the log.
             if !self.is_replica() && !self.data.are_writes_paused() {
                 self.data.log().append_transient(PING);
             }

@@ -12,7 +12,7 @@ const PART_BYTES: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub struct LogEntry<'a> {
     pub argv: Argv<'a>,
-    /// It is MULTI, or between MULTI and EXEC.
+    /// The entry is MULTI, or lies between MULTI and EXEC.
     pub in_transaction: bool,
 }
 

@@ -37,9 +37,9 @@ const REPLY_MAX: u64 = 64 * 1024;
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It may replace the dataset of this node. The lineage is empty if the master has not told it.
+    /// The master's dataset may replace that of this node. The lineage is empty if the master has not told it.
     Acceptable(Lineage),
-    /// It may only if the snapshot has keys, or the master has the history of this node.
+    /// The master's dataset is acceptable only if its snapshot has keys, or the master has the history of this node.
     Unknown,
 }
 
@@ -312,7 +312,7 @@ fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Line
             left_at.map(|end| Term::new(replid, end)).into_iter().chain([Term::provisional("-", 0)]).collect()
         }
         (_, Some(end)) => vec![Term::new(replid, end), Term::new("-", 0)],
-        // It is still in this term, or the two cannot be compared.
+        // The master is still in this term, or the two lineages cannot be compared.
         (_, None) => vec![Term::new(replid, u64::MAX)],
     };
     Lineage { terms, has_keys: true, start: Start::Unknown }

@@ -18,7 +18,8 @@ impl LinkAttempt<'_> {
         if replication.data.history().is_unknown() || log.end() <= offset {
             return Ok(());
         }
-        // The log begins where the files of the start end.
+        // The log begins where the AOF that was loaded at startup ends. `quiet` is the last part of the stream before that point:
+        // it is known to have no writes, so it need not be read.
         let quiet = replication.recorder.quiet();
         let from = if quiet.contains(&offset) { quiet.end } else { offset };
         if log.end() - from > MAX_BYTES
@@ -27,7 +28,7 @@ impl LinkAttempt<'_> {
             return Ok(());
         }
         replication.recorder.forget_files();
-        // The replicas of this node have the removed part, too.
+        // The replicas of this node are disconnected, because they have the removed part, too.
         replication.close_feeds(exclusive.proof());
         replication.disk.aof().go_back_to(exclusive.proof(), offset)?;
         crate::transfer::forget_offsets(&mut exclusive, offset);

@@ -13,13 +13,13 @@ pub(crate) const ADDRESSES_MAX: usize = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record {
-    /// The newest term has the end 0, because only the data files know it.
+    /// The lineage of the dataset. Its newest term has the end 0, because only the data files know the real end.
     pub lineage: Lineage,
     /// The master from which the dataset came. On a master: its [predecessor](super::Replication::predecessor).
     pub source: Option<String>,
     /// The offset at which this node was promoted. It counts only with a predecessor.
     pub promoted_at: u64,
-    /// This master has restarted from old files, and has not made up for that. Saving them again does not either.
+    /// This master has restarted from old files, and may still lack writes. Saving the dataset again does not clear this.
     pub may_lack_data: bool,
     /// The files have all that this node has acknowledged in its synchronous shard, also after a power failure.
     pub is_intact: bool,
@@ -52,10 +52,10 @@ pub(crate) struct Record {
 /// How a process has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum End {
-    /// It is running, or has crashed.
+    /// The process is running, or has crashed.
     #[default]
     Open,
-    /// In order, and its files have all writes.
+    /// The process has shut down in order, and its files have all writes.
     Saved,
     Unsaved,
 }
@@ -65,7 +65,7 @@ pub(crate) enum End {
 pub(crate) struct Restart {
     /// The lineage of the files.
     pub lineage: Lineage,
-    /// A replica that is ahead of them has writes that this node has lost by accident.
+    /// The new term is provisional: a replica that is ahead of the files has writes that this node has lost by accident.
     pub is_provisional: bool,
     /// No write of the last process is missing, except after a power failure.
     pub is_complete: bool,
@@ -98,7 +98,7 @@ impl Record {
             () if !has_keys => Start::Own,
             () if !is_recorded => Start::Unknown,
             () if self.was_replaced(is_aof, point.as_ref()) => Start::Replaced,
-            // The backup may be a copy of the last save.
+            // An operator may have restored a copy of the last save, which looks like this node's own file.
             () if self.end == End::Unsaved && lineage.start == Start::Own => Start::Unknown,
             () => lineage.start,
         };

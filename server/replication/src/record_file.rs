@@ -27,7 +27,7 @@ impl RecordFile {
     pub(crate) fn open(settings: &Settings) -> (RecordFile, Record) {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
         let ([state, rules], own) = (old.map(|name| settings.dir.join(name)), path(settings));
-        // Files of format 3 are removed with the first save, so they are the newer ones.
+        // Files of format 3 take precedence: the first save removes them, so any that exist are newer than the record.
         match (read(&state), read(&rules), read(&own).map(|text| Record::parse(&text))) {
             (None, None, Some(Some(record))) => {
                 (RecordFile { saved: Some((own, record.clone())), ..RecordFile::default() }, record)
@@ -72,7 +72,7 @@ impl RecordFile {
         }
     }
 
-    /// The figures that change every second are overwritten in place, and not synced.
+    /// Writes the file. If only the figures that change every second differ, it is overwritten in place, and not synced.
     fn write(&self, path: &Path, record: &Record) -> io::Result<()> {
         let text = record.to_string();
         let fits = |(own, old): &(PathBuf, Record)| {

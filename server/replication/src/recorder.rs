@@ -33,7 +33,7 @@ pub(crate) struct Recorder {
     notes: Mutex<Notes>,
     /// [`Record::is_intact`] in the file.
     says_intact: AtomicBool,
-    /// The last process has said so and its files were loaded, or an operator has said that they are right.
+    /// The last process has recorded its files as intact and they were loaded, or an operator has said that they are right.
     has_intact_files: AtomicBool,
     bell: Bell,
 }
@@ -133,7 +133,7 @@ impl Recorder {
         self.notes.lock().quiet.as_ref().is_some_and(|quiet| quiet.end == offset)
     }
 
-    /// The stream is not that of the files any more.
+    /// Forgets where the loaded AOF has ended, because the log does not continue its stream any more.
     pub(crate) fn forget_files(&self) {
         self.notes.lock().quiet = None;
     }
@@ -149,7 +149,7 @@ impl Replication {
             && !settings.dir.join(BACKUP_MARK).exists()
     }
 
-    /// Whether this master was stopped in order, and no node of its shard persists data. An absent one then has none.
+    /// Whether this master was stopped in order, and no node of its shard persists data. An absent node then has no data.
     pub fn is_stopped_cache(&self) -> bool {
         self.recorder.last.is_cache && self.recorder.last.end != End::Open
     }
@@ -222,7 +222,7 @@ impl Replication {
         !self.is_replica() && self.data.history().is_provisional() && !self.recorder.is_complete()
     }
 
-    /// Whether the files of the start had all that the last process has acknowledged in a synchronous shard.
+    /// Whether the files loaded at startup had all writes that the last process has acknowledged in a synchronous shard.
     pub fn has_intact_files(&self) -> bool {
         self.recorder.has_intact_files.load(Ordering::Relaxed)
     }
@@ -308,7 +308,7 @@ impl Replication {
             }
             return;
         }
-        // Such a master has waited for its replicas, or for its Sentinels, before its first write.
+        // No time for objections is needed if the master has waited for its replicas or Sentinels before its first write.
         let has_waited = self.settings().cluster_enabled
             || self.recorder.last.rules.is_some() && self.recorder.is_complete();
         let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
@@ -388,7 +388,7 @@ impl Replication {
             self.recorder.notes.lock().empty = None;
             return;
         }
-        // If all replicas have accepted the files of the start, none has more.
+        // If all replicas have accepted the dataset that was loaded at startup, none of them has newer writes.
         let has_all_replicas =
             self.restart_rules().is_some_and(|rules| (1..=self.acked_by(0)).contains(&rules.replicas));
         if has_all_replicas && !self.is_unconfirmed() {
@@ -417,7 +417,8 @@ impl Replication {
             lineage.push(Term { is_provisional: history.is_provisional(), ..Term::new(replid, 0) });
         }
         lineage.terms.last_mut().into_iter().for_each(|term| term.end = 0);
-        // Only a provisional term needs this, and a dataset can be empty again and again.
+        // Only a provisional term needs `has_keys`. Otherwise it stays true, so that the record is not rewritten each time the
+        // dataset becomes empty.
         lineage.has_keys |= !lineage.is_provisional();
         let target = self.target.lock();
         let (source, promoted_at, served_ms) = (target.source.clone(), target.promoted_at, target.served_ms);

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A large write is still arriving if its next part follows within this time.
 const NEXT_PART_MS: i64 = 200;
-/// After so long without progress, the kernel is asked whether a write runs.
+/// After so long without progress, the kernel is asked whether the thread that applies a write is asleep.
 const SLOW_MS: i64 = 20;
 
 impl Replication {

@@ -234,14 +234,15 @@ impl Replication {
     }
 
     /// Makes this node a replica of `master`. If that is the master already, only its address changes: a link that is up stays.
-    /// `is_successor`: it has replaced this node or its master, so the dataset is a copy of its own.
+    /// `is_successor`: `master` has replaced this node or its master, so this node's dataset counts as a copy of `master`'s.
     pub fn follow(&self, exclusive: &mut dyn ExclusiveAccess, master: Master, is_successor: bool) {
         if self.change_address(&master) {
             return;
         }
         let redirect =
             master.node_id.is_none().then(|| protocol::ReplyError::redirect(&master.host, master.port));
-        // Sentinels close these connections anyway. The workers of queues survive that, but exit on the error.
+        // Blocked clients get no error, because Sentinels close their connections anyway. Queue workers survive a closed
+        // connection, but exit on the error.
         let is_silent = !self.is_replica() && self.is_monitored();
         self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();

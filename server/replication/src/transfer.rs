@@ -302,7 +302,7 @@ impl LinkAttempt<'_> {
         let read = read_staged(self, wire, &payload_end, &mut after_head)
             .and_then(|read| self.check_keys(sync, !read.0.keyspace.is_empty()).map(|()| read));
         let mut exclusive = replication.gate.enter_exclusive();
-        // After a promotion, the old dataset may have new writes.
+        // The swap is given up if the master has changed: after a promotion, the old dataset may have new writes.
         let read = if is_flushed { read } else { self.still_follows().and(read) };
         let result = match read {
             Ok((staged, mut loaded, leftover)) => {
@@ -330,7 +330,7 @@ impl LinkAttempt<'_> {
         result
     }
 
-    /// A stock master sends no definitions that Balas can read, so those that were prepared here stay.
+    /// Keeps this node's search indexes if the master is stock, because it sends no definitions that Balas can read.
     ///
     /// Requires: exclusive access.
     fn keep_own_indexes(&self, sync: &FullSync) {

@@ -32,7 +32,7 @@ pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<
 }
 
 impl Replication {
-    /// Returns `None` in a cluster and in a Sentinel.
+    /// Returns the part of this server that concerns its Sentinels. `None` in a cluster and in a Sentinel.
     pub fn watched(self: &Arc<Self>) -> Option<Watched<'_>> {
         self.watched.as_ref().map(|watch| Watched { replication: self, watch })
     }
@@ -66,7 +66,7 @@ impl Replication {
 }
 
 impl Watched<'_> {
-    /// Requires: the dataset is loaded, and no command has used it.
+    /// Tells the state machine in which role this server starts. Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
         let recorder = &self.replication.recorder;
         let candidates = if recorder.last.is_cache || self.replication.data.history().is_restored() {
@@ -105,7 +105,7 @@ impl Watched<'_> {
     pub fn hand_over(&self, deadline_ms: i64, is_aborted: impl Fn() -> bool) -> bool {
         let (replication, mut until_ms) = (self.replication, clock::steady_ms() + HANDOVER_STEP_MS);
         let is_done = || replication.is_replica() && self.watch.lock().has_successor();
-        // A master disconnects its replicas when it changes its role.
+        // A handover that has begun goes on without replicas, because a master disconnects them when it changes its role.
         let is_possible =
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
@@ -119,7 +119,8 @@ impl Watched<'_> {
             std::thread::sleep(HANDOVER_POLL);
         }
         self.set_leaving(false);
-        // Without this server, the successor would refuse writes until the Sentinels have given it the other replicas.
+        // This server stays a while, or its successor would lack `min-replicas-to-write` until the Sentinels have given it the
+        // other replicas.
         let until_ms = deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS);
         while is_needed && is_done() && has_new_master() && clock::steady_ms() < until_ms && !is_aborted() {
             std::thread::sleep(HANDOVER_POLL);
@@ -163,7 +164,7 @@ impl Watched<'_> {
         self.state(acl).for_sentinel(link)
     }
 
-    /// The replica with this [address](super::label) asks for a full sync.
+    /// Records that the replica with this [address](crate::replica_label) asks for a full sync.
     pub fn replica_asks(&self, address: String) {
         if let Some(address) = Address::parse(&address) {
             self.change(|watch| watch.replica_follows(clock::steady_ms(), address));

@@ -26,7 +26,7 @@ impl Patience for LinkAttempt<'_> {
 impl LinkAttempt<'_> {
     /// Connects to the master. Fails at once when the master changes.
     ///
-    /// A lookup in the DNS cannot be interrupted, so another thread does the work, and nobody waits for it then.
+    /// A DNS lookup cannot be interrupted, so another thread connects. If the master changes, that thread is abandoned.
     pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
         let result = Arc::new(Mutex::new(None));
         let (replication, master, done) = (self.replication.clone(), self.master.clone(), result.clone());

@@ -60,7 +60,7 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn send(&self, input: Input) {
-        // Both fail only if the process is ending.
+        // Sending and waking fail only if the process is ending.
         let _ = self.inputs.send(input);
         let _ = self.waker.get().map(Waker::wake);
     }
@@ -69,7 +69,7 @@ impl Inbox {
 enum State {
     Resolving,
     Connecting(TcpStream),
-    /// With the local address and that of the peer.
+    /// The socket during its TLS handshake, its local address, and the address of the peer.
     Handshaking(Socket, SocketAddr, SocketAddr),
     Up(Socket),
 }
@@ -103,7 +103,7 @@ struct Links<'s> {
     sentinel: &'s Arc<Sentinel>,
     poll: Poll,
     inputs: Receiver<Input>,
-    /// By the number of their ID.
+    /// The links, by the number of their ID.
     links: HashMap<usize, Link>,
     lookups: Lookups,
     source: Source,
@@ -142,7 +142,7 @@ impl Links<'_> {
         }
     }
 
-    /// Returns the time of the next tick.
+    /// Does the periodic work, and returns the time of the next tick.
     fn tick(&mut self, rng: &mut fastrand::Rng) -> Instant {
         self.call(|machine, cx| machine.step(cx, Event::Tick));
         self.lookups.refresh_if_due(self.sentinel);
@@ -189,7 +189,7 @@ impl Links<'_> {
                     write_command(&mut link.unsent, words.iter().map(|word| &word[..]));
                 }
             }
-            // The last commands of a failover come directly before.
+            // Unsent commands are written first, because a failover closes its links right after its last commands.
             Action::Close { link } => {
                 _ = self.links.remove(&(link.number() as usize)).map(|mut link| link.send())
             }
