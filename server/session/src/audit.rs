@@ -130,7 +130,7 @@ impl Audit {
         let Some(to_thread) = self.to_thread.get() else { return };
         let (done, is_done) = channel();
         if to_thread.send(Message::End(done)).is_ok() {
-            // Nothing is sent: the channel is closed.
+            // The audit thread answers by closing the channel, so the result is always an error.
             let _ = is_done.recv_timeout(END_TIMEOUT);
         }
     }
@@ -205,7 +205,7 @@ impl Audit {
         } else {
             return;
         };
-        // The thread never ends.
+        // Sending cannot fail, because the audit thread never ends.
         let _ = to_thread.send(message);
     }
 }

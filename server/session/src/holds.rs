@@ -33,7 +33,7 @@ pub enum PauseScope {
     #[default]
     Nothing,
     Writes,
-    /// Also the commands that read keys.
+    /// Writes, and the commands that read keys.
     Keys,
     All,
 }

@@ -86,9 +86,9 @@ impl Mail {
 /// Which connections a thread gives to which others. A parked thread that gets some is in use again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reassignment {
-    /// Those that cause this part of its work.
+    /// The thread gives away the connections that cause `percent` of its work.
     Share { to: usize, percent: u64 },
-    /// It distributes all of them among the first threads. If it is not one of these, it parks.
+    /// The thread distributes all its connections among the first threads. If it is not one of these, it parks.
     Distribute { threads: usize },
 }
 

@@ -150,7 +150,7 @@ impl Mailboxes {
         let source = self.by_thread[from].get().expect("the thread was started");
         let mut staying = HashSet::default();
         source.inspect(|mail| match mail {
-            // The first two may have been sent to all threads.
+            // `Kill` and `Unblock` may have been sent to all threads.
             Mail::Kill { client } | Mail::Unblock { client, .. } | Mail::Arrived { client } => {
                 staying.insert(*client);
             }

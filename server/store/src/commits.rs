@@ -23,7 +23,7 @@ pub const EVERYTHING: u64 = u64::MAX;
 pub enum Fate {
     Committed,
     Pending,
-    /// They may survive or not.
+    /// The writes may survive or be lost.
     Unknown,
 }
 

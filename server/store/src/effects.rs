@@ -157,7 +157,7 @@ impl Effects {
     /// Like [`Effects::also`], for a command that stays out of the AOF and works in any database.
     pub fn also_for_replicas(&mut self, log: &WriteLog, db: usize, args: &[&[u8]]) {
         if self.logged && self.audience != Audience::Aof {
-            // The AOF would get a SELECT.
+            // The log stays in its database, because a SELECT would also reach the AOF.
             let selected = self.databases.map(|(_, last)| last).or_else(|| log.selected_db());
             let before = std::mem::replace(&mut self.audience, Audience::Replicas);
             self.also(selected.unwrap_or(db), args);

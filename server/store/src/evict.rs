@@ -67,7 +67,7 @@ impl AccessClock {
     }
 }
 
-/// So many IO threads can evict at the same time.
+/// The number of IO threads that can evict at the same time.
 const EVICTORS: usize = 32;
 
 /// The candidates and buffers of one thread, and the number of keys that it has evicted.
@@ -125,7 +125,7 @@ impl Eviction {
     }
 
     pub fn set_unfinished(&self, is_unfinished: bool) {
-        // A store would remove the value from the caches of other cores.
+        // Writing an unchanged value would remove it from the caches of other cores.
         if self.is_unfinished() != is_unfinished {
             self.is_unfinished.store(is_unfinished, Relaxed);
         }

@@ -317,7 +317,7 @@ pub enum Files {
     Aof {
         point: Option<Term>,
         quiet: Option<Range<u64>>,
-        /// It was edited, or is shorter than the last process had synced it.
+        /// The AOF was edited, or is shorter than the last process had synced it.
         is_damaged: bool,
     },
 }

@@ -17,22 +17,22 @@ use std::time::Duration;
 
 /// A step of the scan visits about so many keys.
 const STEP_KEYS: usize = 128;
-/// It also ends after so many [`Document::growth_bytes`], so that the scan makes no writer wait.
+/// A step also ends after so many [`Document::growth_bytes`], so that the scan makes no writer wait.
 const STEP_BYTES: usize = BEHIND_BYTES / 4;
 /// The wait for a slot, which a slow script may hold, and for the end of a load.
 const PATIENCE: Duration = Duration::from_millis(1);
 /// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
 /// they lack.
 const LAG_DIVISOR: u64 = 20;
-/// They may always lag by this much.
+/// The indexes may always lag by this much.
 const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index keeps flushes and loads away.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// It holds no lock, and takes that of background work for each step.
+    /// The thread holds no lock, and takes the lock of background work for each step.
     Background,
-    /// It runs a command with exclusive access, and has unlocked its slots.
+    /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
 }
 

@@ -43,7 +43,7 @@ impl MemoryLimits {
     }
 
     pub(crate) fn set_exceeds_maxmemory(&self, exceeds: bool) {
-        // A store would remove the value from the caches of other cores.
+        // Writing an unchanged value would remove it from the caches of other cores.
         if self.exceeds_maxmemory.load(Relaxed) != exceeds {
             self.exceeds_maxmemory.store(exceeds, Relaxed);
         }

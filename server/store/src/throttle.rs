@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// Lets other threads run regularly, if a background thread shares a core with IO threads. Otherwise, commands would
 /// have to wait until the scheduler interrupts it, which takes milliseconds.
 ///
-/// It works for as long as others have just worked. So it uses all the time in which the IO threads wait for clients, and
+/// The background thread works for as long as others have just worked. So it uses all the time in which the IO threads wait for clients, and
 /// half of the core if they never do.
 pub struct Throttle {
     shares_a_core: bool,

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// A thread that waits for a lock asks this often whether it is too late.
 const PATIENCE: Duration = Duration::from_millis(10);
-/// So many changes are applied in one turn.
+/// The most changes that are applied in one turn.
 const BATCH: usize = 32;
 /// A turn also ends when the sum of [`Document::growth_bytes`] exceeds this.
 const BATCH_BYTES: usize = 256 << 10;

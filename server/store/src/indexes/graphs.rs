@@ -29,7 +29,7 @@ impl Indexes {
 
     /// Calls `write` with each part of each graph.
     pub fn save_graphs(&self, mut write: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        // A replica rewrites its AOF right after a full sync.
+        // A replica rewrites its AOF right after a full sync, when the loaded graphs are not in its indexes yet.
         let loaded = self.loaded_graphs.lock().clone();
         if let Some(loaded) = loaded {
             return loaded.parts.iter().try_for_each(|part| write(part));

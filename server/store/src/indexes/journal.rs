@@ -86,7 +86,7 @@ impl Drop for WrittenKeys<'_> {
         let mut entries = self.journal.0.lock();
         entries.readers -= 1;
         if entries.readers == 0 {
-            // Writers have allocated it.
+            // Writers have allocated the buffer as data, so it is freed as data.
             os::memory::as_data(|| entries.hashes = VecDeque::new());
             entries.memory.set(0);
         }

@@ -25,7 +25,7 @@ pub(crate) enum Scan {
 
 pub struct LiveIndex {
     pub definition: Arc<Definition>,
-    /// That of its record in the catalog.
+    /// The version of the index's record in the catalog.
     pub version: u64,
     pub(super) last_use: super::temporary::LastUse,
     contents: Arc<Contents>,

@@ -29,7 +29,7 @@ pub struct Many<'a> {
 enum Index {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
-    /// They were locked one after the other, for example by a script. Has the position for each [`rank`].
+    /// The slots were locked one after the other, for example by a script. Has the position for each [`rank`].
     Added(Box<HashMap<usize, usize>>),
 }
 

@@ -7,7 +7,7 @@ use super::{Limit, Plan, Sample, URGENT_PERCENT};
 const FREE_GROWTH_PERCENT: u64 = 95;
 /// Beyond that, they get this fraction of the room that is left.
 const ROOM_FRACTION: u64 = 4;
-/// They get more after this time, even if waste is still being freed.
+/// Writes get more room after this time, even if waste is still being freed.
 const MAX_WAIT_MS: i64 = 2000;
 
 #[derive(Default)]

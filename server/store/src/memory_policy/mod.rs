@@ -290,7 +290,7 @@ impl Policy {
         plan.exceeds_maxmemory = sample
             .measured_bytes
             .map(|bytes| (1..bytes.min(counted_bytes)).contains(&settings.maxmemory_bytes));
-        // Commands may have taken the excess for the snapshot's.
+        // Commands may have attributed the excess to the snapshot, and evicted nothing for it.
         let is_overdue = plan.exceeds_maxmemory == Some(true) && may_evict && sample.snapshot_bytes.is_some();
         plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;
         if exceeds_ceiling

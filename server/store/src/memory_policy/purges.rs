@@ -10,7 +10,7 @@ const NEAR_LIMIT_FRACTION: u64 = 64;
 const PATIENCE_MS: i64 = 300;
 /// Less free memory is not worth a purge.
 const MIN_BYTES: u64 = 4 << 20;
-/// So is less than this fraction of the used memory.
+/// Free memory below this fraction of the used memory is not worth a purge either.
 const MIN_FRACTION: u64 = 16;
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl Purges {
             // The purge may have missed what was freed after it began.
             let (used_before, free_before) = self.before_purge;
             let left_bytes = resident_bytes.saturating_sub(used_bytes.max(used_before)).min(free_before);
-            // So may the old blocks of a long string that has grown meanwhile.
+            // The purge may also have missed the old blocks of a long string that has grown meanwhile.
             let has_grown = used_bytes > used_before + MIN_BYTES.max(used_bytes / MIN_FRACTION);
             self.fixed_bytes = if has_grown { 0 } else { left_bytes };
             self.large_since_ms = None;
