@@ -112,7 +112,7 @@ impl Task<'_> {
             while garbage.len() < STEP_KEYS
                 && let Some(deletion) = deletions.peek_mut()
             {
-                if routing.is_mine(deletion.slot) || self.data.delete_some(deletion, &mut garbage) {
+                if routing.is_mine(deletion.slot()) || self.data.delete_some(deletion, &mut garbage) {
                     deletions.next();
                 }
             }

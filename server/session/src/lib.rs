@@ -4,6 +4,7 @@
 //!
 //! - the IO thread in whose [`IoState`] the connection is. It lends only the session to the client's commands.
 //! - a thread with [`Exclusive`] access, while all IO threads stand still.
+//! - before its IO thread has it: the acceptor or the link to the master, which create it, or a thread that answers BUSY for a slow script.
 //!
 //! Every other thread posts [`Mail`]. Only the [`Feed`] of a replica and the [flag of WATCH](Session::watch_flag) are shared.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

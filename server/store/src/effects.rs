@@ -3,7 +3,7 @@
 use os::Shrink;
 use protocol::reply::write_command;
 use protocol::{Argv, Reply, Resp, Slot};
-use session::{Delivery, LargeArguments};
+use session::{Delivery, LargeArguments, Session, SessionFlags, reader};
 use std::collections::VecDeque;
 use std::ops::Range;
 use write_log::{Audience, Part, WriteLog};
@@ -41,31 +41,29 @@ pub struct Publication {
 }
 
 /// The effects of one command or transaction. Each thread reuses one value for all its commands.
-///
-/// The public fields are notes between the executor and a command. The commands for the log change only through methods.
 #[derive(Default)]
 pub struct Effects {
     /// The number of changes. Save points count them, and a command without changes is not logged.
-    pub dirty: u64,
+    pub(crate) dirty: u64,
     /// The changes of the running command that have not been recorded yet.
     pub(crate) writes: Vec<WriteAccess>,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// The size of the commands that were appended to the log.
-    pub appended_bytes: usize,
+    appended_bytes: usize,
     /// The slot that the last transaction or script has used, for CLUSTER SLOT-STATS.
-    pub slot: Option<Slot>,
+    slot: Option<Slot>,
     /// The reply to the last transaction can depend on keys.
-    pub queue_shows_data: bool,
+    queue_shows_data: bool,
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,
     /// Ranges of `stream` that are not for all who read the log, and places of large arguments.
     parts: Vec<(Range<usize>, Part)>,
     /// The readers of the log that get the commands added from now on.
-    pub audience: Audience,
+    audience: Audience,
     /// The large arguments of the command, or of the transaction's commands.
-    pub large: LargeArguments,
+    pub(crate) large: LargeArguments,
     /// The number of commands in `stream`.
     commands: usize,
     /// The range in `stream` of the last command that [`Effects::follow_up`] has added.
@@ -75,26 +73,28 @@ pub struct Effects {
     /// The command is not logged as it was sent.
     rewritten: bool,
     /// The log is active. Otherwise nothing is encoded.
-    pub logged: bool,
+    pub(crate) logged: bool,
     /// Pub/sub messages and keyspace notifications. They are sent before the slots are unlocked, so
     /// notifications of a key keep their order.
-    pub deliveries: Vec<Delivery>,
+    pub(crate) deliveries: Vec<Delivery>,
     /// On a synchronous master: messages for the bus, which wait for the writes of the command.
-    pub publications: Vec<Publication>,
+    publications: Vec<Publication>,
     /// Invalidation messages for client-side caching. Sent before the slots are unlocked, too.
-    pub tracked: crate::tracking::Invalidations,
+    pub(crate) tracked: crate::tracking::Invalidations,
     /// Changed keys that clients are blocked on, with their databases, in the order of the changes. The
     /// clients are served after the command.
-    pub ready: VecDeque<(usize, Box<[u8]>)>,
+    pub(crate) ready: VecDeque<(usize, Box<[u8]>)>,
     /// The search indexes that the changes have left behind. The client waits for them.
-    pub lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
+    pub(crate) lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
     /// The user for whom the indexing of the changes counts.
-    pub payer: crate::Payer,
+    pub(crate) payer: crate::indexes::Payer,
     /// The changes may be copies of older keys: they come from another node, or from RESTORE.
-    pub is_copying: bool,
+    pub(crate) is_copying: bool,
 }
 
 impl Effects {
+    reader!(queue_shows_data: bool);
+
     /// Prepares for the next command.
     #[inline]
     pub fn begin(&mut self, logged: bool) {
@@ -121,6 +121,116 @@ impl Effects {
         }
     }
 
+    /// Chooses who gets the following commands, for `redis.set_repl`.
+    #[inline]
+    pub fn log_for(&mut self, aof: bool, replicas: bool, is_log_active: bool) {
+        self.logged = is_log_active && (aof || replicas);
+        self.audience = match (aof, replicas) {
+            (true, false) => Audience::Aof,
+            (false, true) => Audience::Replicas,
+            _ => Audience::All,
+        };
+    }
+
+    /// Logs the following commands if `log` is active, which a change of the role can alter.
+    #[inline]
+    pub fn follow_log(&mut self, log: &WriteLog) {
+        self.logged = log.is_active();
+    }
+
+    /// Keeps the changes so far from counting for save points, because a snapshot has them.
+    #[inline]
+    pub fn note_saved(&mut self) {
+        self.dirty = 0;
+    }
+
+    #[inline]
+    pub fn count_expired(&mut self) {
+        self.expired += 1;
+    }
+
+    /// Lets keys and the write log share the memory of these arguments, and of no others.
+    #[inline]
+    pub fn share_large_arguments(&mut self, large: Option<&LargeArguments>) {
+        self.large = large.cloned().unwrap_or_default();
+    }
+
+    /// Tells the indexes whose changes the next command makes.
+    #[cold]
+    pub fn note_writer(&mut self, session: &Session) {
+        self.payer.set(session.metered_usage());
+        self.is_copying = session.must_obey() || session.is(SessionFlags::RESTORES);
+    }
+
+    /// Tells the indexes that the command writes a copy of an older key.
+    #[inline]
+    pub fn note_copy(&mut self) {
+        self.is_copying = true;
+    }
+
+    #[inline]
+    pub fn begin_transaction(&mut self, shows_data: bool) {
+        self.queue_shows_data = shows_data;
+    }
+
+    #[inline]
+    pub fn note_slot(&mut self, slot: Option<Slot>) {
+        self.slot = slot;
+    }
+
+    #[inline]
+    pub fn take_slot(&mut self) -> Option<Slot> {
+        self.slot.take()
+    }
+
+    #[inline]
+    pub fn take_appended_bytes(&mut self) -> Option<usize> {
+        (self.appended_bytes > 0).then(|| std::mem::take(&mut self.appended_bytes))
+    }
+
+    #[inline]
+    pub fn take_lagging(&mut self) -> Vec<std::sync::Weak<crate::LiveIndex>> {
+        std::mem::take(&mut self.lagging)
+    }
+
+    #[inline]
+    pub fn publish_after_commit(&mut self, channel: &[u8], message: &[u8], is_shard: bool) {
+        self.publications.push(Publication { channel: channel.into(), message: message.into(), is_shard });
+    }
+
+    #[inline]
+    pub fn take_publications(&mut self) -> Option<std::vec::Drain<'_, Publication>> {
+        (!self.publications.is_empty()).then(|| self.publications.drain(..))
+    }
+
+    /// Lends the unsent pub/sub messages to the code that addresses or sends them.
+    #[inline]
+    pub fn deliveries(&mut self) -> &mut Vec<Delivery> {
+        &mut self.deliveries
+    }
+
+    #[inline]
+    pub fn invalidations(&mut self) -> &mut crate::Invalidations {
+        &mut self.tracked
+    }
+
+    /// Replaces the keys whose blocked clients are served after the command.
+    #[inline]
+    pub fn wake_only(&mut self, keys: impl IntoIterator<Item = (usize, Box<[u8]>)>) {
+        self.ready.clear();
+        self.ready.extend(keys);
+    }
+
+    #[inline]
+    pub fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    #[inline]
+    pub fn next_ready(&mut self) -> Option<(usize, Box<[u8]>)> {
+        self.ready.pop_front()
+    }
+
     /// Frees the room that large commands have needed.
     pub fn shrink(&mut self) {
         self.stream.shrink_if_sparse();
@@ -141,12 +251,6 @@ impl Effects {
     pub fn rewrite_from<'a>(&mut self, db: usize, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.rewritten = true;
         self.push(db, args);
-    }
-
-    /// Like [`Effects::rewrite`], for a command that consists of `head` and then `tail`.
-    pub fn rewrite_with(&mut self, db: usize, head: &[&[u8]], tail: Argv<'_>) {
-        let arg = |at: usize| if at < head.len() { head[at] } else { tail.get(at - head.len()) };
-        self.rewrite_from(db, (0..head.len() + tail.len()).map(arg));
     }
 
     /// Logs `args`, a command on database `db`, in addition to the command itself and before it.

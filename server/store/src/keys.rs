@@ -5,6 +5,7 @@
 //! so a deadlock is not possible.
 
 mod commits;
+mod context;
 mod databases;
 mod expiry;
 mod fields;
@@ -27,6 +28,7 @@ use keyspace::table::Item;
 use keyspace::types::stream::StreamValue;
 use keyspace::{Entry, EntryMut, NewValue, Ref, RefMut, Replaced, SlotGuard, Type};
 use protocol::{ReplyError, Slot};
+use session::reader;
 
 /// The rules for lookups, which depend on the client and the role of this node.
 #[derive(Clone, Copy)]
@@ -50,19 +52,22 @@ pub struct Rules {
 
 pub struct Keys<'a> {
     data: &'a Dataset,
-    pub rng: &'a mut fastrand::Rng,
-    pub db: usize,
+    rng: &'a mut fastrand::Rng,
+    db: usize,
     guards: Guards<'a>,
     /// With exclusive access, slots are locked when they are first used.
     is_exclusive: bool,
     /// The command may have used other slots than those that are locked.
     is_unbounded: bool,
     uses: uses::Uses,
-    pub rules: Rules,
-    pub effects: &'a mut Effects,
+    rules: Rules,
+    effects: &'a mut Effects,
 }
 
 impl<'a> Keys<'a> {
+    reader!(db: usize);
+    reader!(rules: &Rules);
+
     #[inline]
     pub fn new(
         data: &'a Dataset,
@@ -150,6 +155,16 @@ impl<'a> Keys<'a> {
     /// Looks up a key to read its metadata. Counts a hit or a miss, but does not update the access bits.
     pub fn look(&mut self, key: &[u8]) -> Option<&Entry> {
         if self.is_found(key) { self.held(key) } else { None }
+    }
+
+    /// Like [`Keys::look`], but a miss causes no `keymiss` event.
+    #[inline]
+    pub fn look_quietly(&mut self, key: &[u8]) -> Option<&Entry> {
+        let notify = self.rules.notify;
+        self.rules.notify.remove(Classes::KEY_MISS);
+        let found = self.is_found(key);
+        self.rules.notify = notify;
+        if found { self.held(key) } else { None }
     }
 
     /// Like [`Keys::look`], for commands that only need to know if the key exists.

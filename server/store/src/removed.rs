@@ -25,7 +25,7 @@ pub enum RemovalReason {
 
 /// The position of a deletion of all keys of a slot, in steps.
 pub struct SlotDeletion {
-    pub slot: Slot,
+    slot: Slot,
     db: usize,
     cursor: u64,
 }
@@ -35,6 +35,8 @@ impl SlotDeletion {
     const STEP_KEYS: usize = 256;
     /// A slot with at most so many keys takes one step.
     const SMALL_SLOT_KEYS: usize = 2048;
+
+    session::reader!(slot: Slot);
 
     pub fn new(slot: Slot) -> SlotDeletion {
         SlotDeletion { slot, db: 0, cursor: 0 }

@@ -210,7 +210,7 @@ fn log(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn entry<'k>(cx: &'k mut Cx<'_>, key: &[u8]) -> Result<&'k Entry, ReplyError> {
     // Also finds keys that have expired but are not removed yet.
-    cx.keys.rules.ignores_expiry = true;
+    cx.keys.replace_rules(store::Rules { ignores_expiry: true, ..*cx.keys.rules() });
     cx.keys.peek(key).ok_or(ReplyError::NO_SUCH_KEY)
 }
 
@@ -396,7 +396,7 @@ fn sleep(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// DEBUG REPLICATE: sends a command to replicas without running it here.
 fn replicate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let words: Vec<&[u8]> = args.argv().tail(args.position()).iter().collect();
-    cx.keys.effects.rewrite(cx.session.db(), &words);
+    cx.keys.effects().rewrite(cx.session.db(), &words);
     cx.reply.ok();
     Ok(())
 }
@@ -431,7 +431,7 @@ fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         os::log::warning(&format!("DEBUG RELOAD: {text}"));
         ReplyError::fixed("ERR Error trying to load the RDB dump, check server logs.")
     })?;
-    cx.keys.effects.ready = server.data.waiters().keys().into();
+    cx.keys.effects().wake_only(server.data.waiters().keys());
     os::log::notice("DB reloaded by DEBUG RELOAD");
     cx.reply.ok();
     Ok(())
@@ -445,7 +445,7 @@ fn loadaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         os::log::warning(&format!("DEBUG LOADAOF: {text}"));
         ReplyError::fixed("ERR Error trying to load the AOF files, check server logs.")
     })?;
-    cx.keys.effects.ready = server.data.waiters().keys().into();
+    cx.keys.effects().wake_only(server.data.waiters().keys());
     os::log::notice("Append Only File loaded by DEBUG LOADAOF");
     cx.reply.ok();
     Ok(())

@@ -92,7 +92,7 @@ fn start(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if hotkeys.recording(cx.now_ms).as_ref().is_some_and(Recording::is_running) {
         return Err(ReplyError::fixed("ERR hotkey tracking session already in progress"));
     }
-    hotkeys.start(parse_options(cx, args)?, cx.now_ms, cx.keys.rng.u64(..));
+    hotkeys.start(parse_options(cx, args)?, cx.now_ms, cx.keys.rng().u64(..));
     cx.reply.ok();
     Ok(())
 }

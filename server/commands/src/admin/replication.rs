@@ -32,7 +32,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             server.replication.forget_former_masters();
         }
         server.replication.watched().inspect(|watched| watched.role_was_set());
-        cx.keys.effects.logged = server.data.log().is_active();
+        cx.keys.effects().follow_log(server.data.log());
         cx.reply.ok();
         return Ok(());
     }

@@ -103,8 +103,8 @@ fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
 }
 
 fn propagate(cx: &mut Cx<'_>, note: Option<&[u8]>) {
-    cx.keys.effects.dirty += 1;
-    cx.keys.effects.rewrite(cx.session.db(), &wrapped::restore_note(note));
+    cx.keys.count_changes(1);
+    cx.keys.effects().rewrite(cx.session.db(), &wrapped::restore_note(note));
 }
 
 fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {

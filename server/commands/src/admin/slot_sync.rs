@@ -38,9 +38,9 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Deletes the keys of slots outside a cluster, where other slots are in the same tables.
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
-    let (keyspace, selected) = (cx.server.data.keyspace(), cx.keys.db);
+    let (keyspace, selected) = (cx.server.data.keyspace(), cx.keys.db());
     for db in keyspace.dbs() {
-        cx.keys.db = db.index();
+        cx.keys.select(db.index());
         for first in keyspace.used_slots(&[db.index()]) {
             let is_trimmed = |key: &&[u8]| slots.contains(&Slot::of(key));
             let keys: Vec<Box<[u8]>> =
@@ -49,7 +49,7 @@ fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
             cx.keys.unlock();
         }
     }
-    cx.keys.db = selected;
+    cx.keys.select(selected);
 }
 
 /// TRIMSLOTS: deletes the keys of slots that this node neither serves nor imports.
@@ -76,8 +76,8 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         trim_partitions(cx, &slots);
     }
-    cx.keys.effects.dirty += keys_before.saturating_sub(cx.server.data.keyspace().len()) as u64;
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.count_changes(keys_before.saturating_sub(cx.server.data.keyspace().len()) as u64);
+    cx.keys.effects().keep_out_of_log();
     cx.reply.ok();
     Ok(())
 }

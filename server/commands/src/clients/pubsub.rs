@@ -9,7 +9,7 @@ use protocol::Slot;
 use protocol::reply::command_len;
 use sentinel::{Event, Hello, Notice};
 use session::SubscriptionKind;
-use store::{Publication, confirm_subscription};
+use store::confirm_subscription;
 
 /// Subscribes the client. The confirmations are push messages, for which a transaction has no place in its
 /// reply. As in Redis, only SSUBSCRIBE is refused there, and the older commands are accepted.
@@ -123,24 +123,20 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
         return Ok(());
     }
     let receivers =
-        cx.server.data.pubsub().address(is_shard, channel, message, &mut cx.keys.effects.deliveries);
+        cx.server.data.pubsub().address(is_shard, channel, message, cx.keys.effects().deliveries());
     if is_shard && cx.settings.counts_slots() {
         let bytes = command_len([SubscriptionKind::Shard.message_kind(), channel, message].into_iter());
         cx.stats.slots()[Slot::of(channel).index()].add_traffic(0, receivers * bytes);
     }
     match &cx.server.cluster {
         Some(_) if cx.batch.commit_term.is_some() => {
-            cx.keys.effects.publications.push(Publication {
-                channel: channel.into(),
-                message: message.into(),
-                is_shard,
-            });
+            cx.keys.effects().publish_after_commit(channel, message, is_shard);
         }
         Some(cluster) => cluster.with(|machine, bus| machine.publish(bus, channel, message, is_shard)),
         None if goes_to_replicas(cx) => {
             let name: &[u8] = if is_shard { b"SPUBLISH" } else { b"PUBLISH" };
             let log = cx.server.data.log();
-            cx.keys.effects.also_for_replicas(log, cx.session.db(), &[name, channel, message]);
+            cx.keys.effects().also_for_replicas(log, cx.session.db(), &[name, channel, message]);
         }
         None => {}
     }

@@ -6,7 +6,7 @@ use crate::exec::{call, needs_exclusive, rights};
 use acl::Context;
 use command_table::Flags;
 use os::clock;
-use session::{LargeArguments, Multi, Queued};
+use session::{Multi, Queued};
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.session.multi().is_some() {
@@ -36,8 +36,9 @@ fn discard(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let Some(mut multi) = cx.session.take_multi() else { return Err(ReplyError::EXEC_WITHOUT_MULTI) };
-    cx.keys.effects.queue_shows_data = !cx.session.watched().is_empty()
+    let shows_data = !cx.session.watched().is_empty()
         || multi.queue().iter().any(|queued| crate::exec::shows_data(queued.command));
+    cx.keys.effects().begin_transaction(shows_data);
     let done = run(cx, &mut multi);
     if needs_exclusive(&done) {
         cx.session.retry_multi(multi);
@@ -79,7 +80,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
-    cx.keys.effects.large = multi.queue().large_arguments().clone();
+    cx.keys.effects().share_large_arguments(Some(multi.queue().large_arguments()));
     cx.reply.array(multi.queue().len());
     let outer = cx.command;
     cx.timer.restart();
@@ -113,14 +114,15 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         }
     }
     if cx.settings.counts_slots() {
-        cx.keys.effects.slot =
-            multi.queue().iter().find_map(|queued| usage::first_slot(queued.command, queued.argv));
+        cx.keys.effects().note_slot(
+            multi.queue().iter().find_map(|queued| usage::first_slot(queued.command, queued.argv)),
+        );
     }
     cx.keys.focus(None);
-    cx.keys.effects.large = LargeArguments::default();
+    cx.keys.effects().share_large_arguments(None);
     cx.command = outer;
     // The queued commands have been logged, so EXEC is not.
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     cx.in_transaction = false;
     Ok(())
 }

@@ -185,11 +185,11 @@ pub(crate) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
 pub(crate) fn expire_now(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(entry) = cx.keys.remove(key) else { return };
     drop_entry(entry);
-    cx.keys.effects.rewrite(cx.keys.db, &[deletion(cx.settings.lazyfree_expire), key]);
+    cx.keys.rewrite(&[deletion(cx.settings.lazyfree_expire), key]);
     match cx.settings.identity {
         Identity::Redis => cx.keys.changed(key, Classes::GENERIC, "del"),
         Identity::Valkey => {
-            cx.keys.effects.expired += 1;
+            cx.keys.effects().count_expired();
             cx.keys.changed(key, Classes::EXPIRED, "expired");
         }
     }

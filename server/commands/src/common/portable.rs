@@ -25,11 +25,13 @@ pub(crate) fn with_decimal_numbers(
     is_number: impl Fn(usize) -> bool,
     write: impl FnOnce(&mut Cx<'_>) -> HandlerResult,
 ) -> HandlerResult {
-    let changes_before = cx.keys.effects.dirty;
+    let changes_before = cx.keys.changes();
     write(cx)?;
     let number_at = |at| is_number(at).then(|| unusual_number(argv.get(at)))?;
-    let effects = &mut *cx.keys.effects;
-    if effects.logged && effects.dirty > changes_before && (2..argv.len()).any(|at| number_at(at).is_some()) {
+    if cx.keys.is_logged()
+        && cx.keys.changes() > changes_before
+        && (2..argv.len()).any(|at| number_at(at).is_some())
+    {
         let mut words = ArgVec::default();
         for (at, word) in argv.iter().enumerate() {
             let decimal = number_at(at).map(|number| {
@@ -39,7 +41,7 @@ pub(crate) fn with_decimal_numbers(
             });
             words.push(decimal.as_deref().unwrap_or(word));
         }
-        effects.rewrite_from(cx.keys.db, words.as_argv().iter());
+        cx.keys.rewrite_with(&[], words.as_argv());
     }
     Ok(())
 }
@@ -47,17 +49,17 @@ pub(crate) fn with_decimal_numbers(
 /// Logs a command that has replaced a key as DEL, and the commands that create the new value.
 pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
-    if !cx.keys.effects.logged {
+    if !cx.keys.is_logged() {
         return;
     }
     let mut commands = Vec::new();
     if let Some(entry) = cx.keys.held(key) {
         persistence::rebuild::entry(&mut commands, entry);
     }
-    cx.keys.effects.rewrite(cx.keys.db, &[b"DEL", key]);
+    cx.keys.rewrite(&[b"DEL", key]);
     let (mut rest, mut progress) = (&commands[..], Progress::default());
     while let Ok(Step::Command { consumed }) = progress.advance(rest, &LIMITS) {
-        cx.keys.effects.rewrite_from(cx.keys.db, Argv::new(rest, &progress.ranges).iter());
+        cx.keys.rewrite_with(&[], Argv::new(rest, &progress.ranges));
         rest = &rest[consumed..];
         progress.reset();
     }

@@ -24,7 +24,7 @@ pub(crate) fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
 pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     // The commands that it calls move the timer's mark.
     let began = command.spec.flags.intersects(CALLS_OTHERS).then(|| cx.timer.mark());
-    let dirty_before = cx.keys.effects.dirty;
+    let dirty_before = cx.keys.changes();
     let start = cx.reply.out.len();
     let skipped = if command.is_subcommand() { 2 } else { 1 };
     let is_monitored = cx.server.monitors.is_any();
@@ -58,8 +58,8 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     if cx.reply.overflow.is_some() {
         reply_limit::end_overflow(cx, start);
     }
-    let has_counted = cx.keys.effects.dirty != dirty_before;
-    cx.keys.effects.finish_command(cx.session.db(), argv, has_counted || is_always_propagated);
+    let has_counted = cx.keys.changes() != dirty_before;
+    cx.keys.effects().finish_command(cx.session.db(), argv, has_counted || is_always_propagated);
     cx.keys.end_command(command, argv, has_counted);
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);

@@ -23,17 +23,17 @@ pub(super) fn add_shown(
     term: u32,
     end: Option<u64>,
 ) -> Ticket {
-    let has_written = end.is_some() && keys.effects.dirty > 0;
+    let has_written = end.is_some() && keys.changes() > 0;
     let offset = match end {
         Some(end) if has_written => end,
         // The transaction with which a Sentinel changes the role must not wait for replicas that are gone.
-        _ if command.has(Flags::RUNS_QUEUE) && !keys.effects.queue_shows_data => 0,
+        _ if command.has(Flags::RUNS_QUEUE) && !keys.effects().queue_shows_data() => 0,
         // The removal of a key that the command has found expired is among these writes.
         _ if shows_data(command) => keys.last_write_shown(),
         _ => 0,
     };
     ticket.add(commits.ticket(term, offset, has_written && !command.has(Flags::READONLY)));
-    keys.effects.deliveries.iter_mut().for_each(|delivery| delivery.ticket = ticket.for_readers());
+    keys.effects().deliveries().iter_mut().for_each(|delivery| delivery.ticket = ticket.for_readers());
     ticket
 }
 
@@ -45,9 +45,9 @@ pub(super) fn hold_output(cx: &mut Cx<'_>, term: u32, end: Option<u64>) {
         let ticket = add_shown(cx.session.ticket(), commits, &mut cx.keys, cx.command, term, end);
         cx.session.await_commit(ticket);
     }
-    if !cx.keys.effects.publications.is_empty()
-        && let Some(cluster) = &cx.server.cluster
+    if let Some(cluster) = &cx.server.cluster
+        && let Some(publications) = cx.keys.effects().take_publications()
     {
-        cluster.publish_after(cx.session.ticket().for_readers(), cx.keys.effects.publications.drain(..));
+        cluster.publish_after(cx.session.ticket().for_readers(), publications);
     }
 }

@@ -91,14 +91,14 @@ impl<'a> Cx<'a> {
     /// Requires: it has not looked at a key yet.
     pub(crate) fn read_clock(&mut self) {
         self.now_ms = clock::now_ms();
-        self.keys.rules.now_ms = self.now_ms;
-        self.keys.rules.access = AccessClock::new(self.settings, self.now_ms);
+        let access = AccessClock::new(self.settings, self.now_ms);
+        self.keys.replace_rules(store::Rules { now_ms: self.now_ms, access, ..*self.keys.rules() });
     }
 
     /// Selects another database for the client.
     pub(crate) fn select(&mut self, db: usize) {
         self.session.select(db);
-        self.keys.db = db;
+        self.keys.select(db);
     }
 
     /// Whether the connection can send strings itself (`Request::SendStrings`). Otherwise, the reply must contain them.

@@ -5,7 +5,7 @@ use super::batch::may_write;
 use super::call::call_in_run;
 use super::commit::hold_output;
 use super::cx::BusyServer;
-use super::indexes::{await_indexes, note_writer};
+use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
 use super::{Batch, Cx, reply_limit};
@@ -202,10 +202,9 @@ impl Executor {
         );
     }
 
-    /// Lets keys and the write log share the memory of these arguments, and of no others.
     #[cold]
     fn share_large_arguments(&mut self, large: Option<&LargeArguments>) {
-        self.effects.large = large.cloned().unwrap_or_default();
+        self.effects.share_large_arguments(large);
     }
 
     /// Runs a command, writes its effects to the log, and serves the clients that were blocked on its keys.
@@ -236,7 +235,7 @@ impl Executor {
         let is_exclusive = exclusive.is_some();
         // A transaction with exclusive access can create the first index.
         if is_exclusive || self.server.data.indexes().is_any() {
-            note_writer(&mut self.effects, session);
+            self.effects.note_writer(session);
         }
         let db = session.db();
         let locked = match target {
@@ -313,7 +312,7 @@ impl Executor {
                 Some(Wait::Exclusive) => Outcome::NeedsExclusive,
                 Some(wait) => Outcome::Wait(wait),
             };
-            if !cx.keys.effects.ready.is_empty() {
+            if cx.keys.effects().has_ready() {
                 serve_ready(cx);
             }
             outcome
@@ -341,10 +340,10 @@ impl Executor {
     pub fn serve_key(&mut self, batch: &Batch, db: usize, key: Box<[u8]>) {
         let logged = batch.logged && !batch.role_is_replica;
         self.effects.begin(logged);
+        self.effects.wake_only([(db, key)]);
         let rules = batch.rules_for_writes();
         let guards = Guards::none();
         let keys = Keys::new(&self.server.data, &mut self.rng, db, guards, false, rules, &mut self.effects);
-        keys.effects.ready.push_back((db, key));
         let (server, stats, timer) = (&self.server, &self.stats, &mut self.timer);
         serve(ServeContext { server, batch, stats, timer }, keys);
         self.effects.add_to_stats(&self.stats);
@@ -364,10 +363,10 @@ fn read_clock(server: &Server, timer: &mut Timer, batch: &mut Batch) {
 /// Serves the clients that are blocked on keys which a command has made ready. Its slots are still locked.
 #[inline]
 fn serve_ready(cx: Cx<'_>) {
-    let Cx { server, batch, stats, timer, keys, session, exclusive, .. } = cx;
+    let Cx { server, batch, stats, timer, mut keys, session, exclusive, .. } = cx;
     if session.is(SessionFlags::AOF_REPLAY) {
         // Commands replayed from the AOF wake no blocked clients.
-        return keys.effects.ready.clear();
+        return keys.effects().wake_only([]);
     }
     // With exclusive access, the command may have changed settings or routing.
     let changed = exclusive.is_some().then(|| Batch::begin(server));
@@ -391,14 +390,14 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
     if let Some(term) = cx.batch.commit_term {
         hold_output(cx, term, end);
     }
-    let (server, effects) = (cx.server, &mut *cx.keys.effects);
-    if !effects.deliveries.is_empty() {
-        deliver(&server.mailboxes, cx.session, &mut effects.deliveries, pushes);
+    let (server, effects) = (cx.server, cx.keys.effects());
+    if !effects.deliveries().is_empty() {
+        deliver(&server.mailboxes, cx.session, effects.deliveries(), pushes);
     }
-    if !effects.tracked.is_empty() {
-        server.data.tracking().tell(&server.mailboxes, &mut effects.tracked, cx.session, pushes);
+    if !effects.invalidations().is_empty() {
+        server.data.tracking().tell(&server.mailboxes, effects.invalidations(), cx.session, pushes);
     }
-    if effects.dirty > 0 {
+    if cx.keys.changes() > 0 {
         // On a read-only replica, only PFCOUNT changes something: its cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof().note_unlogged_write();

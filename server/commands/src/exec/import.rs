@@ -74,7 +74,7 @@ impl Applier for Importer {
     }
 
     fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>> {
-        std::mem::take(&mut self.executor.effects.lagging)
+        self.executor.effects.take_lagging()
     }
 
     fn end_batch(&mut self) {

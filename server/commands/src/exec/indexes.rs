@@ -1,9 +1,8 @@
-//! What the executor does for the search indexes around each command.
+//! What the executor does for the search indexes after each command.
 
 use super::Cx;
 use config::{ReplicationMode, Settings};
-use session::{Session, SessionFlags};
-use store::Effects;
+use session::SessionFlags;
 
 /// On a master, each waiting client has a key in the queue, and further writes to these keys cost no indexing. A replica gets all
 /// writes from one connection. It would fall behind for ever if that could not have as many keys in the queue.
@@ -17,13 +16,6 @@ fn backlog_keys(settings: &Settings) -> usize {
     if must_keep_up { usize::MAX } else { STREAM_KEYS }
 }
 
-/// Tells the indexes whose changes the next command makes.
-#[cold]
-pub(super) fn note_writer(effects: &mut Effects, session: &Session) {
-    effects.payer.set(session.metered_usage());
-    effects.is_copying = session.must_obey() || session.is(SessionFlags::RESTORES);
-}
-
 /// Slows a client or the master down that writes faster than the search indexes follow.
 #[cold]
 pub(super) fn await_indexes(cx: &mut Cx<'_>) {
@@ -31,7 +23,7 @@ pub(super) fn await_indexes(cx: &mut Cx<'_>) {
     if cx.session.is(SessionFlags::IMPORT) {
         return;
     }
-    let mut lagging = std::mem::take(&mut cx.keys.effects.lagging);
+    let mut lagging = cx.keys.effects().take_lagging();
     let must_wait = if cx.session.is(SessionFlags::MASTER) {
         // A lack of memory does not stop the stream.
         lagging.retain(|index| {

@@ -22,24 +22,23 @@ pub(super) struct ServeContext<'a> {
     pub timer: &'a mut Timer,
 }
 
-/// Runs the commands of clients that wait for the keys in
-/// [`Effects::ready`](store::Effects::ready), including keys that become ready meanwhile.
+/// Runs the commands of clients that wait for ready keys, including keys that become ready meanwhile.
 ///
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
     let mut runs = Runs::default();
     let mut free = &mut runs.first;
+    // The new binding has a shorter lifetime, so that a `Cx` can hold both it and a run.
     let mut keys = keys;
     keys.begin_writes();
-    while let Some((db, key)) = keys.effects.ready.pop_front() {
+    while let Some((db, key)) = keys.effects().next_ready() {
         let mut at = 0;
         while let Some(waiter) = next(server.data.waiters(), &mut keys, (db, &key), &mut at) {
             let Run { waiter, session, out, next } = Run::push(free, waiter);
             free = next;
-            keys.db = db;
-            keys.rules = batch.rules(session, waiter.command);
-            keys.rules.writes = true;
+            keys.select(db);
+            keys.replace_rules(store::Rules { writes: true, ..batch.rules(session, waiter.command) });
             let mut cx = Cx {
                 server,
                 settings: &batch.settings,
@@ -81,7 +80,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 ticket =
                     add_shown(ticket, server.data.commits(), &mut keys, waiter.command, term, write_offset);
             }
-            server.mailboxes.deliver(std::mem::take(&mut keys.effects.deliveries));
+            server.mailboxes.deliver(std::mem::take(keys.effects().deliveries()));
             if wait.is_some() {
                 reply.out.clear();
                 at += 1;
@@ -93,7 +92,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             }
             server.data.waiters().remove(&server.stats, client);
             let reply = std::mem::take(reply.out);
-            let (thread, tracked) = (waiter.session.thread(), &mut keys.effects.tracked);
+            let (thread, tracked) = (waiter.session.thread(), keys.effects().invalidations());
             let receipt = (!tracked.is_empty()).then(|| server.mailboxes.new_receipt(&waiter.session));
             if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
                 server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
@@ -105,7 +104,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             }
         }
     }
-    server.data.send_invalidations(&mut keys.effects.tracked);
+    server.data.send_invalidations(keys.effects().invalidations());
 }
 
 /// Checks a blocked command like a new one. While it was blocked, ACL rules and settings may have changed, and

@@ -9,7 +9,6 @@ use protocol::{Argv, Slot};
 use session::{Request, Session, Wait, Waiter};
 use stats::LogKind;
 use stats::hotkeys::Usage;
-use std::mem;
 
 /// MULTI has no slot, so its bytes are counted with those of EXEC.
 const MULTI_BYTES: usize = b"*1\r\n$5\r\nMULTI\r\n".len();
@@ -85,7 +84,7 @@ impl Executor {
         if !batch.settings.counts_slots() {
             return;
         }
-        let used = self.effects.slot.take();
+        let used = self.effects.take_slot();
         match command.and_then(|command| first_slot(command, argv).or(used)) {
             Some(slot) => {
                 if command.is_some_and(|command| command.has(Flags::RUNS_QUEUE)) {
@@ -112,8 +111,8 @@ impl Executor {
     /// Counts the last command for a slot, with what it sends to replicas.
     #[inline(always)]
     fn count_for_slot(&mut self, slot: Slot, Sizes { request, mut reply }: Sizes) {
-        if self.effects.appended_bytes > 0 {
-            reply += mem::take(&mut self.effects.appended_bytes) * self.server.replication.replica_count();
+        if let Some(bytes) = self.effects.take_appended_bytes() {
+            reply += bytes * self.server.replication.replica_count();
         }
         let counters = &self.stats.slots()[slot.index()];
         counters.add_traffic(request, reply);

@@ -22,7 +22,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
     }
     for db in dbs {
         let emptied = cx.server.data.keyspace().db(db).expect("a database in range");
-        cx.keys.effects.dirty += emptied.len() as u64;
+        cx.keys.count_changes(emptied.len() as u64);
         let tables = cx.keys.take_all(cx.proof(), db);
         if in_background {
             store::lazyfree::drop_tables_in_background(tables);
@@ -35,7 +35,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
 }
 
 fn flushdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let db = cx.keys.db;
+    let db = cx.keys.db();
     flush(cx, args, db..db + 1)
 }
 
@@ -48,7 +48,11 @@ fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.unlock();
         cx.server.disk.snapshots().save(cx.proof()).is_ok()
     };
-    cx.keys.effects.dirty = if has_saved { 0 } else { cx.keys.effects.dirty + 1 };
+    if has_saved {
+        cx.keys.effects().note_saved();
+    } else {
+        cx.keys.count_changes(1);
+    }
     Ok(())
 }
 
@@ -67,7 +71,7 @@ fn swapdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::DB_OUT_OF_RANGE);
     };
     cx.keys.swap(cx.proof(), first, second);
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }

@@ -23,7 +23,7 @@ fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: 
         cx.reply.integer(0);
         return Ok(());
     }
-    let db = cx.keys.db;
+    let db = cx.keys.db();
     if is_past(cx, at_ms) {
         expire_now(cx, key);
     } else {
@@ -32,7 +32,7 @@ fn set_expiry(cx: &mut Cx<'_>, args: &mut Args<'_>, in_seconds: bool, relative: 
         let at = at_ms.to_string();
         let mut words: Vec<&[u8]> = vec![b"PEXPIREAT", key, at.as_bytes()];
         words.extend(args.argv().tail(options).iter());
-        cx.keys.effects.rewrite(db, &words);
+        cx.keys.effects().rewrite(db, &words);
     }
     cx.reply.integer(1);
     Ok(())

@@ -98,7 +98,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // MIGRATE of Redis sends a time that overflows here if a key has the latest possible expiry.
         ttl_ms => Some(cx.now_ms.saturating_add(ttl_ms)),
     };
-    cx.keys.effects.is_copying = true;
+    cx.keys.effects().note_copy();
     let old = cx.keys.remove(key);
     let old_type = old.as_ref().map(Entry::type_of);
     old.into_iter().for_each(store::lazyfree::drop_entry);
@@ -106,7 +106,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // The key has already expired, so all that remains to be done is to remove the old value.
         if old_type.is_some() {
             let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
-            cx.keys.effects.rewrite(cx.session.db(), &[word, key]);
+            cx.keys.effects().rewrite(cx.session.db(), &[word, key]);
             cx.keys.changed(key, Classes::GENERIC, "del");
         }
         cx.reply.ok();
@@ -114,8 +114,8 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let mut entry = value.into_entry(key, at_ms);
     entry.set_access(o.usage.access(cx.settings.maxmemory_policy, cx.now_ms));
-    let logs_contents = cx.keys.effects.logged && depends_on_reader(&entry.value());
-    let portable = (cx.keys.effects.logged && !logs_contents)
+    let logs_contents = cx.keys.is_logged() && depends_on_reader(&entry.value());
+    let portable = (cx.keys.is_logged() && !logs_contents)
         .then(|| Portable::of(payload, &entry, cx.settings.rdb_compression))
         .flatten();
     let new_type = entry.type_of();
@@ -131,7 +131,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             words.push(b"ABSTTL");
         }
         words[3] = portable.as_ref().map_or(payload, Portable::payload);
-        cx.keys.effects.rewrite(cx.session.db(), &words);
+        cx.keys.effects().rewrite(cx.session.db(), &words);
         portable.iter().for_each(|portable| portable.log_rest(cx, key));
     }
     cx.keys.changed(key, Classes::GENERIC, "restore");
@@ -394,9 +394,9 @@ fn transfer(
             cx.keys.changed(key, Classes::GENERIC, "del");
         }
         let words: Vec<&[u8]> = std::iter::once(&b"DEL"[..]).chain(moved.iter().copied()).collect();
-        cx.keys.effects.rewrite(cx.session.db(), &words);
+        cx.keys.effects().rewrite(cx.session.db(), &words);
     } else {
-        cx.keys.effects.keep_out_of_log();
+        cx.keys.effects().keep_out_of_log();
     }
     if connection_lost {
         return Ok(Err(ReplyError::fixed("IOERR error or timeout reading to target instance")));

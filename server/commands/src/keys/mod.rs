@@ -48,9 +48,9 @@ fn exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // TOUCH counts as an access even after CLIENT NO-TOUCH.
-    let touches = std::mem::replace(&mut cx.keys.rules.touches, true);
+    let rules = cx.keys.replace_rules(store::Rules { touches: true, ..*cx.keys.rules() });
     let found = args.rest().filter(|key| cx.keys.get(key).is_some()).count();
-    cx.keys.rules.touches = touches;
+    cx.keys.replace_rules(rules);
     cx.reply.integer(found as i64);
     Ok(())
 }
@@ -75,13 +75,13 @@ fn rename_key(cx: &mut Cx<'_>, args: &mut Args<'_>, may_replace: bool) -> Result
     }
     if let Some(entry) = cx.keys.remove(from) {
         cx.keys.remove(to).into_iter().for_each(store::lazyfree::drop_entry);
-        let db = cx.keys.db;
+        let db = cx.keys.db();
         cx.keys.insert_as_new(db, entry.renamed(to));
     }
     cx.keys.event(Classes::NEW, "new", to);
     cx.keys.changed(from, Classes::GENERIC, "rename_from");
     cx.keys.event(Classes::GENERIC, "rename_to", to);
-    cx.keys.replaced(cx.keys.db, to, old_type, new_type);
+    cx.keys.replaced(cx.keys.db(), to, old_type, new_type);
     Ok(true)
 }
 
@@ -103,7 +103,7 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.is_redis_cluster() {
         return Err(ReplyError::of(ErrorKind::Database, "ERR MOVE is not allowed in cluster mode"));
     }
-    let (from, to) = (cx.keys.db, crate::common::database(db, cx.settings.databases)?);
+    let (from, to) = (cx.keys.db(), crate::common::database(db, cx.settings.databases)?);
     if from == to {
         return Err(ReplyError::SAME_OBJECT);
     }
@@ -115,9 +115,9 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // Only Valkey 9.2 has the option.
         if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(key)) {
             store::lazyfree::drop_entry(old);
-            cx.keys.effects.rewrite(to, &[b"UNLINK", key]);
+            cx.keys.effects().rewrite(to, &[b"UNLINK", key]);
         }
-        cx.keys.effects.rewrite(from, &[b"MOVE", key, db]);
+        cx.keys.effects().rewrite(from, &[b"MOVE", key, db]);
     }
     if let Some(entry) = cx.keys.remove(key) {
         cx.keys.insert_as_new(to, entry);
@@ -131,7 +131,7 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from_key, to_key) = (args.key()?, args.key()?);
-    let from = cx.keys.db;
+    let from = cx.keys.db();
     let (mut to, mut replaces) = (from, false);
     while !args.is_empty() {
         if args.flag("REPLACE") {
@@ -163,7 +163,7 @@ fn copy(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.in_database(to, |keys| keys.remove(to_key)).into_iter().for_each(store::lazyfree::drop_entry);
     let (new_type, copied) = (copied.type_of(), payload::separate(cx, to_key, &copied).unwrap_or(copied));
     cx.keys.insert_as_new(to, copied);
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.keys.event_in(to, Classes::NEW, "new", to_key);
     cx.keys.event_in(to, Classes::GENERIC, "copy_to", to_key);
     cx.keys.replaced(to, to_key, old_type, new_type);

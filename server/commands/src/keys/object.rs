@@ -4,23 +4,13 @@ use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::access::{lfu_counter, lru_idle_ms};
 use keyspace::with_value;
-use store::Keys;
 
 /// Redis shares the objects of integers below this limit, and reports the maximum reference count for them.
 const SHARED_INTEGERS: i64 = 10_000;
 
-/// Looks up a key. If it does not exist, this is a miss without a `keymiss` event.
-fn look<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Option<&'k Entry> {
-    let notify = keys.rules.notify;
-    keys.rules.notify.remove(Classes::KEY_MISS);
-    let found = keys.look(key).is_some();
-    keys.rules.notify = notify;
-    if found { keys.held(key) } else { None }
-}
-
 fn object_encoding(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    match look(keys, args.key()?) {
+    match keys.look_quietly(args.key()?) {
         None => reply.null(),
         Some(entry) => match (entry.string_encoding(), entry.value()) {
             (Some(encoding), _) => reply.text(encoding.name()),
@@ -34,7 +24,7 @@ fn object_encoding(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn object_freq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let Some(access) = look(&mut cx.keys, args.key()?).map(Entry::access) else {
+    let Some(access) = cx.keys.look_quietly(args.key()?).map(Entry::access) else {
         cx.reply.null();
         return Ok(());
     };
@@ -49,7 +39,7 @@ fn object_freq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let Some(access) = look(&mut cx.keys, args.key()?).map(Entry::access) else {
+    let Some(access) = cx.keys.look_quietly(args.key()?).map(Entry::access) else {
         cx.reply.null();
         return Ok(());
     };
@@ -64,7 +54,7 @@ fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn object_refcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let value = look(&mut cx.keys, args.key()?).map(Entry::value);
+    let value = cx.keys.look_quietly(args.key()?).map(Entry::value);
     // Redis shares no objects if the eviction policy needs access data for each key.
     let shares = cx.settings.maxmemory_bytes == 0 || !cx.settings.maxmemory_policy.goes_by_access();
     match value {

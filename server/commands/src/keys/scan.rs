@@ -26,8 +26,8 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let (start, mut count) = (cx.reply.out.len(), 0);
-    let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let rules = *cx.keys.rules();
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     for slot in db.visible_slots(slots_of(Some(pattern))) {
         db.lock(slot).for_each(|entry| {
             let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
@@ -80,7 +80,7 @@ impl UsageSample {
         let mut number = || args.i64_in(1..=i64::MAX, ReplyError::SYNTAX).map(|number| number as u64);
         let (one_in, certain_bytes) = (number()?, number()?);
         let readable = readable_patterns(cx, args);
-        Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng.fork() })
+        Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng().fork() })
     }
 
     /// If a key is drawn, writes its name, type, bytes, expiry time, and the number of keys that it stands for. Writes
@@ -142,8 +142,8 @@ fn scan_with(
     let is_valkey = cx.settings.identity == Identity::Valkey;
     cx.keys.unlock();
     let (mut found, mut items, mut expired_keys) = (Vec::new(), 0, Vec::new());
-    let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let rules = *cx.keys.rules();
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     let next = db.scan(cursor, &slots, options.count, |entry| {
         let of_type =
             options.type_name.is_none_or(|name| name.eq_ignore_ascii_case(entry.type_of().name().as_bytes()));
@@ -169,10 +169,11 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     const ATTEMPTS_MAX: usize = 100;
     cx.stop_other_threads()?;
     cx.keys.unlock();
-    let rules = cx.keys.rules;
-    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::INVALID_DB) };
+    let rules = *cx.keys.rules();
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     for attempt in 1.. {
-        let drawn = db.random(cx.keys.rng, |_, entry| (entry.key().to_vec(), entry.is_expired(rules.now_ms)));
+        let drawn =
+            db.random(cx.keys.rng(), |_, entry| (entry.key().to_vec(), entry.is_expired(rules.now_ms)));
         let Some((key, expired)) = drawn else { break };
         if !expired || rules.ignores_expiry || !rules.removes_expired && attempt >= ATTEMPTS_MAX {
             cx.reply.bulk(&key);

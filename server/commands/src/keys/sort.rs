@@ -149,7 +149,7 @@ impl<'a> Pattern<'a> {
     fn prefetch(&self, cx: &Cx<'_>, elements: &Texts, first: usize) {
         const TOGETHER: usize = 32;
         let Pattern::Key { before, after, .. } = self else { return };
-        let Some(db) = cx.server.data.keyspace().db(cx.keys.db).filter(|_| first.is_multiple_of(TOGETHER))
+        let Some(db) = cx.server.data.keyspace().db(cx.keys.db()).filter(|_| first.is_multiple_of(TOGETHER))
         else {
             return;
         };
@@ -322,7 +322,7 @@ fn by_number(
     wanted: Range<usize>,
     has_unusual_weight: &mut bool,
 ) -> Result<Vec<usize>, ReplyError> {
-    let is_logged = options.store.is_some() && cx.keys.effects.logged;
+    let is_logged = options.store.is_some() && cx.keys.is_logged();
     let mut parse = |text: &[u8]| {
         *has_unusual_weight |= is_logged && is_unusual_number(text);
         parse_double_weight(text)
@@ -473,7 +473,7 @@ fn store<'t>(
     let list = ListValue::from_elements((0..found.len()).map(|i| found.get(i)), &cx.settings.limits);
     store_result(cx, to, list, "sortstore");
     // Each element counts as a change, as in Redis.
-    cx.keys.effects.dirty += (found.len() as u64).saturating_sub(1);
+    cx.keys.count_changes((found.len() as u64).saturating_sub(1));
     Ok(())
 }
 

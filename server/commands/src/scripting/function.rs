@@ -78,7 +78,7 @@ fn load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             name.escape_ascii()
         ));
     }
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.bulk(&name);
     Ok(())
 }
@@ -87,7 +87,7 @@ fn delete(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !cx.server.scripts.libraries.delete(&cx.proof().into(), args.bytes()?) {
         return Err(ReplyError::of_state("ERR Library not found"));
     }
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }
@@ -100,7 +100,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
     cx.server.scripts.libraries.replace(&cx.proof().into(), LibrarySet::default());
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }
@@ -198,9 +198,9 @@ fn restore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(oldest) = functions::in_oldest_dialect(payload) {
         let mut words: Vec<&[u8]> = args.argv().iter().collect();
         words[2] = &oldest;
-        cx.keys.effects.rewrite(cx.session.db(), &words);
+        cx.keys.effects().rewrite(cx.session.db(), &words);
     }
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use store::SlowRun;
-use write_log::Audience;
 
 const OTHER_SLOT: CallResult =
     CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
@@ -57,7 +56,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     }
     check_may_run(cx, task)?;
     let (db, resp, was_in_transaction) = (cx.session.db(), cx.reply.resp, cx.in_transaction);
-    let (rules, earlier) = (cx.keys.rules, (cx.session.failures().len(), cx.keys.effects.dirty));
+    let (rules, earlier) = (*cx.keys.rules(), (cx.session.failures().len(), cx.keys.changes()));
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = Run::new(cx, task);
@@ -68,11 +67,11 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     let job = Job { code: task.code, keys: task.keys, args: task.args };
     let server = run.cx.server;
     let ended = engine::with(&server.scripts, |engine| engine.run(&server.scripts, &mut run, &job));
-    run.cx.keys.effects.slot = run.slot.filter(|_| !run.may_cross);
+    run.cx.keys.effects().note_slot(run.slot.filter(|_| !run.may_cross));
     let outcome = run.finish(ended);
     cx.select(db);
     cx.reply.resp = resp;
-    cx.keys.rules = rules;
+    cx.keys.replace_rules(rules);
     cx.in_transaction = was_in_transaction;
     cx.in_script = false;
     let kind = if cx.session.must_obey() { settle_failures(cx, earlier) } else { ErrorKind::Refused };
@@ -88,7 +87,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
         Outcome::Failed(text) => return Err(error(text)),
     }
     // The log gets the commands that the script has called, and not the script.
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     Ok(())
 }
 
@@ -100,7 +99,7 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
     let last = failures.last().map_or(ErrorKind::Refused, |failure| failure.error.kind());
     failures.retain(|failure| matches!(failure.error.kind(), ErrorKind::Database | ErrorKind::Memory));
     failures.iter().for_each(|failure| cx.session.note_failure(failure.command, &failure.error));
-    if cx.keys.effects.dirty > earlier_changes { ErrorKind::State } else { last }
+    if cx.keys.changes() > earlier_changes { ErrorKind::State } else { last }
 }
 
 /// Whether a script needs exclusive access. It runs without only if it is certain to get all that it can ask for.
@@ -219,7 +218,7 @@ impl<'r, 'c> Run<'r, 'c> {
             may_oom: has(ScriptFlags::ALLOW_OOM),
             may_cross: task.may_cross_slots(),
             wrote: false,
-            is_logged: cx.keys.effects.logged,
+            is_logged: cx.keys.is_logged(),
             first_key,
             slot: first_key.map(|(_, slot)| slot),
             resp: Resp::V2,
@@ -249,7 +248,7 @@ impl<'r, 'c> Run<'r, 'c> {
             self.cx.server.data.busy().unregister(slow);
         }
         if self.stop_reason == Some(StopReason::Discarded) {
-            self.cx.keys.effects.discard();
+            self.cx.keys.effects().discard();
             return Outcome::Failed(b"ERR The server is shutting down".to_vec());
         }
         match ended {
@@ -324,7 +323,7 @@ impl<'r, 'c> Run<'r, 'c> {
 
     /// Checks that the command's keys are served here, and locks their slots.
     fn check_and_lock_keys(&mut self, command: &'static Command, argv: Argv<'_>) -> Result<(), CallResult> {
-        let db = self.cx.keys.db;
+        let db = self.cx.keys.db();
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
             self.check_routing(command, argv, &[place])?;
@@ -569,13 +568,7 @@ impl Host for Run<'_, '_> {
     }
 
     fn set_propagated(&mut self, aof: bool, replicas: bool) {
-        let effects = &mut *self.cx.keys.effects;
-        effects.logged = self.is_logged && (aof || replicas);
-        effects.audience = match (aof, replicas) {
-            (true, false) => Audience::Aof,
-            (false, true) => Audience::Replicas,
-            _ => Audience::All,
-        };
+        self.cx.keys.effects().log_for(aof, replicas, self.is_logged);
     }
 
     fn may_call(&mut self, argv: Argv<'_>) -> Option<bool> {

@@ -74,7 +74,7 @@ impl Sandbox {
         // The handler reports invalid arguments.
         let _ = command.spec.each_key(argv, |at, _| names.push(argv.get(at)));
         let all = 0..self.original.data.keyspace().dbs().len();
-        let dbs = if command.has(Flags::TWO_DATABASES) { all } else { copy.db..copy.db + 1 };
+        let dbs = if command.has(Flags::TWO_DATABASES) { all } else { copy.db()..copy.db() + 1 };
         let _no_exclusive = self.original.gate.enter_background();
         dbs.for_each(|db| self.copy_keys(copy, db, names.iter().copied()));
         Ok(())
@@ -98,7 +98,7 @@ impl Sandbox {
 
     /// Copies the keys of the selected database that were not copied before.
     fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), Unavailable> {
-        let db = copy.db;
+        let db = copy.db();
         let Some(original) = self.original.data.keyspace().db(db) else { return Ok(()) };
         if self.copied_dbs.borrow().contains(&db) {
             return Ok(());

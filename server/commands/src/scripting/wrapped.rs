@@ -12,7 +12,7 @@ pub(super) fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
         (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
         (result, ..) => result,
     };
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     cx.reply.null();
     // The script ignores errors for the sake of servers that lack the commands. This one must have them.
     result.or_else(|error| if error.kind() == ErrorKind::State { Ok(()) } else { Err(error) })

@@ -144,8 +144,8 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
 pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
-        cx.keys.effects.dirty += 1;
-        cx.keys.effects.rewrite(cx.session.db(), &wrapped::merge_catalog(&taken.encode()));
+        cx.keys.count_changes(1);
+        cx.keys.effects().rewrite(cx.session.db(), &wrapped::merge_catalog(&taken.encode()));
     }
 }
 
@@ -154,7 +154,7 @@ pub(super) fn delete_document(cx: &mut Cx<'_>, key: &[u8]) -> bool {
     let Some(entry) = cx.keys.remove(key) else { return false };
     store::lazyfree::drop_entry(entry);
     cx.keys.changed(key, Classes::GENERIC, "del");
-    cx.keys.effects.rewrite(0, &[b"UNLINK", key]);
+    cx.keys.effects().rewrite(0, &[b"UNLINK", key]);
     true
 }
 

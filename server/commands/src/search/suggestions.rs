@@ -151,8 +151,8 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(set);
     cx.keys.changed(key, Classes::ZSET, "zadd");
     // In this order, a key with one member keeps its expiry.
-    cx.keys.effects.rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
-    old.iter().for_each(|old| cx.keys.effects.rewrite(cx.session.db(), &[b"ZREM", key, old]));
+    cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
+    old.iter().for_each(|old| cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]));
     Ok(())
 }
 
@@ -166,7 +166,7 @@ fn sugdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.get_or_create::<ZSetValue>(key)?.remove(member);
         cx.keys.changed(key, Classes::ZSET, "zrem");
         cx.keys.remove_if_empty(key);
-        cx.keys.effects.rewrite(cx.session.db(), &[b"ZREM", key, member]);
+        cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, member]);
     }
     cx.reply.integer(removed.is_some().into());
     Ok(())

@@ -55,7 +55,7 @@ fn publish<'f, T: TimedCommands>(
     event: &str,
     names: impl Iterator<Item = &'f [u8]>,
 ) {
-    cx.keys.effects.dirty += changes as u64;
+    cx.keys.count_changes(changes as u64);
     if T::TYPE == Type::Hash {
         cx.keys.field_event(event, key, names)
     } else {
@@ -82,13 +82,13 @@ fn log<'n, T: TimedCommands>(
     count: usize,
     name: impl Fn(usize) -> &'n [u8],
 ) {
-    if !cx.keys.effects.logged {
+    if !cx.keys.is_logged() {
         return;
     }
-    let (db, mut number) = (cx.keys.db, itoa::Buffer::new());
+    let (db, mut number) = (cx.keys.db(), itoa::Buffer::new());
     if cx.server.replication.wraps(T::FEATURE) {
         // An old replica ignores this form. Otherwise, it would discard the transaction around the command.
-        let emit = |words: &[&[u8]]| cx.keys.effects.rewrite(db, words);
+        let emit = |words: &[&[u8]]| cx.keys.effects().rewrite(db, words);
         return Wrapper { key: head[1], emit }.for_fields(head, &Vec::from_iter((0..count).map(name)));
     }
     let number = number.format(count).as_bytes();
@@ -97,7 +97,7 @@ fn log<'n, T: TimedCommands>(
         Some(0) => number,
         Some(at) => name(at - 1),
     };
-    cx.keys.effects.rewrite_from(db, (0..head.len() + 1 + count).map(word));
+    cx.keys.effects().rewrite_from(db, (0..head.len() + 1 + count).map(word));
 }
 
 /// Logs the new expiry of `count` fields as an absolute time. `name` returns the field with an index.
@@ -163,7 +163,7 @@ pub(super) fn expire<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], args: Expire
     if changed.is_empty() {
         cx.keys.unchanged();
     } else if removes {
-        cx.keys.effects.rewrite(cx.keys.db, &[&[T::REMOVE.command, key], &changed[..]].concat());
+        cx.keys.rewrite(&[&[T::REMOVE.command, key], &changed[..]].concat());
         publish_expired::<T>(cx, key, changed.len(), changed.iter().copied());
     } else {
         cx.keys.note_field_expiry(key);

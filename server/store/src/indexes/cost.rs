@@ -17,10 +17,10 @@ pub fn nanos_of_writers() -> u64 {
 
 /// The user for whom a change counts. Scans and the streams of other nodes have none.
 #[derive(Clone, Default)]
-pub struct Payer(Option<Arc<Usage>>);
+pub(crate) struct Payer(Option<Arc<Usage>>);
 
 impl Payer {
-    pub fn set(&mut self, usage: Option<&Arc<Usage>>) {
+    pub(crate) fn set(&mut self, usage: Option<&Arc<Usage>>) {
         if !self.is(usage) {
             self.0 = usage.cloned();
         }

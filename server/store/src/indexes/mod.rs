@@ -17,7 +17,8 @@ mod queue;
 mod temporary;
 
 pub use contents::Contents;
-pub use cost::{Payer, nanos_of_writers};
+pub(crate) use cost::Payer;
+pub use cost::nanos_of_writers;
 pub use journal::WrittenKeys;
 pub use live::LiveIndex;
 pub(crate) use live::{Scan, ScanPosition};

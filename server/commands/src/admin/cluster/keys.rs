@@ -20,7 +20,7 @@ pub(super) fn countkeysinslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerRe
     require_cluster(cx)?;
     let slot =
         u16::try_from(args.i64()?).ok().and_then(Slot::new).ok_or(ReplyError::fixed("ERR Invalid slot"))?;
-    let count = cx.server.data.keyspace().db(cx.keys.db).map_or(0, |db| db.key_count(slot));
+    let count = cx.server.data.keyspace().db(cx.keys.db()).map_or(0, |db| db.key_count(slot));
     cx.reply.integer(count as i64);
     Ok(())
 }
@@ -33,7 +33,9 @@ pub(super) fn getkeysinslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResu
     let (Some(slot), Ok(most)) = (slot, usize::try_from(most)) else {
         return Err(ReplyError::fixed("ERR Invalid slot or number of keys"));
     };
-    let Some(db) = cx.server.data.keyspace().db(cx.keys.db) else { return Err(ReplyError::DB_OUT_OF_RANGE) };
+    let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else {
+        return Err(ReplyError::DB_OUT_OF_RANGE);
+    };
     cx.keys.unlock();
     let guard = db.lock(slot);
     let count = guard.len().min(most);
@@ -49,15 +51,15 @@ pub(super) fn flushslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let slot = slot(args.bytes()?)?;
     let is_lazy = args.flag("ASYNC") || !args.flag("SYNC");
     args.finish()?;
-    let selected = cx.keys.db;
+    let selected = cx.keys.db();
     cx.keys.unlock();
     cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(Some(slot)));
     for db in cx.server.data.keyspace().dbs().iter().filter(|db| db.key_count(slot) > 0) {
         let keys: Vec<Box<[u8]>> = db.lock(slot).iter().map(|entry| entry.key().into()).collect();
-        cx.keys.db = db.index();
+        cx.keys.select(db.index());
         keys.chunks(KEYS_PER_DELETION).for_each(|keys| delete(cx, keys, is_lazy));
     }
-    cx.keys.db = selected;
+    cx.keys.select(selected);
     cx.reply.ok();
     Ok(())
 }
@@ -73,6 +75,6 @@ fn delete(cx: &mut Cx<'_>, keys: &[Box<[u8]>], is_lazy: bool) {
         logged.push(key);
     }
     if logged.len() > 1 {
-        cx.keys.effects.rewrite(cx.keys.db, &logged);
+        cx.keys.rewrite(&logged);
     }
 }

@@ -51,7 +51,7 @@ fn apply_decisions(cx: &mut Cx<'_>, cluster: &Cluster) {
     let was_replica = server.data.is_replica();
     cluster::settle(cluster, &mut **exclusive, cx.in_transaction);
     if was_replica && !server.data.is_replica() {
-        cx.keys.effects.logged = server.data.log().is_active();
+        cx.keys.effects().follow_log(server.data.log());
     }
 }
 

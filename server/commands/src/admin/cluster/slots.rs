@@ -144,7 +144,7 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn send_to_replicas(cx: &mut Cx<'_>, argv: Argv<'_>) {
-    cx.keys.effects.also_for_replicas(cx.server.data.log(), cx.session.db(), &Vec::from_iter(argv.iter()));
+    cx.keys.effects().also_for_replicas(cx.server.data.log(), cx.session.db(), &Vec::from_iter(argv.iter()));
 }
 
 /// Makes the reply wait until so many replicas have applied the command.

@@ -33,8 +33,8 @@ impl Options {
         let shape = shape.ok_or(ReplyError::fixed("ERR could not create filter"))?;
         Room::of(cx).check(shape.bytes())?;
         let filter = BloomValue::empty(shape, self.growth);
-        if cx.keys.effects.logged {
-            cx.keys.effects.rewrite(cx.keys.db, &[b"BF.LOADCHUNK", key, b"1", &filter.header()]);
+        if cx.keys.is_logged() {
+            cx.keys.rewrite(&[b"BF.LOADCHUNK", key, b"1", &filter.header()]);
         }
         cx.keys.insert(key, NewValue::Object(filter.into_object()), None);
         Ok(())
@@ -82,7 +82,7 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::of_state("ERR item exists"));
     }
     options.create(cx, key)?;
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }
@@ -166,10 +166,10 @@ fn add_items(
     }
     let has_changed = is_new || accepted > 0;
     if accepted > 0 && (is_new || refusal.is_some()) {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"BF.MADD", key], items.head(accepted));
+        cx.keys.rewrite_with(&[b"BF.MADD", key], items.head(accepted));
     }
     if has_changed {
-        cx.keys.effects.dirty += 1;
+        cx.keys.count_changes(1);
     } else {
         cx.keys.unchanged();
     }

@@ -45,7 +45,7 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         None => return Err(NOT_FOUND),
     }
-    cx.keys.effects.dirty += 1;
+    cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
 }

@@ -60,7 +60,7 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Logs and publishes that HSETEX has removed its fields, because their time is in the past.
 fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
     let names: ArgVec = pairs.pairs().map(|(name, _)| name).collect();
-    cx.keys.effects.rewrite_with(cx.keys.db, &[b"HDEL", key], names.as_argv());
+    cx.keys.rewrite_with(&[b"HDEL", key], names.as_argv());
     if cx.settings.identity == Identity::Valkey {
         cx.keys.field_event("hexpire", key, names.as_argv().iter());
     }
@@ -71,10 +71,10 @@ fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
 
 /// Logs HSET, and then the expiry of the fields, which HSET removes.
 fn log_hsetex(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>, expiry: Expiry) {
-    if !cx.keys.effects.logged {
+    if !cx.keys.is_logged() {
         return;
     }
-    cx.keys.effects.rewrite_with(cx.keys.db, &[b"HSET", key], pairs);
+    cx.keys.rewrite_with(&[b"HSET", key], pairs);
     match expiry {
         Expiry::Remove => {}
         Expiry::At(at_ms) => log_times::<HashValue>(cx, key, at_ms, pairs.len() / 2, |at| pairs.get(2 * at)),
@@ -135,7 +135,7 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // The log names all fields. Those that do not exist here do not exist on a replica either.
     if removes {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"HDEL", key], fields);
+        cx.keys.rewrite_with(&[b"HDEL", key], fields);
         publish_expired::<HashValue>(cx, key, changes, changed.names());
     } else if let Expiry::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
@@ -153,7 +153,7 @@ fn hgetdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let fields = only_fields(cx, key, args, INVALID_COUNT)?;
     let removed = reply_and_change(cx, key, fields, HashValue::remove)?;
     if removed.count() > 0 {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"HDEL", key], fields);
+        cx.keys.rewrite_with(&[b"HDEL", key], fields);
         cx.keys.changed_fields(removed.count(), key, "hdel", removed.names());
         cx.keys.remove_if_empty(key);
     }

@@ -184,7 +184,7 @@ fn hincrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = new.text();
     cx.keys.get_or_create_timed::<HashValue>(key, [field])?.update(field, &text, &cx.settings.limits);
     cx.keys.changed_fields(1, key, "hincrbyfloat", [field]);
-    cx.keys.effects.rewrite(cx.keys.db, &[b"HSET", key, field, &text]);
+    cx.keys.rewrite(&[b"HSET", key, field, &text]);
     // HINCRBYFLOAT keeps the expiry of the field, but the HSET in the log removes it.
     let expires_at = cx.keys.held_typed::<HashValue>(key).and_then(|hash| hash.expires_at(field));
     if let Some(at_ms) = expires_at {
@@ -215,7 +215,7 @@ fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let draw = Draw::parse(args, "WITHVALUES")?;
-    let mut rng = cx.keys.rng.fork();
+    let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let hash = keys.hash(key)?;
     let Some(draw) = draw else {

@@ -145,7 +145,7 @@ fn lmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
         cx.keys.remove_if_empty(key);
         let name: &[u8] = if end == End::Head { b"LPOP" } else { b"RPOP" };
-        cx.keys.effects.rewrite(cx.keys.db, &[name, key, popped.to_string().as_bytes()]);
+        cx.keys.rewrite(&[name, key, popped.to_string().as_bytes()]);
         return Ok(());
     }
     cx.reply.null_array();
@@ -176,7 +176,7 @@ pub(super) fn move_element(
     };
     cx.keys.find_typed::<ListValue>(to)?;
     // As in Redis, clients hear of the destination first.
-    cx.keys.note_write(cx.keys.db, to);
+    cx.keys.note_write(cx.keys.db(), to);
     let Some(moved) = cx.keys.typed_mut::<ListValue>(from)?.and_then(|mut list| list.pop(from_end, limits))
     else {
         cx.reply.null();
@@ -255,7 +255,7 @@ fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if removed == 0 {
             cx.keys.record_changes();
         }
-        cx.keys.effects.dirty += removed as u64;
+        cx.keys.count_changes(removed as u64);
         cx.keys.event(Classes::LIST, "ltrim", key);
         cx.keys.remove_if_empty(key);
     }

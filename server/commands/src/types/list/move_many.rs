@@ -57,7 +57,7 @@ impl<'a> Move<'a> {
         }
         cx.keys.find_typed::<ListValue>(to)?;
         // As with LMOVE, clients hear of the destination first.
-        cx.keys.note_write(cx.keys.db, to);
+        cx.keys.note_write(cx.keys.db(), to);
         let mut source = cx.keys.get_or_create::<ListValue>(from)?;
         let mut moved: Vec<_> =
             std::iter::from_fn(|| source.pop(from_end, limits)).take(amount.most).collect();
@@ -89,7 +89,7 @@ impl<'a> Move<'a> {
         // A list that is empty for a moment would lose its expiry.
         let commands =
             if is_all && self.from == self.to { [push, pop(far_end)] } else { [pop(self.from_end), push] };
-        commands.iter().for_each(|command| cx.keys.effects.rewrite(cx.keys.db, command));
+        commands.iter().for_each(|command| cx.keys.rewrite(command));
     }
 }
 

@@ -47,7 +47,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
     cx.reply.bulk_or_null(popped.as_deref());
     cx.keys.changed(key, Classes::LIST, pop_event(end));
     cx.keys.remove_if_empty(key);
-    cx.keys.effects.rewrite(cx.keys.db, &[name(end), key]);
+    cx.keys.rewrite(&[name(end), key]);
     Ok(())
 }
 
@@ -77,7 +77,7 @@ fn blmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(list);
     cx.keys.changed_by(popped, key, Classes::LIST, pop_event(end));
     cx.keys.remove_if_empty(key);
-    cx.keys.effects.rewrite(cx.keys.db, &[name(end), key, popped.to_string().as_bytes()]);
+    cx.keys.rewrite(&[name(end), key, popped.to_string().as_bytes()]);
     Ok(())
 }
 
@@ -108,7 +108,7 @@ fn blmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (to_word, to_end) = (args.peek().unwrap_or_default(), end(args)?);
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
     if move_or_wait(cx, from, to, (from_end, to_end), deadline_ms)? {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"LMOVE", from, to, from_word, to_word]);
+        cx.keys.rewrite(&[b"LMOVE", from, to, from_word, to_word]);
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ fn brpoplpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from, to) = (args.key()?, args.key()?);
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
     if move_or_wait(cx, from, to, (End::Tail, End::Head), deadline_ms)? {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"RPOPLPUSH", from, to]);
+        cx.keys.rewrite(&[b"RPOPLPUSH", from, to]);
     }
     Ok(())
 }

@@ -258,9 +258,9 @@ fn store_timed(
     expiries: &Expiries,
     event: &str,
 ) -> HandlerResult {
-    let is_logged = (cx.keys.exists(key) || !result.is_empty()) && cx.keys.effects.logged;
+    let is_logged = (cx.keys.exists(key) || !result.is_empty()) && cx.keys.is_logged();
     if is_logged {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"UNLINK", key]);
+        cx.keys.rewrite(&[b"UNLINK", key]);
         super::log_members(cx, b"SADD", key, &Vec::from_iter(result.iter().map(|member| member.to_vec())));
     }
     store_result(cx, key, result, event);

@@ -99,7 +99,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Expiry::At(at_ms) if timed::is_past(cx, at_ms) => {
             let removed = super::remove(cx, key, members)?;
             if removed > 0 {
-                cx.keys.effects.rewrite_with(cx.keys.db, &[b"SREM", key], members);
+                cx.keys.rewrite_with(&[b"SREM", key], members);
             }
             removed
         }
@@ -129,7 +129,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     drop(set);
     cx.keys.changed_by(changes, key, Classes::SET, "sadd");
     if changes > 0 {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"SADD", key], members);
+        cx.keys.rewrite_with(&[b"SADD", key], members);
     }
     if let Expiry::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);

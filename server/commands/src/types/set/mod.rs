@@ -19,7 +19,7 @@ fn log_members(cx: &mut Cx<'_>, command: &[u8], key: &[u8], members: &[Vec<u8>])
     for part in members.chunks(MEMBERS_PER_COMMAND) {
         let mut words = vec![command, key];
         words.extend(part.iter().map(Vec::as_slice));
-        cx.keys.effects.rewrite(cx.keys.db, &words);
+        cx.keys.rewrite(&words);
     }
 }
 
@@ -140,7 +140,7 @@ fn spop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let count = positive(args)?;
         return spop_many(cx, key, count);
     }
-    let (mut rng, now_ms) = (cx.keys.rng.fork(), cx.keys.hides_before_ms());
+    let (mut rng, now_ms) = (cx.keys.rng().fork(), cx.keys.hides_before_ms());
     let Some(popped) = cx.keys.timed_mut::<SetValue>(key, [])?.and_then(|mut set| set.pop(now_ms, &mut rng))
     else {
         cx.reply.null();
@@ -148,14 +148,14 @@ fn spop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     cx.keys.changed(key, Classes::SET, "spop");
     cx.keys.remove_if_empty(key);
-    cx.keys.effects.rewrite(cx.keys.db, &[b"SREM", key, &popped]);
+    cx.keys.rewrite(&[b"SREM", key, &popped]);
     cx.reply.bulk(&popped);
     Ok(())
 }
 
 fn spop_many(cx: &mut Cx<'_>, key: &[u8], count: usize) -> HandlerResult {
-    let mut rng = cx.keys.rng.fork();
-    let (db, now_ms) = (cx.keys.db, cx.keys.hides_before_ms());
+    let mut rng = cx.keys.rng().fork();
+    let (db, now_ms) = (cx.keys.db(), cx.keys.hides_before_ms());
     let Some(mut set) = cx.keys.timed_mut::<SetValue>(key, [])?.filter(|_| count > 0) else {
         cx.keys.unchanged();
         cx.reply.set(0);
@@ -166,11 +166,11 @@ fn spop_many(cx: &mut Cx<'_>, key: &[u8], count: usize) -> HandlerResult {
         cx.reply.set(len);
         set.live(now_ms).iter().for_each(|member| element(&mut cx.reply, member));
         drop(set);
-        cx.keys.effects.dirty += len as u64 - 1;
+        cx.keys.count_changes(len as u64 - 1);
         cx.keys.event(Classes::SET, "spop", key);
         delete(cx, key);
         let word = store::lazyfree::deletion(cx.settings.lazyfree_server_del);
-        cx.keys.effects.rewrite(db, &[word, key]);
+        cx.keys.effects().rewrite(db, &[word, key]);
         return Ok(());
     }
     let popped = set.pop_many(count, now_ms, &mut rng, &cx.settings.limits);
@@ -188,7 +188,7 @@ fn srandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::SYNTAX);
     }
     let count = if args.is_empty() { None } else { Some(draws(args)?) };
-    let mut rng = cx.keys.rng.fork();
+    let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let set = keys.set(key)?;
     let Some(count) = count else {

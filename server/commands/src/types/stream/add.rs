@@ -111,7 +111,7 @@ impl NewEntry<'_> {
         let text = &mut [0; StreamId::TEXT_LEN];
         let fields = self.fields.iter().flat_map(|&(name, value)| [name, value]);
         let command: Vec<&[u8]> = [b"XADD", self.key, id.text(text)].into_iter().chain(fields).collect();
-        cx.keys.effects.also(cx.keys.db, &command);
+        cx.keys.log_also(&command);
     }
 }
 
@@ -211,8 +211,8 @@ fn add_with_options(
     if trimmed.count() > 0 {
         cx.keys.event(Classes::STREAM, "xtrim", key);
     }
-    cx.keys.effects.keep_out_of_log();
-    if cx.keys.effects.logged {
+    cx.keys.effects().keep_out_of_log();
+    if cx.keys.is_logged() {
         entry.log(cx, added);
         log::wrapped(cx, key, |log| message.into_iter().for_each(|message| log.record(message, added)));
         log::trim(cx, key, &trimmed, len);
@@ -265,7 +265,7 @@ fn trim_with(stream: &mut StreamValue, trim: &Trim, references: References) -> T
 
 /// Logs the command with some arguments replaced, so that it has the same result when it runs again.
 fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<&str>)]) {
-    if !cx.keys.effects.logged || replacements.iter().all(|(_, text)| text.is_none()) {
+    if !cx.keys.is_logged() || replacements.iter().all(|(_, text)| text.is_none()) {
         return;
     }
     let mut argv: Vec<&[u8]> = args.argv().iter().collect();
@@ -274,7 +274,7 @@ fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<
             argv[at] = text.as_bytes();
         }
     }
-    cx.keys.effects.rewrite(cx.keys.db, &argv);
+    cx.keys.rewrite(&argv);
 }
 
 fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -295,7 +295,7 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             // As with XACK, neither WATCH nor subscribers notice pending entries that were deleted before.
             cx.keys.changed_quietly(trimmed.acknowledged.len());
         }
-        cx.keys.effects.keep_out_of_log();
+        cx.keys.effects().keep_out_of_log();
         log::trim(cx, key, &trimmed, len);
         return Ok(());
     }
@@ -335,7 +335,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(state_error)?;
     if groups_changed {
         // Redis does not change the groups by itself.
-        cx.keys.effects.rewrite(cx.keys.db, &args.argv().iter().collect::<Vec<_>>());
+        cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         super::log::progress_of_all(cx, key);
     }
     // No entry has changed, so WATCH does not notice this.

@@ -165,7 +165,7 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.keys.unchanged();
     insert_header(&mut cx.reply, start, |reply| reply.array(taken));
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     Ok(())
 }
 
@@ -211,7 +211,7 @@ fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.reply.array(gone.len());
     gone.iter().for_each(|(id, _)| reply_id(&mut cx.reply, *id));
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     Ok(())
 }
 

@@ -76,7 +76,7 @@ impl Deletion {
             log::acknowledged(cx, key, &acknowledged);
             changes = changes.max(acknowledged.len().min(1));
         }
-        cx.keys.effects.keep_out_of_log();
+        cx.keys.effects().keep_out_of_log();
         if self.deleted.is_empty() {
             cx.keys.changed_quietly(changes);
         } else {

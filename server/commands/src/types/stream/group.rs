@@ -72,7 +72,7 @@ fn limit_entries_read(cx: &mut Cx<'_>, args: &Args<'_>, key: &[u8], name: &[u8])
         let group = group_mut(cx, key, name)?;
         group.set_id(group.last_id(), added);
         let progress = log::Progress::of(group);
-        cx.keys.effects.rewrite(cx.keys.db, &args.argv().iter().collect::<Vec<_>>());
+        cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         log::progress(cx, key, name, progress);
     }
     Ok(())
@@ -154,7 +154,7 @@ fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let released = consumer.is_empty().then(|| group.released()).into_iter().flatten();
         let released: Vec<_> = released.map(|(id, pending)| (id, pending.delivery_count)).collect();
         if !released.is_empty() {
-            cx.keys.effects.rewrite(cx.keys.db, &args.argv().iter().collect::<Vec<_>>());
+            cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
             log::release(cx, key, name, &released);
         }
     }

@@ -120,7 +120,7 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(super) fn report_change(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.note_extended_stream(key);
     cx.keys.changed_quietly(1);
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -41,28 +41,25 @@ impl Progress {
 /// Logs which consumer an entry is pending for. If the stream has deleted the entry, the logged command
 /// removes it from the pending entries.
 pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &Owned<'_>) {
-    if !cx.keys.effects.logged {
+    if !cx.keys.is_logged() {
         return;
     }
-    cx.keys.effects.also(
-        cx.keys.db,
-        &[
-            b"XCLAIM",
-            key,
-            group,
-            owned.consumer,
-            b"0",
-            owned.id.text(&mut [0; StreamId::TEXT_LEN]),
-            b"TIME",
-            itoa::Buffer::new().format(owned.delivery_time_ms).as_bytes(),
-            b"RETRYCOUNT",
-            itoa::Buffer::new().format(owned.delivery_count).as_bytes(),
-            b"FORCE",
-            b"JUSTID",
-            b"LASTID",
-            owned.last_id.text(&mut [0; StreamId::TEXT_LEN]),
-        ],
-    );
+    cx.keys.log_also(&[
+        b"XCLAIM",
+        key,
+        group,
+        owned.consumer,
+        b"0",
+        owned.id.text(&mut [0; StreamId::TEXT_LEN]),
+        b"TIME",
+        itoa::Buffer::new().format(owned.delivery_time_ms).as_bytes(),
+        b"RETRYCOUNT",
+        itoa::Buffer::new().format(owned.delivery_count).as_bytes(),
+        b"FORCE",
+        b"JUSTID",
+        b"LASTID",
+        owned.last_id.text(&mut [0; StreamId::TEXT_LEN]),
+    ]);
 }
 
 /// Logs the first delivery of entries that are pending from now on.
@@ -75,13 +72,13 @@ pub(super) fn delivery(
     ids: &[StreamId],
     progress: Progress,
 ) {
-    let db = cx.keys.db;
-    cx.keys.effects.withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
+    let db = cx.keys.db();
+    cx.keys.effects().withdraw_follow_up(db, &[b"XGROUP", b"SETID", key, group]);
     for &id in ids {
         let owned = Owned { consumer, id, delivery_time_ms: cx.now_ms, delivery_count: 1, last_id: id };
         claim(cx, key, group, &owned);
     }
-    progress.with_command(key, group, |command| cx.keys.effects.follow_up(db, command));
+    progress.with_command(key, group, |command| cx.keys.effects().follow_up(db, command));
 }
 
 /// Logs the delivery times and counts of entries that were delivered again. Neighbours with the same count share a
@@ -103,14 +100,14 @@ pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], 
             b"FORCE",
             b"JUSTID",
         ]);
-        cx.keys.effects.also(cx.keys.db, &command);
+        cx.keys.log_also(&command);
     }
 }
 
 /// Logs how far a group has read.
 pub(super) fn progress(cx: &mut Cx<'_>, key: &[u8], group: &[u8], progress: Progress) {
-    if cx.keys.effects.logged {
-        progress.with_command(key, group, |command| cx.keys.effects.also(cx.keys.db, command));
+    if cx.keys.is_logged() {
+        progress.with_command(key, group, |command| cx.keys.log_also(command));
     }
 }
 
@@ -123,8 +120,8 @@ pub(super) fn progress_of_all(cx: &mut Cx<'_>, key: &[u8]) {
 
 /// Logs a command that ends with IDs, unless there are none.
 pub(super) fn with_ids(cx: &mut Cx<'_>, head: &[&[u8]], ids: &[StreamId]) {
-    if cx.keys.effects.logged && !ids.is_empty() {
-        StreamId::with_texts(ids, |ids| cx.keys.effects.also(cx.keys.db, &[head, ids].concat()));
+    if cx.keys.is_logged() && !ids.is_empty() {
+        StreamId::with_texts(ids, |ids| cx.keys.log_also(&[head, ids].concat()));
     }
 }
 
@@ -136,9 +133,7 @@ pub(super) fn acknowledged(cx: &mut Cx<'_>, key: &[u8], acknowledged: &Acknowled
 pub(super) fn trim(cx: &mut Cx<'_>, key: &[u8], trimmed: &Trimmed, len: usize) {
     if trimmed.from_front > 0 {
         let len = len + trimmed.from_middle.len();
-        cx.keys
-            .effects
-            .also(cx.keys.db, &[b"XTRIM", key, b"MAXLEN", itoa::Buffer::new().format(len).as_bytes()]);
+        cx.keys.log_also(&[b"XTRIM", key, b"MAXLEN", itoa::Buffer::new().format(len).as_bytes()]);
     }
     acknowledged(cx, key, &trimmed.acknowledged);
     wrapped(cx, key, |log| log.trim_acknowledged(&trimmed.from_middle));
@@ -146,7 +141,7 @@ pub(super) fn trim(cx: &mut Cx<'_>, key: &[u8], trimmed: &Trimmed, len: usize) {
 
 /// Logs that entries were released, with their delivery counts. Neighbours that are alike share a command.
 pub(super) fn release(cx: &mut Cx<'_>, key: &[u8], group: &[u8], released: &[(StreamId, u64)]) {
-    if !cx.keys.effects.logged {
+    if !cx.keys.is_logged() {
         return;
     }
     let Some(mut entries) = cx.keys.held_stream(key).map(StreamValue::finder) else { return };
@@ -169,12 +164,12 @@ type WrappingLog<'a> = Wrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
 
 /// Calls `log` if the log is active.
 pub(super) fn wrapped(cx: &mut Cx<'_>, key: &[u8], log: impl FnOnce(&mut WrappingLog<'_>)) {
-    if cx.keys.effects.logged {
-        log(&mut Wrapper { key, emit: &mut |command| cx.keys.effects.also(cx.keys.db, command) });
+    if cx.keys.is_logged() {
+        log(&mut Wrapper { key, emit: &mut |command| cx.keys.log_also(command) });
     }
 }
 
 /// Logs a new consumer. Not necessary if an entry is logged as pending for it, which creates it too.
 pub(super) fn new_consumer(cx: &mut Cx<'_>, key: &[u8], group: &[u8], consumer: &[u8]) {
-    cx.keys.effects.also(cx.keys.db, &[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
+    cx.keys.log_also(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);
 }

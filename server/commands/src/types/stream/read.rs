@@ -168,7 +168,7 @@ fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
         served += usize::from(found);
     }
     // Deliveries have been logged as commands of their own.
-    cx.keys.effects.keep_out_of_log();
+    cx.keys.effects().keep_out_of_log();
     match served {
         0 => wait(cx, &query, &after),
         _ => insert_header(&mut cx.reply, start, |reply| match reply.resp {
@@ -296,7 +296,7 @@ fn log_delivery(
     ids: &[StreamId],
     progress: Option<Progress>,
 ) {
-    match progress.filter(|_| cx.keys.effects.logged) {
+    match progress.filter(|_| cx.keys.is_logged()) {
         Some(progress) if query.ack => log::delivery(cx, key, (reader.group, reader.consumer), ids, progress),
         Some(progress) => log::progress(cx, key, reader.group, progress),
         None => {}
@@ -351,7 +351,7 @@ fn claim_and_deliver(
         reply_key(reply, key);
         reply.array(claimed.len() + new.len());
     });
-    if cx.keys.effects.logged {
+    if cx.keys.is_logged() {
         log::redelivery(cx, key, (group, consumer), &claimed);
     }
     log_delivery(cx, key, reader, query, &new, progress);
@@ -374,7 +374,7 @@ fn deliver_again(
     after: StreamId,
     budget: &Budget,
 ) -> HandlerResult {
-    let (now_ms, is_logged) = (cx.now_ms, cx.keys.effects.logged);
+    let (now_ms, is_logged) = (cx.now_ms, cx.keys.is_logged());
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
     let mut logged_ids = Vec::new();

@@ -53,7 +53,7 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.changed_quietly(released.len());
     if !released.is_empty() {
         cx.keys.note_extended_stream(key);
-        cx.keys.effects.keep_out_of_log();
+        cx.keys.effects().keep_out_of_log();
         log::release(cx, key, name, &released);
         // For XREADGROUP CLAIM.
         cx.keys.wake(key);

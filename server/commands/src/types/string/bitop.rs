@@ -122,7 +122,7 @@ fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         None => {
             cx.keys.insert(key, NewValue::Str(b""), None);
             cx.keys.changed(key, Classes::STRING, "set");
-            cx.keys.effects.rewrite(cx.keys.db, &[b"SET", key, b""]);
+            cx.keys.rewrite(&[b"SET", key, b""]);
         }
     }
     cx.reply.ok();
@@ -173,9 +173,9 @@ fn log_result(cx: &mut Cx<'_>, target: &[u8], result: &[u8]) {
     // If the target has expired, this logs its deletion, which must come first.
     let exists = cx.keys.exists(target);
     if !result.is_empty() {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"SET", target, result]);
+        cx.keys.rewrite(&[b"SET", target, result]);
     } else if exists {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"DEL", target]);
+        cx.keys.rewrite(&[b"DEL", target]);
     }
 }
 

@@ -85,7 +85,7 @@ fn digest(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn delete_if(cx: &mut Cx<'_>, key: &[u8], is_allowed: bool) {
     let is_deleted = is_allowed && delete(cx, key);
     if is_deleted {
-        cx.keys.effects.rewrite(cx.keys.db, &[b"DEL", key]);
+        cx.keys.rewrite(&[b"DEL", key]);
     }
     cx.reply.integer(i64::from(is_deleted));
 }

@@ -58,7 +58,7 @@ fn incrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.keys.changed(key, Classes::STRING, "incrbyfloat");
     // The log gets the result, because INCRBYFLOAT could give another one on another machine.
-    cx.keys.effects.rewrite(cx.keys.db, &[b"SET", key, &text, b"KEEPTTL"]);
+    cx.keys.rewrite(&[b"SET", key, &text, b"KEEPTTL"]);
     cx.reply.bulk(&text);
     Ok(())
 }

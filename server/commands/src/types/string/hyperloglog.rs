@@ -57,7 +57,7 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // The earlier elements stay, as in Redis. So replicas and the AOF need them, too.
         if changes > 0 {
             let words = [&b"PFADD"[..], key].into_iter().chain(elements.take(added));
-            cx.keys.effects.rewrite(cx.keys.db, &Vec::from_iter(words));
+            cx.keys.rewrite(&Vec::from_iter(words));
         }
         return Err(CORRUPT);
     }
@@ -105,7 +105,7 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerResult {
     if let Some(entry) = cx.keys.get_mut(key) {
         change(entry, |hll| hll::keep_cardinality(hll, cardinality))?;
-        cx.keys.effects.dirty += 1;
+        cx.keys.count_changes(1);
     }
     Ok(())
 }
@@ -211,7 +211,7 @@ fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     const ELEMENTS: u64 = 1_000_000;
     let failed = |text: String| ReplyError::new(format!("TESTFAILED {text}"));
     let sparse_max_bytes = cx.settings.limits.hll_sparse_max_bytes;
-    let seed = cx.keys.rng.u64(..);
+    let seed = cx.keys.rng().u64(..);
     let (mut sparse, mut dense) = (hll::empty(), hll::empty());
     hll::make_dense(&mut dense).map_err(|_| CORRUPT)?;
     let mut checkpoint = 1;

@@ -208,7 +208,7 @@ fn getset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_value(cx, key)?;
     cx.keys.begin_next_use();
     store(cx, key, value, None);
-    cx.keys.effects.rewrite(cx.session.db(), &[b"SET", key, value]);
+    cx.keys.effects().rewrite(cx.session.db(), &[b"SET", key, value]);
     Ok(())
 }
 
@@ -216,7 +216,7 @@ fn getdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     if reply_value(cx, key)? {
         cx.keys.remove(key);
-        cx.keys.effects.rewrite(cx.session.db(), &[b"DEL", key]);
+        cx.keys.effects().rewrite(cx.session.db(), &[b"DEL", key]);
         cx.keys.changed(key, Classes::GENERIC, "del");
     }
     Ok(())
@@ -243,14 +243,14 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Expiry::Remove => {
             if cx.keys.peek(key).and_then(Entry::expire_at_ms).is_some() {
                 cx.keys.set_expire(key, None);
-                cx.keys.effects.rewrite(db, &[b"PERSIST", key]);
+                cx.keys.effects().rewrite(db, &[b"PERSIST", key]);
                 cx.keys.changed(key, Classes::GENERIC, "persist");
             }
         }
         Expiry::At(at_ms) if is_past(cx, at_ms) => expire_now(cx, key),
         Expiry::At(at_ms) => {
             cx.keys.set_expire(key, Some(at_ms));
-            cx.keys.effects.rewrite(db, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+            cx.keys.effects().rewrite(db, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
             cx.keys.changed(key, Classes::GENERIC, "expire");
         }
     }

@@ -119,13 +119,12 @@ pub(super) fn insert(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: E
 /// Logs a SET without conditions instead of the command. The time is absolute, because a relative one would mean
 /// something else when it is replayed.
 pub(super) fn log_set(cx: &mut Cx<'_>, key: &[u8], value: &[u8], expiry: Expiry) {
-    let (db, effects) = (cx.keys.db, &mut *cx.keys.effects);
     match expiry {
-        _ if !effects.logged => {}
-        Expiry::Remove => effects.rewrite(db, &[b"SET", key, value]),
-        Expiry::Keep => effects.rewrite(db, &[b"SET", key, value, b"KEEPTTL"]),
+        _ if !cx.keys.is_logged() => {}
+        Expiry::Remove => cx.keys.rewrite(&[b"SET", key, value]),
+        Expiry::Keep => cx.keys.rewrite(&[b"SET", key, value, b"KEEPTTL"]),
         Expiry::At(at_ms) => {
-            effects.rewrite(db, &[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at_ms).as_bytes()]);
+            cx.keys.rewrite(&[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at_ms).as_bytes()]);
         }
     }
 }
@@ -179,7 +178,7 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     cx.keys.focus(None);
     if expiry == Expiry::Remove {
-        cx.keys.effects.rewrite_with(cx.keys.db, &[b"MSET"], words);
+        cx.keys.rewrite_with(&[b"MSET"], words);
     }
     cx.reply.integer(1);
     Ok(())

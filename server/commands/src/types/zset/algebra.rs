@@ -217,7 +217,7 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
         if Source::of(&entry.value()).is_none() {
             return Err(ReplyError::WRONG_TYPE);
         }
-        if entry.timed_fields().is_some() && !keys.rules.ignores_expiry {
+        if entry.timed_fields().is_some() && !keys.rules().ignores_expiry {
             return Err(ReplyError::of_state(
                 "ERR sets with members that expire cannot be used as sorted sets",
             ));
@@ -229,8 +229,8 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
 /// Returns the values of keys that were looked up before; `None` for those that do not exist.
 fn values<'k>(keys: &'k Keys<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> {
     // A set with members that expire gets here only if all have expired.
-    let is_gone = |entry: &Entry| entry.is_expired(keys.rules.now_ms) || entry.timed_fields().is_some();
-    let visible = |entry: &&Entry| keys.rules.ignores_expiry || !is_gone(entry);
+    let is_gone = |entry: &Entry| entry.is_expired(keys.rules().now_ms) || entry.timed_fields().is_some();
+    let visible = |entry: &&Entry| keys.rules().ignores_expiry || !is_gone(entry);
     names.iter().map(|name| keys.held(name).filter(visible).map(Entry::value)).collect()
 }
 

@@ -54,7 +54,7 @@ fn move_members(
     }
     drop(target);
     cx.keys.changed_by(chosen.len(), to, Classes::ZSET, "zadd");
-    if cx.keys.effects.logged {
+    if cx.keys.is_logged() {
         log(cx, (from, to), &chosen);
     }
     Ok(())
@@ -69,8 +69,8 @@ fn log(cx: &mut Cx<'_>, (from, to): (&[u8], &[u8]), moved: &Chosen) {
         pairs.push(member);
         members.push(member);
     }
-    cx.keys.effects.rewrite_with(cx.keys.db, &[b"ZREM", from], members.as_argv());
-    cx.keys.effects.rewrite_with(cx.keys.db, &[b"ZADD", to], pairs.as_argv());
+    cx.keys.rewrite_with(&[b"ZREM", from], members.as_argv());
+    cx.keys.rewrite_with(&[b"ZADD", to], pairs.as_argv());
 }
 
 fn zmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -113,7 +113,7 @@ fn zmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         drop(zset);
         cx.keys.changed_by(popped, key, Classes::ZSET, end.event());
         cx.keys.remove_if_empty(key);
-        cx.keys.effects.rewrite(cx.keys.db, &[end.command(), key, popped.to_string().as_bytes()]);
+        cx.keys.rewrite(&[end.command(), key, popped.to_string().as_bytes()]);
         return Ok(());
     }
     cx.reply.null_array();
@@ -153,7 +153,7 @@ fn pop_or_wait(
         // Replicas and the AOF receive ZPOPMIN or ZPOPMAX, which do not block.
         let popped = popped.to_string();
         let command = [end.command(), key, popped.as_bytes()];
-        cx.keys.effects.rewrite(cx.keys.db, if count.is_some() { &command } else { &command[..2] });
+        cx.keys.rewrite(if count.is_some() { &command } else { &command[..2] });
         return Ok(());
     }
     if cx.may_wait() {
@@ -193,7 +193,7 @@ fn bzmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let draw = Draw::parse(args, "WITHSCORES")?;
-    let mut rng = cx.keys.rng.fork();
+    let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
     let Some(draw) = draw else {

@@ -1,0 +1,62 @@
+//! The database and the rules of the running command, and what it counts and logs.
+
+use super::{Keys, Rules};
+use crate::Effects;
+use protocol::Argv;
+
+impl Keys<'_> {
+    #[inline]
+    pub fn select(&mut self, db: usize) {
+        self.db = db;
+    }
+
+    /// Applies `rules` to the following lookups. Returns the rules before.
+    #[inline]
+    pub fn replace_rules(&mut self, rules: Rules) -> Rules {
+        std::mem::replace(&mut self.rules, rules)
+    }
+
+    #[inline]
+    pub fn rng(&mut self) -> &mut fastrand::Rng {
+        self.rng
+    }
+
+    #[inline]
+    pub fn effects(&mut self) -> &mut Effects {
+        self.effects
+    }
+
+    /// Returns the number of changes of the command or transaction so far.
+    #[inline]
+    pub fn changes(&self) -> u64 {
+        self.effects.dirty
+    }
+
+    #[inline]
+    pub fn count_changes(&mut self, changes: u64) {
+        self.effects.dirty += changes;
+    }
+
+    #[inline]
+    pub fn is_logged(&self) -> bool {
+        self.effects.logged
+    }
+
+    /// Like [`Effects::rewrite`], in the selected database.
+    #[inline]
+    pub fn rewrite(&mut self, args: &[&[u8]]) {
+        self.effects.rewrite(self.db, args);
+    }
+
+    /// Like [`Keys::rewrite`], for a command that consists of `head` and then `tail`.
+    pub fn rewrite_with(&mut self, head: &[&[u8]], tail: Argv<'_>) {
+        let arg = |at: usize| if at < head.len() { head[at] } else { tail.get(at - head.len()) };
+        self.effects.rewrite_from(self.db, (0..head.len() + tail.len()).map(arg));
+    }
+
+    /// Like [`Effects::also`], in the selected database.
+    #[inline]
+    pub fn log_also(&mut self, args: &[&[u8]]) {
+        self.effects.also(self.db, args);
+    }
+}
