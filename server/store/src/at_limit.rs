@@ -4,6 +4,12 @@ use crate::Dataset;
 use config::Settings;
 use keyspace::evict::Policy;
 
+/// Whether `bytes` are more than a limit. As for `maxmemory`, 0 means no limit.
+#[inline]
+pub fn exceeds(bytes: u64, limit_bytes: u64) -> bool {
+    limit_bytes > 0 && bytes > limit_bytes
+}
+
 /// What a node does when its memory reaches the limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AtLimit {
@@ -43,7 +49,7 @@ impl Dataset {
     /// Whether a restore may write. It never evicts, and is refused before other clients have to.
     pub fn has_room_for_restore(&self, settings: &Settings) -> bool {
         let counted_bytes = self.certainly_counted_bytes().saturating_sub(self.restore.own_spare_bytes());
-        !(1..counted_bytes).contains(&settings.maxmemory_bytes) && !self.lacks_room_for(0)
+        !exceeds(counted_bytes, settings.maxmemory_bytes) && !self.lacks_room_for(0)
     }
 }
 

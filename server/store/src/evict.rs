@@ -189,7 +189,7 @@ fn at_limit_now(data: &Dataset, settings: &Settings) -> AtLimit {
 /// Whether memory is over the limit, and commands that need more must fail.
 pub fn is_full(data: &Dataset, settings: &Settings) -> bool {
     at_limit_now(data, settings) == AtLimit::Refuse
-        && (1..data.certainly_counted_bytes()).contains(&data.limit_bytes(settings))
+        && crate::exceeds(data.certainly_counted_bytes(), data.limit_bytes(settings))
 }
 
 /// Evicts keys until memory is below the limit. Returns false if a command that needs memory must fail with

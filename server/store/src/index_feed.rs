@@ -165,7 +165,7 @@ impl Dataset {
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > LAG_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;
-            bytes > limit_bytes / LAG_DIVISOR && (1..memory::used_bytes()).contains(&limit_bytes)
+            bytes > limit_bytes / LAG_DIVISOR && crate::exceeds(memory::used_bytes(), limit_bytes)
         }
     }
 

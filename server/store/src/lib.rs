@@ -39,7 +39,7 @@ mod index_feed;
 mod keys;
 mod watch;
 
-pub use at_limit::{AtLimit, import_overshoot_bytes};
+pub use at_limit::{AtLimit, exceeds, import_overshoot_bytes};
 pub use busy::SlowRun;
 pub use commits::{Commits, EVERYTHING, Fate};
 pub use effects::{Effects, Publication};

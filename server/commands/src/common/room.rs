@@ -53,7 +53,7 @@ impl<'a> Room<'a> {
             AtLimit::Exempt if !self.must_obey => false,
             AtLimit::Refuse => data.lacks_room_for(bytes),
             // The next commands evict other keys. Those of one transaction or script do not, so their sum has a limit too.
-            _ => (1..bytes.max(bytes.midpoint(data.counted_bytes()))).contains(&settings.maxmemory_bytes),
+            _ => store::exceeds(bytes.max(bytes.midpoint(data.counted_bytes())), settings.maxmemory_bytes),
         };
         if exceeds_maxmemory {
             return Err(ReplyError::OOM);

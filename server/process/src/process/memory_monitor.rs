@@ -191,7 +191,7 @@ impl MemoryMonitor<'_> {
             let (mut told, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
             store::make_room(data, settings, clock::now_ms(), &mut told);
             data.send_invalidations(&mut told);
-            if !(1..data.counted_bytes()).contains(&settings.maxmemory_bytes) {
+            if !store::exceeds(data.counted_bytes(), settings.maxmemory_bytes) {
                 data.eviction().set_unfinished(false);
             }
             drop(exclusive);

@@ -289,7 +289,7 @@ impl Policy {
         let exceeds_ceiling = plan.ceiling_bytes.is_some_and(|bytes| bytes <= counted_bytes);
         plan.exceeds_maxmemory = sample
             .measured_bytes
-            .map(|bytes| (1..bytes.min(counted_bytes)).contains(&settings.maxmemory_bytes));
+            .map(|bytes| crate::exceeds(bytes.min(counted_bytes), settings.maxmemory_bytes));
         // Commands may have attributed the excess to the snapshot, and evicted nothing for it.
         let is_overdue = plan.exceeds_maxmemory == Some(true) && may_evict && sample.snapshot_bytes.is_some();
         plan.evicts_while_idle = exceeds_ceiling || sample.is_eviction_unfinished || is_overdue;

@@ -176,7 +176,7 @@ fn raise_open_files(old: &Settings, new: &Settings) -> Result<(), Failure> {
 fn check_memory(config: &Config, data: &Dataset, maxmemory_bytes: u64) {
     os::explain_percentage(config);
     let used_bytes = data.counted_bytes();
-    if (1..used_bytes).contains(&maxmemory_bytes) {
+    if store::exceeds(used_bytes, maxmemory_bytes) {
         log::warning(&format!(
             "WARNING: the new maxmemory value set via CONFIG SET ({maxmemory_bytes}) is smaller than the \
              current memory usage ({used_bytes}). This will result in key eviction and/or the inability to \
