@@ -9,7 +9,7 @@
 
 mod spares;
 
-pub use spares::{keep_spare_blocks, without_spare_blocks};
+pub use spares::{keep_spare_blocks, recycling};
 
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;

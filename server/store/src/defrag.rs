@@ -85,7 +85,7 @@ impl Defrag {
         let (blocks, mut tally) = (settings.defrag_step_blocks.min(MAX_STEP_BLOCKS), Tally::default());
         let mut pass = self.pass.lock();
         let Some(running) = &mut *pass else { return Progress::Complete };
-        let progress = memory::without_spare_blocks(|| running.step(keyspace, is_sparse, blocks, &mut tally));
+        let progress = running.step(keyspace, is_sparse, blocks, &mut tally);
         // A thread that waits gets the lock before the next step.
         parking_lot::MutexGuard::unlock_fair(pass);
         let visits = (tally.hits + tally.misses) as usize;

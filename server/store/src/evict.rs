@@ -364,7 +364,7 @@ fn time_slice(tenacity: u32) -> Option<Duration> {
 fn delete(data: &Dataset, victim: Victim<'_>, effects: &mut Effects, changes: &mut Invalidations) {
     let Victim { mut slot, key } = victim;
     data.write_slot(&mut slot, effects, |slot, effects| {
-        if data.remove(slot, &key, RemovalReason::Evicted, effects) {
+        if os::memory::recycling(|| data.remove(slot, &key, RemovalReason::Evicted, effects)) {
             data.eviction.own_evictor().evicted.fetch_add(1, Relaxed);
         }
         // The caller sends the invalidations before the reply to the command that needs memory.

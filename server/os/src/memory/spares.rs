@@ -1,7 +1,9 @@
-//! The last few blocks of each size that a thread has freed, for its next allocations.
+//! The last few blocks of each size that a thread has freed by eviction, for its next allocations.
 //!
 //! A full cache frees a block in a random page for each one that it allocates. mimalloc would take that page over, and give it up
 //! when it is full again, with several cache misses each time. This way, a new value gets the block of the evicted one.
+//!
+//! Other freed blocks are not kept. While many keys are deleted, blocks that cannot move would be scattered over their pages.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
@@ -30,6 +32,8 @@ impl Stack {
 
 thread_local! {
     static OWN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
+    /// The same during [`recycling`].
+    static OPEN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
 }
 
 /// Lets the calling thread keep spare blocks. They would be lost if it ended before the process.
@@ -38,11 +42,12 @@ pub fn keep_spare_blocks() {
     OWN.set(Some(Box::leak(Box::new(RefCell::new(std::array::from_fn(empty))))));
 }
 
-/// Runs work that must not get back the blocks that it frees, such as defragmentation.
-pub fn without_spare_blocks<R>(work: impl FnOnce() -> R) -> R {
-    let own = OWN.take();
+/// Runs work whose freed blocks become spares.
+#[inline]
+pub fn recycling<R>(work: impl FnOnce() -> R) -> R {
+    OPEN.set(OWN.get());
     let result = work();
-    OWN.set(own);
+    OPEN.set(None);
     result
 }
 
@@ -60,10 +65,10 @@ pub(super) fn take(bytes: usize) -> Option<NonNull<u8>> {
     OWN.get()?.try_borrow_mut().ok()?.get_mut(class_of(bytes))?.pop()
 }
 
-/// Keeps a block that has the allocated size of `bytes`. Returns `None` if there is no room for it.
+/// Keeps a block that has the allocated size of `bytes`. Returns `None` if the caller must free it.
 #[inline(always)]
 pub(super) fn keep(block: *mut u8, bytes: usize) -> Option<()> {
-    let mut stacks = OWN.get()?.try_borrow_mut().ok()?;
+    let mut stacks = OPEN.get()?.try_borrow_mut().ok()?;
     let stack = stacks.get_mut(class_of(bytes))?;
     *stack.blocks.get_mut(stack.len)? = NonNull::new(block)?;
     stack.len += 1;
@@ -89,13 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn the_next_block_of_a_size_is_the_freed_one_unless_it_must_move_or_be_zeroed() {
+    fn only_a_recycled_block_is_kept_and_it_serves_no_zeroed_one() {
         keep_spare_blocks();
         let address = |block: Vec<u8>| std::hint::black_box(&block).as_ptr().addr();
-        let freed = address(vec![1; 1000]);
-        assert_eq!(address(vec![2; 1020]), freed);
-        assert_ne!(without_spare_blocks(|| address(vec![3; 1000])), freed);
+        let freed = recycling(|| address(vec![1; 1000]));
         assert_ne!(address(vec![0; 1000]), freed);
+        assert_eq!(address(vec![2; 1020]), freed);
+        assert_eq!(take_any(), None);
+        recycling(|| address(vec![1; 1000]));
         crate::memory::release_free_pages();
         assert_eq!(take_any(), None);
     }
