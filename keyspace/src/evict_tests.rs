@@ -182,11 +182,11 @@ fn the_keys_of_a_hash_tag_are_compared_with_those_of_other_slots() {
 
 #[test]
 fn few_used_keys_are_lost_if_neighbors_have_one_age() {
-    for per_tag in [1, 20, 200] {
-        let describe = |n: i64| (0, format!("{{{}}}", n / per_tag), n / per_tag % 10 < 3);
+    for (prefix, per_tag) in [("", 1), ("", 20), ("1u", 20), ("5u", 20), ("", 200)] {
+        let describe = |n: i64| (0, format!("{{{prefix}{}}}", n / per_tag), n / per_tag % 10 < 3);
         // Redis loses 20 to 80.
         let lost = used_victims(20_000, 2_000, describe);
-        assert!(lost < 60, "{lost} with {per_tag} keys per tag");
+        assert!(lost < 20, "{lost} with {per_tag} keys per tag");
     }
 }
 

@@ -1,14 +1,14 @@
 //! Takes the samples for eviction.
 //!
-//! The keys of a database have an order: by slot, and then by bucket. Cursors at equal distances move through this order.
+//! The keys of a database have an order: by slot, and then by bucket. A cursor reads a few neighbors, which share the cache misses
+//! for their slot and bucket. Then it jumps ahead by the golden ratio of all keys, and wraps around at the end.
 //!
 //! ```text
-//!  keys   ├──▓▓───────────▓▓───────────▓▓───────────▓▓─────────┤   ▓ this sample
-//!         ├────▒▒───────────▒▒───────────▒▒───────────▒▒───────┤   ▒ the next one
+//!  keys   ├─1────6───────3───────8────5───────2────7───────4───────┤
 //! ```
 //!
-//! So neighbors share the cache misses for their slot and bucket. And each key is read at regular intervals, whereas random
-//! samples miss some old keys for long. One cursor would not do: all keys around it can have the same hash tag, and be in use.
+//! So any number of steps is spread evenly. A cursor without jumps would stay for long among the keys of one hash tag, which may
+//! all be in use.
 
 use std::ops::Range;
 
@@ -19,8 +19,10 @@ use crate::census::Visible;
 use crate::db::Db;
 use crate::entry::Entry;
 
-/// A cursor reads this many keys for a sample, which is about one bucket.
+/// The cursor reads this many keys between two jumps, which is about one bucket.
 pub(super) const STEP_KEYS: usize = 4;
+/// 0.618 of 2^64.
+const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The keys of a database that may be evicted.
 #[derive(Clone, Copy)]
@@ -41,7 +43,7 @@ impl Population<'_> {
 
     /// Returns the places of `count` consecutive keys, after the first `skipped`. The first key follows the last.
     fn places(self, skipped: usize, mut count: usize) -> impl Iterator<Item = (Slot, Range<usize>)> {
-        let mut next = self.census.place_of_key(skipped % self.keys);
+        let mut next = self.census.place_of_key(skipped);
         std::iter::from_fn(move || {
             let (slot, first) = next.take()?;
             // Another thread may have removed keys meanwhile.
@@ -55,16 +57,16 @@ impl Population<'_> {
     }
 }
 
-/// The cursors of one database.
+/// The cursor of one database.
 pub(super) struct Sweep {
-    /// The number of keys before the first one.
-    offset: usize,
+    /// The fraction of the keys before it, in units of 2^-64.
+    position: u64,
 }
 
 impl Sweep {
     /// Begins at a random place, so that threads find different keys.
     pub(super) fn new(rng: &mut fastrand::Rng) -> Sweep {
-        Sweep { offset: rng.u32(..) as usize }
+        Sweep { position: rng.u64(..) }
     }
 
     /// Calls `visit` for about `wanted` keys, or for all if there are no more. For `gives_up`, see [`Db::lock_unless`].
@@ -76,12 +78,13 @@ impl Sweep {
         mut visit: impl FnMut(Slot, &Entry),
     ) -> Result<(), NoVictim> {
         let Population { db, keys, only_expiring, .. } = population;
-        let (cursors, step) =
+        let (steps, step_keys) =
             if keys <= wanted { (1, keys) } else { (wanted.div_ceil(STEP_KEYS), STEP_KEYS) };
-        self.offset = (self.offset + step) % keys;
-        let mut places = Vec::with_capacity(2 * cursors);
-        for cursor in 0..cursors {
-            places.extend(population.places(self.offset + cursor * keys / cursors, step));
+        let mut places = Vec::with_capacity(2 * steps);
+        for _ in 0..steps {
+            self.position = self.position.wrapping_add(JUMP);
+            let skipped = (u128::from(self.position) * keys as u128) >> 64;
+            places.extend(population.places(skipped as usize, step_keys));
         }
         db.prefetch_slots(&places);
         db.prefetch_in_slots(&places, 1, |data, ranks| data.sample_address(only_expiring, ranks));
