@@ -1,4 +1,4 @@
-# An image that can replace redis:7-alpine. docs/containers.md describes it.
+# An image that can replace redis:7-alpine. docs/tasks/containers.md describes it.
 #
 #     docker build -t balas .                                       # compiles Balas
 #     docker build -t balas --build-context binary=target/dist .    # takes the file `balas` from that folder

@@ -1,4 +1,4 @@
-# Rules for Prometheus, which scrapes /metrics of each node and each Sentinel. docs/monitoring.md describes the setup.
+# Rules for Prometheus, which scrapes /metrics of each node and each Sentinel. docs/tasks/monitoring.md describes the setup.
 # The annotation `runbook` names the section of the manual that says what to do.
 groups:
   - name: balas-availability

@@ -16,7 +16,7 @@ function binaryPath() {
     const problem = ["balas-linux-x64", "balas-linux-arm64"].includes(name)
       ? `The package ${name} with the binary is not installed. Install it, or`
       : `Balas has no binary for ${process.platform} on ${process.arch}, only for Linux on x64 and arm64. Instead,`;
-    throw new BalasError(`${problem} use the container image \`balas\` (see docs/containers.md).`);
+    throw new BalasError(`${problem} use the container image \`balas\` (see docs/tasks/containers.md).`);
   }
 }
 

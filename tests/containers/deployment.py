@@ -128,7 +128,7 @@ class Deployment:
         self.engine.run("cp", f"{self.container(service)}:/data/dump.rdb", str(file))
 
     def restore(self, service: str, file: Path) -> None:
-        """Replaces the data of a stopped server, as docs/containers.md describes."""
+        """Replaces the data of a stopped server, as docs/tasks/containers.md describes."""
         options = ["--rm", "-i", "--user", "redis", "--volumes-from", self.container(service)]
         script = "cat >new.rdb && redis-check-rdb new.rdb && rm -rf appendonlydir && mv new.rdb dump.rdb"
         self.engine.run("run", *options, self.engine.image, "sh", "-c", script, stdin=file.read_bytes())

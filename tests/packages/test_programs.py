@@ -28,7 +28,7 @@ def write(name: str, text: str) -> Path:
     return path
 
 
-@pytest.mark.parametrize("block", manual.blocks_of("docs/testing.md"), ids=lambda block: block.place)
+@pytest.mark.parametrize("block", manual.blocks_of("docs/start/testing.md"), ids=lambda block: block.place)
 def test_the_manual(block: manual.Block) -> None:
     if block.language == "python":
         run(*PYTEST, write(f"example_{block.line}.py", block.text))

@@ -1,4 +1,4 @@
-"""docs/backup.md and docs/restore.md."""
+"""docs/tasks/backup.md and docs/tasks/restore.md."""
 
 import re
 
@@ -7,8 +7,8 @@ from harness.store import Store
 from manual import section
 from support import KEYS, PEERS, GroupRecipe, Protection, Recipe
 
-PAGE = "docs/backup.md"
-RESTORE = "docs/restore.md"
+PAGE = "docs/tasks/backup.md"
+RESTORE = "docs/tasks/restore.md"
 
 
 class Cluster(GroupRecipe):

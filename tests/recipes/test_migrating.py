@@ -1,10 +1,10 @@
-"""docs/migrating.md, from the `redis-server` in PATH."""
+"""docs/tasks/migrating.md, from the `redis-server` in PATH."""
 
 from harness.waiting import wait_until
 from manual import section
 from support import GroupRecipe, Recipe
 
-PAGE = "docs/migrating.md"
+PAGE = "docs/tasks/migrating.md"
 
 
 class Groups(GroupRecipe):

@@ -22,14 +22,14 @@ class Modules(Recipe):
     further_protections = ()
 
     def test_json_and_a_bloom_filter(self) -> None:
-        [example] = section("docs/types.md", "JSON and Bloom filters")
+        [example] = section("docs/reference/types.md", "JSON and Bloom filters")
         node = self.prepare(1)
         self.start(node)
         # As on a terminal.
         self.follow(example.replaced("balas cli", "balas cli --no-raw"), at=node)
 
     def test_a_semantic_search(self) -> None:
-        [example] = section("docs/search.md", "Search", "python")
+        [example] = section("docs/reference/search.md", "Search", "python")
         adapted = example.replaced("Redis(", f"Redis(host={self.server().host!r}, ")
         output = self.must(sys.executable, typed=MODEL + adapted.text)
         self.assertEqual(f"# {output}", example.text.splitlines()[-1])

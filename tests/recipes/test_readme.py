@@ -1,4 +1,4 @@
-"""The README's tour, and the defaults in the tables of docs/configuration.md."""
+"""The README's tour, and the defaults in the tables of docs/reference/configuration.md."""
 
 import re
 import sys
@@ -20,7 +20,7 @@ class Readme(Recipe):
         self.follow(start, tour)
         self.assertIn("MOVED 10778 127.0.0.1:7004", self.shell("balas cli -p 7000 get user:1")[1])
 
-        [example] = section("docs/clients.md", "An example", "python")
+        [example] = section("docs/start/clients.md", "An example", "python")
         self.assertEqual(self.must(sys.executable, typed=example.text), "['ada', '1']")
         self.record(example)
 
@@ -28,7 +28,7 @@ class Readme(Recipe):
         self.assertIn("Connection refused", self.shell("balas cli -p 7000 ping")[1])
 
     def test_the_defaults_of_directives(self) -> None:
-        page = (ROOT / "docs/configuration.md").read_text()
+        page = (ROOT / "docs/reference/configuration.md").read_text()
         rows = re.findall(r"^\| (`[^|]*`) \| `([^`]*)` \|", page.split("## Redis or Valkey")[0], re.MULTILINE)
         defaults = {name: default for names, default in rows for name in re.findall("`([^`]*)`", names)}
         self.assertGreater(len(defaults), 20)

@@ -1,4 +1,4 @@
-"""docs/recovery.md."""
+"""docs/tasks/recovery.md."""
 
 import re
 from datetime import datetime
@@ -7,7 +7,7 @@ from pathlib import Path
 from manual import section
 from support import KEYS, GroupRecipe, Node, Recipe
 
-PAGE = "docs/recovery.md"
+PAGE = "docs/tasks/recovery.md"
 
 
 def last_aof_file(node: Node) -> Path:
@@ -35,14 +35,14 @@ class Cluster(GroupRecipe):
 
         self.start(*lost)
         self.wait_for_cluster(survivor)
-        self.follow(*section("docs/cluster.md", "Machines"))
+        self.follow(*section("docs/tasks/cluster.md", "Machines"))
         self.assertEqual(len({node["host"] for node in self.wait_for_cluster(survivor) if node["role"] == "master"}), 3)
         self.assert_keys(survivor)
 
     def test_a_lost_shard(self) -> None:
         nodes = self.cluster()
         survivor = nodes["10.0.0.2:6379"]
-        self.follow(*section("docs/backup.md", "Make a backup"))
+        self.follow(*section("docs/tasks/backup.md", "Make a backup"))
         # This key is in the last shard.
         self.write(survivor, {"user:4": "newer"})
         nodes["10.0.0.3:6380"].kill()

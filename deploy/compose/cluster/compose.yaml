@@ -1,4 +1,4 @@
-# A cluster of three masters and three replicas, which forms itself. docs/containers.md describes it.
+# A cluster of three masters and three replicas, which forms itself. docs/tasks/containers.md describes it.
 #
 #     export REDIS_PASSWORD=…
 #     docker compose up -d

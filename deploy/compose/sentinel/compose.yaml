@@ -1,4 +1,4 @@
-# A master, two replicas and three Sentinels. docs/containers.md describes them.
+# A master, two replicas and three Sentinels. docs/tasks/containers.md describes them.
 #
 #     export REDIS_PASSWORD=…
 #     docker compose up -d

@@ -35,7 +35,7 @@ def _installed_binary() -> Path:
             return path.resolve()
     raise BalasError(
         f"This package has no binary for {platform.system()} on {platform.machine()}. The wheels with a binary are for "
-        "Linux on x86-64 and aarch64. Elsewhere, use the container image `balas` (see docs/containers.md)."
+        "Linux on x86-64 and aarch64. Elsewhere, use the container image `balas` (see docs/tasks/containers.md)."
     )
 
 

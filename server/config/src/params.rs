@@ -15,7 +15,7 @@
 //! Names, ranges and defaults are those of Redis, except that defragmentation has other defaults. CONFIG REWRITE
 //! writes the name, not the alias, so the name is the one that most servers read. CONFIG GET with a pattern shows what
 //! Redis or Valkey shows; the parameters that only Balas has are hidden.
-//! `docs/configuration.md` must describe each row.
+//! `docs/reference/configuration.md` must describe each row.
 
 use crate::custom;
 use crate::events::Classes;

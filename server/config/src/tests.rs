@@ -90,7 +90,10 @@ fn reactions_run_once_in_their_order_and_only_for_changes() {
 /// Returns the directives in the first column of the reference page's tables of directives, and for each
 /// whether its row or the heading of its section says "without effect".
 fn described_directives() -> Vec<(String, bool)> {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md"));
+    let page = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/configuration.md"
+    ));
     let is_without_effect = |line: &str| line.to_lowercase().contains("without effect");
     let (mut found, mut heading, mut is_in_table) = (Vec::new(), "", false);
     let page = page.unwrap();
@@ -114,19 +117,25 @@ fn the_reference_page_describes_every_directive_and_no_other() {
     for (param, field) in PARAMS.iter().zip(FIELDS) {
         let name = param.name;
         let Some((_, has_no_effect)) = described.iter().find(|(described, _)| described == name) else {
-            panic!("docs/configuration.md does not describe {name}");
+            panic!("docs/reference/configuration.md does not describe {name}");
         };
-        assert!(*has_no_effect || !field.is_empty(), "docs/configuration.md must list {name} without effect");
+        assert!(
+            *has_no_effect || !field.is_empty(),
+            "docs/reference/configuration.md must list {name} without effect"
+        );
     }
     // Directives outside of the table are shown with their arguments, as in `user …`.
     for (name, _) in described.iter().filter(|(name, _)| !name.contains(' ')) {
-        assert!(row_of(name).is_some(), "docs/configuration.md describes {name}, which does not exist");
+        assert!(
+            row_of(name).is_some(),
+            "docs/reference/configuration.md describes {name}, which does not exist"
+        );
     }
 }
 
 #[test]
 fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let harmless: String = page.lines().filter(|line| line.contains("| harmless")).collect();
     for (row, (param, field)) in PARAMS.iter().zip(FIELDS).enumerate() {
         let (name, old) = (param.name, Values::default());

@@ -84,7 +84,7 @@ fn print_next_step(kinds: &[Kind]) {
         () => "a single server",
     };
     print_line!("Nothing blocks the move.");
-    print_line!("Next: run 'balas backup', and follow \"Live: {section}\" in docs/migrating.md.");
+    print_line!("Next: run 'balas backup', and follow \"Live: {section}\" in docs/tasks/migrating.md.");
 }
 
 fn verdict(worst: Option<Weight>) -> Result<(), Error> {
