@@ -1,4 +1,4 @@
-"""docs/tasks/backup.md and docs/tasks/restore.md."""
+"""The pages about backups and restores."""
 
 import re
 
@@ -28,7 +28,7 @@ class Cluster(GroupRecipe):
         self.write(node, {"b": "write"})
         self.must("balas cli -e cluster failover", nodes["10.0.0.3:6380"])
         self.wait_for(node, role="slave", master_link_status="up")
-        self.follow(*section(RESTORE, "Restore by replacing files"), at=node)
+        self.follow(*section("docs/reference/restores.md", "Restore by replacing files"), at=node)
         self.wait_for(nodes["10.0.0.3:6380"], role="slave", master_link_status="up")
         self.wait_for_cluster(node)
         self.assert_keys(node, KEYS | {"b": ""})
@@ -39,7 +39,7 @@ class OneServer(Recipe):
         node = self.server('appendonly yes\nsave ""')
         self.follow(*section(PAGE, "Make a backup"), at=node)
         self.must("balas cli -e flushall", node)
-        self.follow(*section(RESTORE, "Restore by replacing files"), at=node)
+        self.follow(*section("docs/reference/restores.md", "Restore by replacing files"), at=node)
         self.wait_for(node, loading="0")
         self.assert_keys(node)
 
@@ -55,6 +55,8 @@ class InStore(Recipe):
         store.wait_until_ready()
         for heading in ["Keep backups in S3", "List and prune backups"]:
             self.follow(*section(PAGE, heading), at=node)
+        self.must("balas cli -e flushall", node)
+        self.follow(*section("docs/tasks/disaster.md", "Steps"), at=node)
         self.follow(*section(RESTORE, "Restore into another database"), at=node)
         self.assert_keys(node)
         self.assertEqual(self.must("balas cli -n 5 dbsize", node), str(len(KEYS)))

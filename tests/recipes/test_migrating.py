@@ -1,4 +1,4 @@
-"""docs/tasks/migrating.md, from the `redis-server` in PATH."""
+"""docs/tasks/migrating.md and docs/tasks/moving-back.md, from the `redis-server` in PATH."""
 
 from harness.waiting import wait_until
 from manual import section
@@ -70,7 +70,7 @@ class OneServer(Recipe):
 
         # Only this type differs between the files of the two.
         self.must("balas cli -e hsetex session ex 1000 fields 1 name ada", node)
-        self.follow(*section(PAGE, "From Redis to Valkey, or back"), at=node)
+        self.follow(*section("docs/tasks/moving-back.md", "From Redis to Valkey, or back"), at=node)
         self.wait_for(node, loading="0", server_name="valkey")
         self.assert_balas(node, False)
         self.assert_keys(node)
