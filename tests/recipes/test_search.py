@@ -10,7 +10,10 @@ class Search(Recipe):
 
     def test_the_last_command_of_each_example_gets_its_reply(self) -> None:
         node = self.server()
-        pages = {"docs/reference/queries.md": "Search queries", "docs/reference/aggregations.md": "Aggregations and hybrid search"}
+        pages = {
+            "docs/tasks/search.md": "Create an index and search it",
+            "docs/reference/aggregations.md": "Aggregations and hybrid search",
+        }
         for page, heading in pages.items():
             [example] = section(page, heading)
             lines = example.text.splitlines()
@@ -30,7 +33,7 @@ class Cluster(GroupRecipe):
         def count(query: str) -> int:
             return int(self.must(f"balas cli -e FT.SEARCH items '{query}' LIMIT 0 0 DIALECT 2", other))
 
-        create, add_field, create_second, switch = section("docs/reference/search.md", "Changing a schema")
+        create, add_field, create_second, switch = section("docs/tasks/search.md", "Changing a schema")
         self.follow(create, add_field, create_second, at=node)
         self.assertEqual(count("@brand:acme @price:[0 9]"), 10)
         self.follow(switch, at=node)

@@ -1,4 +1,4 @@
-# docs/tasks/kubernetes.md describes the chart. values.schema.json refuses every value that is not listed here.
+# docs/reference/chart.md describes the chart. values.schema.json refuses every value that is not listed here.
 
 image:
   # Build the image with the Dockerfile, and push it to a registry that your cluster can reach.
@@ -30,7 +30,7 @@ auth:
   # The name of a secret with the key `password`. During a rotation, it also needs the key `new-password`.
   existingSecret: ""
   # To change the password without an outage, upgrade with `add`, then with `switch`, and then with neither.
-  # docs/tasks/kubernetes.md has the recipe.
+  # docs/tasks/kubernetes-updates.md has the recipe.
   rotation: ""
   # The password that a rotation introduces, unless it is in existingSecret.
   newPassword: ""
@@ -47,7 +47,7 @@ tls:
   authClients: false
 
 # What redirects name: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. The default is `hostname` with TLS, because a
-# certificate cannot list the addresses of pods. A change takes two upgrades, as docs/tasks/kubernetes.md describes.
+# certificate cannot list the addresses of pods. A change takes two upgrades, as docs/reference/chart.md describes.
 endpointType: ""
 clusterDomain: cluster.local
 

@@ -157,7 +157,7 @@ pub fn warning(message: &str) {
 
 /// Logs a line that programs can find by its `event`: `event!(Notice, "name", "a format string", fields of tracing…)`.
 ///
-/// Only JSON lines show the name and the fields. `docs/tasks/monitoring.md` lists them.
+/// Only JSON lines show the name and the fields. `docs/reference/log.md` lists them.
 #[macro_export]
 macro_rules! log_event {
     (Notice, $($rest:tt)*) => { $crate::log_event!(Notice as INFO, $($rest)*) };

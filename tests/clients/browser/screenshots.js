@@ -1,4 +1,4 @@
-// Makes the screenshots in docs/images/ from a real cluster under load. docs/tasks/dashboard.md has the command.
+// Makes the screenshots in docs/images/ from a real cluster under load. docs/internals/contributing.md has the command.
 //
 // Arguments: the binary, the first port of the cluster, and the seconds of load before the screenshots.
 "use strict";
