@@ -127,9 +127,10 @@ mod tests {
     #[test]
     fn the_chart_of_the_manual_shows_the_recorded_figures() {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-        for path in ["benchmarks", "latency"].map(|name| docs.join(name)) {
-            let figures = Figures::read(&path.with_extension("tsv")).unwrap();
-            assert_eq!(draw(&figures), std::fs::read_to_string(path.with_extension("svg")).unwrap());
+        for name in ["benchmarks", "latency"] {
+            let figures = Figures::read(&docs.join(format!("reference/{name}.tsv"))).unwrap();
+            let chart = std::fs::read_to_string(docs.join(format!("images/{name}.svg"))).unwrap();
+            assert_eq!(draw(&figures), chart);
         }
     }
 }

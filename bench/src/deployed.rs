@@ -17,6 +17,8 @@ const SETTINGS: &str = "--maxmemory 256mb --maxmemory-policy allkeys-lru --appen
 /// Stands for a value of [`VALUE_BYTES`].
 const VALUE: &str = "<value>";
 const VALUE_BYTES: usize = 100;
+/// Stands for a value that is ten times as long.
+const LARGE_VALUE: &str = "<large value>";
 const RATE_LIMIT: &str = "local n = redis.call('incr', KEYS[1]) redis.call('expire', KEYS[1], 60) return n";
 
 pub(crate) struct Case {
@@ -31,7 +33,8 @@ impl Case {
     pub(crate) fn arguments(&self, pipeline: u32, requests: u64) -> Vec<String> {
         let options = format!("-a {PASSWORD} -P {pipeline} -n {requests} -r {}", self.keys);
         let words = options.split(' ').chain(self.command.iter().copied());
-        words.map(|word| word.replace(VALUE, &"x".repeat(VALUE_BYTES))).collect()
+        let value = "x".repeat(VALUE_BYTES);
+        words.map(|word| word.replace(VALUE, &value).replace(LARGE_VALUE, &value.repeat(10))).collect()
     }
 }
 
@@ -48,6 +51,10 @@ pub(crate) const CASES: &[Case] = &[
     Case { name: "EVAL", keys: 100_000, command: &["EVAL", RATE_LIMIT, "1", "rate:__rand_int__"] },
 ];
 
+/// Writes 1,000 bytes to a new key. It runs last, because it evicts the keys of the others.
+const EVICTING: Case =
+    Case { name: "SET that evicts", keys: 100_000_000, command: &["SET", "cache:__rand_int__", LARGE_VALUE] };
+
 /// Runs all commands with this pipeline depth, on new servers.
 pub fn measure(programs: &[&Path], pipeline: u32, rounds: u32) -> Result<Vec<Figure>, BenchError> {
     let shards: Vec<Shard> =
@@ -57,11 +64,10 @@ pub fn measure(programs: &[&Path], pipeline: u32, rounds: u32) -> Result<Vec<Fig
         _ => (format!("CPU time per command in pipelines of {pipeline}, µs"), 120_000),
     };
     let mut figures = Vec::new();
-    for case in CASES {
-        // An unmeasured run creates the keys, so that all rounds do the same.
-        shards
-            .iter()
-            .try_for_each(|shard| shard.cpu_us_per_command(case, 100, 3 * case.keys.max(35_000)).map(drop))?;
+    for case in CASES.iter().chain([&EVICTING]) {
+        // An unmeasured run creates the keys or fills the memory, so that all rounds do the same.
+        let unmeasured = 3 * case.keys.clamp(35_000, 100_000);
+        shards.iter().try_for_each(|shard| shard.cpu_us_per_command(case, 100, unmeasured).map(drop))?;
         let mut runs = vec![Vec::new(); shards.len()];
         for round in 0..rounds as usize {
             for turn in 0..shards.len() {

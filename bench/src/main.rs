@@ -1,7 +1,7 @@
 //! `balas-bench`, the command line of this crate. The doc comments of the arguments are the text of `--help`.
 
 use balas_bench::figures::{Figure, Figures};
-use balas_bench::server::{self, Server};
+use balas_bench::server::{self, Server, Setup};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
 use balas_bench::{instructions, latency, migration, restart, shapes, sync, threads, vectors};
 use clap::Parser;
@@ -35,6 +35,9 @@ struct Cli {
     /// Size of values
     #[arg(long, default_value_t = 64)]
     value_bytes: u32,
+    /// Further arguments of the servers, for the speed tests and --server
+    #[arg(long, value_name = "ARGUMENTS", default_value = "", allow_hyphen_values = true)]
+    settings: String,
     /// Number of keys: of the speed tests [default: 100000], of --memory and --bgsave [2000000], of --restart [4000000], of --migration [200000 and 2000000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
@@ -181,7 +184,7 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         shapes::compare(&programs, &args.only)?;
     }
     if args.server {
-        serving::compare_cost(&start(&programs)?, base, args.rounds)?;
+        serving::compare_cost(&start(&programs, &args.settings)?, base, args.rounds)?;
         serving::compare_connections(&programs, base)?;
     }
     if args.failover {
@@ -229,7 +232,7 @@ fn compare_speed(args: &Cli, programs: &[&Path], base: usize) -> Result<(), Benc
         keys: args.keys.unwrap_or(100_000),
         rounds: args.rounds,
     };
-    let servers = start(programs)?;
+    let servers = start(programs, &args.settings)?;
     for &pipeline in &args.pipeline {
         speed::compare(&servers, base, &tests, &load, pipeline)?;
     }
@@ -244,6 +247,6 @@ fn record(args: &Cli, new: Vec<Figure>) -> Result<(), BenchError> {
     figures.write(path)
 }
 
-fn start(programs: &[&Path]) -> Result<Vec<Server>, BenchError> {
-    programs.iter().map(|program| Server::start(program)).collect()
+fn start(programs: &[&Path], settings: &str) -> Result<Vec<Server>, BenchError> {
+    programs.iter().map(|program| Server::start_with(program, &Setup::with(settings))).collect()
 }

@@ -204,6 +204,7 @@ pub const GROUPS: &[Group] = &[
         op("ZREVRANGE 10 WITHSCORES in 1 M", 50_000, 16, words!(|s, n| "ZREVRANGE z {n} {} WITHSCORES", n + 9)),
         op("ZRANGEBYSCORE LIMIT 10 in 1 M", 50_000, 16, words!(|s, n| "ZRANGEBYSCORE z {n} +inf LIMIT 0 10")),
         op("ZRANGE 100 k WITHSCORES", 10, 1, words!(|s, _| "ZRANGE z0 0 -1 WITHSCORES")),
+        op("ZSCAN of 100 k, no match", 10, 1, |s, _| s.scan(&["ZSCAN", "z0"], &["COUNT", "1000", "MATCH", "nothing*"])),
         op("ZUNION 100 k", 5, 1, words!(|s, _| "ZUNION 2 z0 z1")),
         op("ZINTER 100 k", 5, 1, words!(|s, _| "ZINTER 2 z0 z1 WITHSCORES")),
         op("ZDIFF 100 k", 5, 1, words!(|s, _| "ZDIFF 2 z0 z1")),
