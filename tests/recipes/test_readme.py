@@ -1,11 +1,11 @@
-"""The README's tour, and the defaults in the tables of docs/reference/configuration.md."""
+"""The README, the quick start, and the defaults in the tables of docs/reference/configuration.md."""
 
 import re
 import sys
 from dataclasses import replace
 
 from harness import ROOT
-from manual import section
+from manual import blocks_of, section
 from support import Protection, Recipe
 
 
@@ -13,10 +13,13 @@ class Readme(Recipe):
     protections = (Protection.NONE,)
     further_protections = ()
 
-    def test_the_tour_and_a_client(self) -> None:
+    def test_the_first_command(self) -> None:
         [start] = section("README.md", "Balas")
         start = replace(start, text=start.text.replace("cargo run --release --", "balas"))
-        tour, stop = section("README.md", "A first tour")
+        self.follow(start, *section("docs/start/quick-start.md", "Back it up and stop it"))
+
+    def test_the_quick_start_and_a_client(self) -> None:
+        start, tour, stop = blocks_of("docs/start/quick-start.md")
         self.follow(start, tour)
         self.assertIn("MOVED 10778 127.0.0.1:7004", self.shell("balas cli -p 7000 get user:1")[1])
 
