@@ -1,4 +1,4 @@
-//! The pages in `docs/`, README.md and SECURITY.md must name only files and headings that exist. `tests/recipes` runs
+//! The pages in `docs/` and in the top folder must name only files and headings that exist. `tests/recipes` runs
 //! their commands.
 
 use std::fs;
@@ -28,7 +28,8 @@ fn pages_in(folder: &Path) -> Vec<PathBuf> {
 
 fn pages() -> Vec<PathBuf> {
     let mut pages = pages_in(&root().join("docs"));
-    pages.extend(["README.md", "SECURITY.md", "configs/README.md"].map(|page| root().join(page)));
+    let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "configs/README.md"];
+    pages.extend(others.map(|page| root().join(page)));
     pages
 }
 
@@ -95,33 +96,50 @@ fn anchor(heading: &str) -> String {
     kept.map(|c| if c == ' ' { '-' } else { c.to_ascii_lowercase() }).collect()
 }
 
-#[test]
-fn the_links_in_the_pages_have_a_target() {
-    for page in pages() {
-        let text = read(&page);
-        let ends = prose(&text).flat_map(|line| line.split("](").skip(1));
-        let links = ends.filter_map(|rest| rest.split_once(')')).map(|(link, _)| link);
-        for link in links.filter(|link| !link.contains("://")) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            assert!(target.exists(), "{} links to {link}", page.display());
-            if !heading.is_empty() {
-                let target = read(&target);
-                let mut headings = prose(&target).filter(|line| line.starts_with('#'));
-                let found = headings.any(|line| anchor(line.trim_start_matches('#')) == heading);
-                assert!(found, "{} links to {link}, which has no such heading", page.display());
-            }
-        }
-    }
+fn has_heading(page: &Path, wanted: &str) -> bool {
+    prose(&read(page)).any(|line| line.starts_with('#') && anchor(line.trim_start_matches('#')) == wanted)
+}
+
+/// The targets of the links that stay in the repository.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    let ends = prose(text).flat_map(|line| line.split("](").skip(1));
+    ends.filter_map(|rest| rest.split_once(')')).map(|(link, _)| link).filter(|link| !link.contains("://"))
 }
 
 #[test]
-fn the_index_links_to_every_page_for_users() {
-    let docs = root().join("docs");
-    let index = read(&docs.join("README.md"));
-    let is_for_users = |page: &PathBuf| page.parent() == Some(&docs) && !page.ends_with("README.md");
-    for page in pages_in(&docs).into_iter().filter(is_for_users) {
-        let name = page.file_name().expect("a file").to_string_lossy();
-        assert!(index.contains(&format!("]({name})")), "docs/README.md does not link to {name}");
+fn the_links_in_the_pages_have_a_target() {
+    let mut broken = Vec::new();
+    for page in pages() {
+        for link in links(&read(&page)) {
+            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            // The site cannot show a folder.
+            let works = target.is_file() && (heading.is_empty() || has_heading(&target, heading));
+            if !works {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "these links have no target: {broken:#?}");
+}
+
+/// The site has only the pages of SUMMARY.md.
+#[test]
+fn the_summary_lists_every_page() {
+    let summary = root().join("docs/SUMMARY.md");
+    let resolve =
+        |path: &Path| path.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let listed: Vec<_> = links(&read(&summary)).map(|link| resolve(&summary.with_file_name(link))).collect();
+    let mut missing = pages();
+    missing.retain(|page| *page != summary && !listed.contains(&resolve(page)));
+    assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
+}
+
+/// Operators keep their copy of the rules when they upgrade.
+#[test]
+fn the_runbook_links_of_released_alert_rules_have_a_target() {
+    for link in include_str!("released-runbooks.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (page, heading) = link.split_once('#').expect("a link to a heading");
+        assert!(has_heading(&root().join(page), heading), "released alert rules link to {link}");
     }
 }
