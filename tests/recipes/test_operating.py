@@ -76,7 +76,9 @@ class OneServer(Recipe):
         self.must("balas cli -e --user webshop --pass $(cat ~/webshop.password) get shop:a", replica)
         if "REDISCLI_AUTH" in self.variables:
             user = self.variables.get("BALASCLI_USER", "default")
-            self.follow(*(step.replaced("default", user) for step in section("docs/tasks/passwords.md", "Rotate a password")))
+            self.follow(
+                *(step.replaced("default", user) for step in section("docs/tasks/passwords.md", "Rotate a password"))
+            )
             self.variables["REDISCLI_AUTH"] = (self.home / "new.password").read_text().strip()
             self.must("balas cli -e client kill type master", replica)
             self.wait_for(replica, master_link_status="up")
