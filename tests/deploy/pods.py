@@ -21,10 +21,11 @@ PASSWORD = 'a "pass" word#\\1'
 class Namespace(ExitStack):
     """The volumes and processes of a release, until the end of a `with` block."""
 
-    def __init__(self, machines: str) -> None:
+    def __init__(self, machines: str, zones: dict[str, str] | None = None) -> None:
         super().__init__()
         self.folder = temporary_folder(self)
         self.machines = machines
+        self.zones = zones or {}
         self.secret = {"password": PASSWORD}
         self.pods: list[Pod] = []
         for name in ["bin", "balas", "balas-tls"]:
@@ -106,6 +107,7 @@ class Pod:
         self.namespace = namespace
         self.name = f"cache-balas-{number}"
         self.machine = namespace.machines[number]
+        self.zone = namespace.zones.get(self.machine, "")
         self.volume = namespace.folder / self.name
         self.port, self.bus_port, self.http_port = (str(reserve_port(namespace)) for _ in range(3))
         self.address = f"127.0.0.1:{self.port}"
@@ -114,7 +116,12 @@ class Pod:
         """Starts the container of the present release."""
         namespace = self.namespace
         (self.container,) = namespace.release.pod["spec"]["containers"]
-        self.env = namespace.environment(self.container, {"metadata.name": self.name, "spec.nodeName": self.machine})
+        fields = {
+            "metadata.name": self.name,
+            "metadata.labels['topology.kubernetes.io/zone']": self.zone,
+            "spec.nodeName": self.machine,
+        }
+        self.env = namespace.environment(self.container, fields)
         self.env |= {"NODE_PORT": self.port, "NODE_HTTP_PORT": self.http_port}
         self.volume.mkdir(exist_ok=True)
         words = map(self.namespace.localize, self.container["args"])

@@ -4,6 +4,8 @@ import random
 import subprocess
 import unittest
 from collections import Counter
+from collections.abc import Sequence
+from itertools import permutations
 
 from harness import ROOT
 
@@ -12,9 +14,12 @@ REPLICAS = {1: 0, 3: 2, 5: 4}
 
 
 def plan(
-    machines: str, per_master: int, slots: dict[int, str] | None = None, replicas: dict[int, int] | None = None
+    machines: Sequence[str],
+    per_master: int,
+    slots: dict[int, str] | None = None,
+    replicas: dict[int, int] | None = None,
 ) -> list[str]:
-    """Returns the plan for nodes whose machines are the letters of `machines`."""
+    """Returns the plan for nodes whose machines are the letters or items of `machines`."""
     lines = ""
     for node, machine in enumerate(machines):
         master = (replicas or {}).get(node, "-")
@@ -53,6 +58,32 @@ class Plan(unittest.TestCase):
     def test_three_machines_get_one_master_each(self) -> None:
         for machines in ["aabbcc", "abcabc", "abcbac", "abccba", "bacabc", "aabcbc"]:
             self.assertEqual(sorted(machines[shard[0]] for shard in shards_of(plan(machines, 1))), ["a", "b", "c"])
+
+    def test_a_shard_shares_no_zone_unless_it_must(self) -> None:
+        seed = 1
+        print(f"seed {seed}")
+        choices = random.Random(seed)
+        for _ in range(100):
+            masters, per_master = choices.randint(3, 6), choices.randint(1, 2)
+            machines = choices.choices(["x/a", "x/b", "x/c", "y/d", "y/e", "z/f"], k=masters * (per_master + 1))
+            with self.subTest(machines=machines, per_master=per_master):
+                shards = shards_of(plan(machines, per_master))
+                for places in [machines, [machine[0] for machine in machines]]:
+                    doubled = sum(len(shard) - len({places[node] for node in shard}) for shard in shards)
+                    self.assertEqual(doubled, sum(max(0, count - masters) for count in Counter(places).values()))
+
+    def test_three_zones_get_one_master_each(self) -> None:
+        for zones in sorted(set(permutations("xxyyzz"))):
+            shards = shards_of(plan([f"{zone}/{node}" for node, zone in enumerate(zones)], 1))
+            self.assertEqual(sorted(zones[shard[0]] for shard in shards), ["x", "y", "z"], zones)
+
+    def test_a_shard_in_one_of_several_zones_is_a_warning(self) -> None:
+        for machines, wanted in [
+            ("x/a x/b y/c z/d y/e z/f", ["warning 0 has no replica outside zone x."]),
+            ("x/a x/b x/c x/d e /f", []),
+            ("a x/a b c d e", ["warning 0 and its replica 1 are both on a."]),
+        ]:
+            self.assertEqual(plan(machines.split(), 1, MASTERS, REPLICAS), wanted)
 
     def test_a_complete_cluster_stays_as_it_is(self) -> None:
         self.assertEqual(plan("abcabc", 1, MASTERS, REPLICAS), [])

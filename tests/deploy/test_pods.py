@@ -41,6 +41,15 @@ class Pods(unittest.TestCase):
             self.assertIn(f"cluster_known_nodes:{2 * count}\n", master.cli("cluster", "info"))
         self.assertEqual(self.ask_for_each_key([shard[0] for shard in shards], "get {0}"), KEYS)
 
+    def test_shards_and_masters_are_spread_over_zones(self) -> None:
+        namespace = Namespace("abcdef", dict(zip("abcdef", "xxyyzz", strict=True)))
+        self.addCleanup(namespace.close)
+        namespace.apply(Release(config=CONFIG))
+        namespace.run_job()
+        shards = namespace.shards()
+        self.assertEqual([len({pod.zone for pod in shard}) for shard in shards], [2, 2, 2])
+        self.assertEqual(sorted(shard[0].zone for shard in shards), ["x", "y", "z"])
+
     def test_a_synchronous_cluster_with_tls_grows_and_takes_back_an_empty_pod(self) -> None:
         values = {
             "config": CONFIG,

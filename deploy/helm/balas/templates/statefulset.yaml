@@ -56,9 +56,9 @@ spec:
             - --requirepass-extra
             - $(EXTRA_PASSWORD)
             {{- end }}
-            # From this name, the job learns which pods share a machine.
+            # From this name, the job learns which pods share a zone or a machine.
             - --cluster-announce-human-nodename
-            - $(POD_NAME)/$(MACHINE_NAME)
+            - $(POD_NAME)/$(MACHINE_ZONE)/$(MACHINE_NAME)
             {{- if eq (include "balas.endpointType" .) "hostname" }}
             - --cluster-announce-hostname
             - $(POD_NAME).{{ include "balas.nodeDomain" . }}
@@ -74,6 +74,9 @@ spec:
             {{- end }}
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: MACHINE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            # Kubernetes 1.35 and later copy this label from the machine. Without the label, the variable is empty.
+            - name: MACHINE_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
