@@ -72,6 +72,7 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
         format!(
             "{odd} would lose unsaved changes of the user 'shop' and the directives 'masterauth', 'timeout'"
         ),
+        "'timeout', unless you have made them in the files too".to_owned(),
         format!("a new link from {odd} to"),
     ] {
         assert_output(report.clone(), 0, &warning);
@@ -129,6 +130,7 @@ fn a_change_locks_nobody_out() {
         ("add-password default", "needs no password"),
         ("add-password sesame", "has no such user"),
         ("add-password link sesame", "may be a password"),
+        ("set-role new +get", "does not support roles"),
         ("set-user new +get", "'on' or 'off'"),
         ("set-user new 'on sesame'", "number 2"),
     ] {
@@ -139,6 +141,61 @@ fn a_change_locks_nobody_out() {
         assert_output(output, 1, "is an error reply");
     }
     assert_eq!(state(), before);
+}
+
+#[test]
+fn a_role_is_replaced_saved_and_deleted_on_all_nodes() {
+    let mut group = Group::start_with(&[Kind::Balas; 2], &[], &[], &[]);
+    group.servers[1].ok(&["ACL", "SETROLE", "reader", "~old", "&old", "+del", "(~c +set)"]);
+    let change = |group: &Group, line: &str| run(&group.servers[0], &format!("change {line}"), "");
+    let role = "set-role reader '~b ~a +get (~d +ttl)'";
+    for line in ["set-user shop on", role] {
+        assert_output(change(&group, line), 0, "done on 2 of 2 nodes");
+    }
+    group.servers[1].restart();
+    group.servers[1].wait_until_in_sync(&group.servers[0]);
+    assert_eq!(group.servers[0].ask(&["ACL", "LIST"]), group.servers[1].ask(&["ACL", "LIST"]));
+    assert_output(change(&group, role), 0, "no difference");
+
+    group.servers[0].ok(&["ACL", "SETUSER", "shop", "role=reader"]);
+    assert_eq!(group.servers[0].ask_line("ACL DRYRUN shop GET a"), "OK");
+    assert_output(change(&group, "delete-role reader"), 1, "gives this role to the user 'shop'");
+    assert!(group.servers.iter().all(|node| node.call(&["ACL", "ROLES"]).texts() == ["reader"]));
+    for line in ["delete-user shop", "delete-role reader", "delete-role reader"] {
+        assert_output(change(&group, line), 0, "done on 2 of 2 nodes");
+    }
+    group.servers[1].restart();
+    assert!(group.servers.iter().all(|node| node.call(&["ACL", "ROLES"]).items().is_empty()));
+}
+
+#[test]
+fn a_change_of_a_role_locks_nobody_out() {
+    let directives = [
+        "role admin +@all",
+        "role sync +psync +replconf +ping",
+        "role health +ping",
+        "user boss on >sesame role=admin",
+        "user link on >sesame +replconf role=sync,health",
+        "masteruser link",
+        "masterauth sesame",
+    ];
+    let group = Group::start_with(&[Kind::Balas; 2], &directives, &[], &[]);
+    let set =
+        |line: &str| run(&group.servers[0], &format!("change set-role {line} --user boss -a sesame"), "");
+    let state = || Vec::from_iter(group.servers.iter().map(|node| node.ask(&["ACL", "LIST"])));
+    let before = state();
+    for (line, reason) in [
+        ("admin '+@all -acl'", "this command run ACL LIST"),
+        ("sync +ping", "run PSYNC"),
+        ("sync '+psync >sesame'", "number 2"),
+        ("a,b +get", "commas"),
+        ("'' +get", "one word"),
+    ] {
+        assert_output(set(line), 1, reason);
+    }
+    assert_eq!(state(), before);
+    // The links keep REPLCONF through their user, and PING through its other role.
+    assert_output(set("sync +psync"), 0, "done on 2 of 2 nodes");
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Examples {
     }
 
     fn of_changes(&mut self) {
-        let server = Server::start(Kind::Balas, &["user shop on >a >b"]);
+        let server = Server::start(Kind::Balas, &["user shop on >a >b", "role reader +get"]);
         self.ports = vec![server.port];
         std::fs::write(self.folder.join("password"), "b").unwrap();
         std::fs::write(self.folder.join("library"), "#!lua name=new").unwrap();
@@ -114,6 +114,8 @@ impl Examples {
             ("set timeout 900", "+ 900"),
             ("set-user shop off", "+ off"),
             ("delete-user shop", "(2 passwords)"),
+            ("set-role reader +ttl", "-@all +ttl"),
+            ("delete-role reader", "-@all +get"),
             ("add-password shop --password-file library", "stay valid"),
             ("keep-password shop --password-file password", "1 of 2 passwords"),
             ("load-library library", "is new"),

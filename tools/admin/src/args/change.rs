@@ -38,6 +38,23 @@ pub(crate) enum ChangeCommand {
         #[command(flatten)]
         target: Target,
     },
+    /// Creates a role on all nodes, or replaces its rules
+    SetRole {
+        /// The name of the role
+        name: String,
+        /// All of its ACL rules as one argument, such as '~shop:* +@read'
+        #[arg(allow_hyphen_values = true)]
+        rules: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Deletes a role on all nodes, unless a user has it
+    DeleteRole {
+        /// The name of the role
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
     /// Adds a new password to a user, and lets the links between nodes use it
     AddPassword(Rotation),
     /// Keeps only the new password of a user, and removes the old ones
@@ -60,6 +77,8 @@ impl ChangeCommand {
             Self::Set { target, .. }
             | Self::SetUser { target, .. }
             | Self::DeleteUser { target, .. }
+            | Self::SetRole { target, .. }
+            | Self::DeleteRole { target, .. }
             | Self::AddPassword(Rotation { target, .. })
             | Self::KeepPassword(Rotation { target, .. })
             | Self::LoadLibrary { target, .. }

@@ -1,9 +1,9 @@
 //! `balas change`: makes one change on all nodes of a deployment.
 //!
 //! ```text
-//!  nodes ──▶ directives, users, passwords, libraries ──▶ stages
-//!  finds and reads them     plan the steps, and refuse      apply, verify and save them, and tell
-//!                           those that lock somebody out    which nodes have the change
+//!  nodes ──▶ directives, users, roles, passwords, libraries ──▶ stages
+//!  finds and reads them     plan the steps, and refuse             apply, verify and save them, and tell
+//!                           those that lock somebody out           which nodes have the change
 //! ```
 //!
 //! Each step names the final state, so a command can be run again after any failure.
@@ -12,6 +12,7 @@ mod nodes;
 mod stages;
 mod directives;
 mod users;
+mod roles;
 mod passwords;
 mod libraries;
 
@@ -31,7 +32,7 @@ const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
     if is_for_servers && command.target().sentinels {
-        return Err(Error::Usage("--sentinels is only for users and their passwords".into()));
+        return Err(Error::Usage("--sentinels is only for users, roles and passwords".into()));
     }
     let mut logins = command.target().login.load()?;
     let input = match &command {
@@ -63,6 +64,8 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         }
         ChangeCommand::SetUser { name, rules, .. } => vec![users::set(nodes, name, rules, &input)?],
         ChangeCommand::DeleteUser { name, .. } => vec![users::delete(nodes, name)?],
+        ChangeCommand::SetRole { name, rules, .. } => vec![roles::set(nodes, name, rules)?],
+        ChangeCommand::DeleteRole { name, .. } => vec![roles::delete(nodes, name)?],
         ChangeCommand::AddPassword(args) => passwords::add(nodes, &args.name, &input)?,
         ChangeCommand::KeepPassword(args) => passwords::keep(nodes, &args.name, &input)?,
         ChangeCommand::LoadLibrary { .. } => vec![libraries::load(nodes, &input)?],

@@ -9,7 +9,7 @@ use survey::setup::rules::{self, Credentials, DEFAULT_USER};
 use survey::setup::{Command, Topic, command, differences, without_arguments};
 
 /// Somebody who must still be able to log in as a user, and to run the commands that it may run now.
-struct Dependant {
+pub(super) struct Dependant {
     who: String,
     /// `None` if the password is unknown, so that all must stay.
     login: Option<Credentials>,
@@ -98,7 +98,7 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     Ok(all.join(&b' '))
 }
 
-fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
+pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
     let callers = nodes.chosen().filter(|(_, node)| node.links_as(name) && nodes.have_links());
     let links = differences::grouped(
         callers.map(|(_, node)| ((&node.setup.link, node.is_in_cluster), &node.address)),
@@ -122,7 +122,7 @@ pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Resu
 }
 
 /// Returns the commands that ask whether an old and a new user may run each command of the dependants.
-fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
+pub(super) fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
     let dry_run = |user: &[u8], line: &str| {
         [command(&[&"ACL", &"DRYRUN", &user]), line.split(' ').map(Vec::from).collect()].concat()
     };
@@ -134,7 +134,11 @@ fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
 }
 
 /// `verdicts` are the replies to [`dry_runs`].
-fn require_rights(node: &Node, dependants: &[&Dependant], verdicts: &[Value]) -> Result<(), Error> {
+pub(super) fn require_rights(
+    node: &Node,
+    dependants: &[&Dependant],
+    verdicts: &[Value],
+) -> Result<(), Error> {
     let needs = dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line)));
     for ((dependant, line), verdicts) in needs.zip(verdicts.chunks_exact(2)) {
         if verdicts[0].text() == "OK" && verdicts[1].text() != "OK" {
@@ -146,7 +150,7 @@ fn require_rights(node: &Node, dependants: &[&Dependant], verdicts: &[Value]) ->
 }
 
 /// Returns this command and the Sentinels, as far as they are connected to the node as this user.
-fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
+pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
     let mut found = Vec::new();
     if node.client.request(&["ACL", "WHOAMI"])?.text() == name {
         let has_certificate = node.auth.command().is_none() && name.as_bytes() != DEFAULT_USER;
@@ -171,7 +175,7 @@ fn try_rules(
     wanted: &[u8],
     dependants: &[&Dependant],
 ) -> Result<Vec<u8>, Error> {
-    let temporary = format!("balas-trial-{:016x}", fastrand::u64(..));
+    let temporary = trial_name();
     let mut commands = vec![
         rules::replace_user(temporary.as_bytes(), &[wanted, b" off"].concat()),
         command(&[&"ACL", &"LIST"]),
@@ -180,13 +184,7 @@ fn try_rules(
     commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
     // A login that may not delete the temporary user must not create it.
     node.client.request(&["ACL", "DELUSER", &temporary])?;
-    let replies = send_at_once(node, &commands)?;
-    let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
-    if let Some(text) = replies[0].error().or(denial) {
-        return Err(Error::Usage(without_arguments(
-            &ClientError::Reply(without_secrets(text, wanted)).at(&node.address),
-        )));
-    }
+    let replies = send_trial(node, &commands, wanted)?;
     let listed = rules::parse_list(&replies[1], "user").remove(temporary.as_bytes()).unwrap_or_default();
     let state = rules::words(wanted).filter(|rule| matches!(*rule, b"on" | b"off" | b"reset")).last();
     let new = match (state, listed.strip_prefix(b"off")) {
@@ -198,6 +196,23 @@ fn try_rules(
     }
     require_rights(node, dependants, &replies[2..])?;
     Ok(new)
+}
+
+/// Returns a name for a temporary user or role.
+pub(super) fn trial_name() -> String {
+    format!("balas-trial-{:016x}", fastrand::u64(..))
+}
+
+/// Sends commands of which the first sets the rules `wanted`. Fails if these are invalid, or if a command is denied.
+pub(super) fn send_trial(node: &mut Node, commands: &[Command], wanted: &[u8]) -> Result<Vec<Value>, Error> {
+    let replies = send_at_once(node, commands)?;
+    let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
+    if let Some(text) = replies[0].error().or(denial) {
+        return Err(Error::Usage(without_arguments(
+            &ClientError::Reply(without_secrets(text, wanted)).at(&node.address),
+        )));
+    }
+    Ok(replies)
 }
 
 impl Dependant {

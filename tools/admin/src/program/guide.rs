@@ -52,6 +52,8 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("change set", &["maxmemory 4gb 10.0.0.1:6379"]),
         ("change set-user", &["shop 'on ~shop:* +@all -@dangerous' 10.0.0.1:6379 --password-file shop.password"]),
         ("change delete-user", &["shop 10.0.0.1:6379"]),
+        ("change set-role", &["reader '~shop:* +@read' 10.0.0.1:6379"]),
+        ("change delete-role", &["reader 10.0.0.1:6379"]),
         ("change add-password", &["default 10.0.0.1:6379 --password-file new.password"]),
         ("change keep-password", &["default 10.0.0.1:6379 --password-file new.password"]),
         ("change load-library", &["limits.lua 10.0.0.1:6379"]),

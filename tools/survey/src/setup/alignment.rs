@@ -52,11 +52,7 @@ impl Gap<'_> {
     pub fn command(&self) -> Command {
         match self.topic {
             Topic::User => rules::replace_user(self.name, self.wanted),
-            Topic::Role => {
-                let reset = rules::words(b"clearselectors resetkeys resetchannels alldbs -@all");
-                let rules = reset.chain(rules::words(self.wanted)).map(Vec::from);
-                command(&[&"ACL", &"SETROLE", &self.name]).into_iter().chain(rules).collect()
-            }
+            Topic::Role => rules::replace_role(self.name, self.wanted),
             _ => command(&[&"CONFIG", &"SET", &self.name, &self.wanted]),
         }
     }

@@ -78,7 +78,9 @@ fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String
 pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
     let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
     let finding = |(names, addresses): (String, Vec<String>)| {
-        (format!("a restart of {} would lose unsaved changes of {names}", listed(&addresses)), addresses)
+        let loss = format!("a restart of {} would lose unsaved changes of {names}", listed(&addresses));
+        // A running node does not notice edits of its files.
+        (format!("{loss}, unless you have made them in the files too"), addresses)
     };
     found.into_iter().map(finding).collect()
 }

@@ -75,6 +75,19 @@ pub fn replace_user(name: &[u8], rules: &[u8]) -> Command {
     [command(&[&"ACL", &"SETUSER", &name, &"reset"]), words(rules).map(Vec::from).collect()].concat()
 }
 
+/// Returns the command that gives a role exactly these rules. A role does not accept `reset`.
+pub fn replace_role(name: &[u8], rules: &[u8]) -> Command {
+    let rules = words(b"clearselectors resetkeys resetchannels alldbs -@all").chain(words(rules));
+    [command(&[&"ACL", &"SETROLE", &name]), rules.map(Vec::from).collect()].concat()
+}
+
+/// Returns the names of the roles in the listed rules of a user.
+pub fn roles(rules: &[u8]) -> impl Iterator<Item = &[u8]> {
+    words(rules)
+        .filter_map(|rule| rule.strip_prefix(b"role="))
+        .flat_map(|list| list.split(|&byte| byte == b','))
+}
+
 /// Returns the users or the roles in the reply of ACL LIST.
 pub fn parse_list(list: &Value, keyword: &str) -> Items {
     let entry = |line: &Value| {

@@ -1,0 +1,123 @@
+//! `change set-role` and `change delete-role`. The users of a role have the same protection as in `change set-user`.
+
+use super::nodes::{Node, Nodes};
+use super::stages::{Stage, Step};
+use super::users::{self, Dependant};
+use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
+use survey::setup::{Topic, command, rules};
+
+/// Roles are saved together with the users.
+const SAVED: &[Topic] = &[Topic::Role, Topic::User];
+
+pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, Error> {
+    nodes.require_users()?;
+    if name.is_empty() {
+        return Err(Error::Usage("the name of a role is one word".into()));
+    }
+    let all_members = BTreeSet::from_iter(nodes.chosen().flat_map(|(_, node)| members(node, name)));
+    let links = BTreeMap::from_iter(all_members.iter().map(|user| (user, users::links(nodes, user))));
+    let mut steps = Vec::new();
+    for (at, node) in nodes.chosen_mut() {
+        let trial = Trial::new(node, name, wanted.as_bytes())?;
+        let new = trial.listed_rules(node)?;
+        for user in members(node, name) {
+            let clients = users::clients(node, &user)?;
+            trial.require_rights(node, &user, &Vec::from_iter(clients.iter().chain(&links[&user])))?;
+        }
+        let text = match node.setup.get(Topic::Role, name.as_bytes()) {
+            None => format!("+ {}", client::printable(&new)),
+            Some(old) if old == new => "no difference".to_owned(),
+            Some(old) => format!("- {}\n    + {}", client::printable(old), client::printable(&new)),
+        };
+        let name = name.as_bytes().to_vec();
+        let step = Step::new(at, text, vec![rules::replace_role(&name, wanted.as_bytes())]);
+        steps.push(step.until_setup(move |setup| setup.get(Topic::Role, &name) == Some(&new)));
+    }
+    Ok(Stage::new(format!("Set {}", Topic::Role.naming(&[name])), SAVED, Some(name), steps))
+}
+
+pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
+    nodes.require_users()?;
+    let mut steps = Vec::new();
+    for (at, node) in nodes.chosen() {
+        let members = members(node, name);
+        if !members.is_empty() {
+            let reason = format!("gives this role to {}. Nothing has changed", Topic::User.naming(&members));
+            return Err(Error::refused(&node.address, reason));
+        }
+        let step = match node.setup.get(Topic::Role, name.as_bytes()) {
+            Some(old) => {
+                let text = format!("- {}", client::printable(old));
+                Step::new(at, text, vec![command(&[&"ACL", &"DELROLE", &name])])
+            }
+            // The node may not know ACL DELROLE.
+            None => Step::new(at, "no such role".to_owned(), Vec::new()),
+        };
+        let name = name.as_bytes().to_vec();
+        steps.push(step.until_setup(move |setup| setup.get(Topic::Role, &name).is_none()));
+    }
+    Ok(Stage::new(format!("Delete {}", Topic::Role.naming(&[name])), SAVED, Some(name), steps))
+}
+
+/// Returns the users that have a role.
+fn members(node: &Node, role: &str) -> Vec<String> {
+    let users = node.setup.topics.get(&Topic::User).into_iter().flatten();
+    users
+        .filter(|(_, rules)| rules::roles(rules).any(|name| name == role.as_bytes()))
+        .map(|(name, _)| String::from_utf8_lossy(name).into_owned())
+        .collect()
+}
+
+/// Lets a node interpret the new rules of a role, under a temporary name.
+struct Trial<'a> {
+    role: &'a str,
+    wanted: &'a [u8],
+    /// Ends with the name of the role, so that the node checks that name too.
+    temporary: String,
+}
+
+impl<'a> Trial<'a> {
+    /// Fails if the temporary role could not be deleted again.
+    fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<Trial<'a>, Error> {
+        let temporary = format!("{}-{role}", users::trial_name());
+        match node.client.request(&["ACL", "DELROLE", &temporary]) {
+            Ok(_) => Ok(Trial { role, wanted, temporary }),
+            Err(error) if error.cause.code() == "ERR" => {
+                Err(Error::refused(&node.address, "does not support roles. Nothing has changed"))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the rules as the node will list them.
+    fn listed_rules(&self, node: &mut Node) -> Result<Vec<u8>, Error> {
+        let temporary = self.temporary.as_bytes();
+        let commands = [
+            rules::replace_role(temporary, self.wanted),
+            command(&[&"ACL", &"LIST"]),
+            command(&[&"ACL", &"DELROLE", &temporary]),
+        ];
+        let replies = users::send_trial(node, &commands, self.wanted)?;
+        Ok(rules::parse_list(&replies[1], "role").remove(temporary).unwrap_or_default())
+    }
+
+    /// Fails if a user of the role would lose a right that its dependants need. A disabled copy of the user shows that.
+    fn require_rights(&self, node: &mut Node, user: &str, dependants: &[&Dependant]) -> Result<(), Error> {
+        if dependants.is_empty() {
+            return Ok(());
+        }
+        let (temporary, old) = (self.temporary.as_bytes(), node.user(user).unwrap_or_default());
+        let roles = rules::roles(old).map(|name| if name == self.role.as_bytes() { temporary } else { name });
+        let copy = [&rules::rights(old)[..], b" off role=", &Vec::from_iter(roles).join(&b',')].concat();
+        let mut commands =
+            vec![rules::replace_role(temporary, self.wanted), rules::replace_user(temporary, &copy)];
+        commands.extend(users::dry_runs(dependants, [user.as_bytes(), temporary]));
+        commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
+        commands.push(command(&[&"ACL", &"DELROLE", &temporary]));
+        // A login that may not delete the copy must not create it.
+        node.client.request(&["ACL", "DELUSER", &self.temporary])?;
+        let replies = users::send_trial(node, &commands, self.wanted)?;
+        users::require_rights(node, dependants, &replies[2..])
+    }
+}
