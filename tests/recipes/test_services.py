@@ -10,7 +10,7 @@ from harness.waiting import PATIENCE_SECONDS
 from manual import section
 from support import BALAS, Protection, Recipe
 
-SECTION = ("docs/start/install.md", "Several services on one machine")
+SECTION = ("docs/tasks/services.md", "Several services on one machine")
 
 
 class Services(Recipe):
