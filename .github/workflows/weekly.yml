@@ -1,0 +1,58 @@
+# The checks that take too long for each change, or that can fail without a change.
+name: Weekly
+
+on:
+  schedule:
+    - cron: "17 2 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 330
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: advisories
+            command: .ci/in-container tests/advisories
+          - name: fuzzing
+            command: .ci/in-container sh -c 'cargo install --locked cargo-fuzz && tests/fuzz/run'
+            evidence: target/fuzz/failures
+          - name: packages
+            command: .ci/in-container .ci/packages
+          - name: cargo-install
+            command: .ci/in-container tests/install/run git crates
+          - name: containers
+            command: tests/containers/run
+          - name: redis-suite
+            command: .ci/in-container tests/redis-suite/run target/redis
+            evidence: target/redis-suite
+    steps:
+      - name: Free disk space for the build
+        run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # `cargo install --git` clones this checkout.
+          fetch-depth: 0
+      - name: Get the tests of Redis
+        if: matrix.name == 'redis-suite'
+        uses: actions/checkout@v5
+        with:
+          repository: redis/redis
+          ref: ae6a2aa95cd094b032e7a69b8b59f64dd1ed085f # 7.2.6
+          path: target/redis
+          persist-credentials: false
+      - run: ${{ matrix.command }}
+      - name: Keep the logs or the inputs that have failed
+        if: failure() && matrix.evidence
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.name }}
+          path: ${{ matrix.evidence }}
+          retention-days: 14
