@@ -225,10 +225,10 @@ impl Selector {
     fn change_category(&mut self, category: &[u8], allow: bool) -> Result<(), RuleError> {
         let wanted = super::category(&category[1..]).ok_or(RuleError::UnknownCommand)?;
         let rule = String::from_utf8_lossy(category).to_ascii_lowercase();
-        let ends_denial = allow && self.command_rules.contains(&(false, rule.clone()));
+        let replaces_opposite = self.command_rules.contains(&(!allow, rule.clone()));
         self.note_rule(&rule, allow);
-        if ends_denial {
-            // The rule that is gone may have denied more than this one allows.
+        if replaces_opposite {
+            // The rule that is gone may have covered more commands than this one.
             return self.apply_command_rules_again();
         }
         for command in table().each() {

@@ -74,6 +74,8 @@ bitflags::bitflags! {
         const KEEPS_CACHING = 1 << 48;
         /// Counts the keys of all slots. A script with it needs exclusive access, and beside other threads so does a transaction.
         const COUNTS_KEYS = 1 << 49;
+        /// `-@blocking` does not deny it, because it is not in that category in Redis 7 and Balas 0.1.0.
+        const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
         /// Can be in the replication stream, but stays out of the AOF.
         const NOT_STORED = 1 << 63;
         /// Can be in the write log, but changes no data there.
@@ -421,7 +423,14 @@ impl Spec {
     /// Returns the categories whose removal denies the command. `-@write` denies each change of an index, also those that
     /// `+@write` does not allow.
     pub fn denying_categories(&self) -> Acl {
-        self.acl_categories() | if self.flags.contains(Flags::WRITE) { Acl::WRITE } else { Acl::empty() }
+        let mut categories = self.acl_categories();
+        if self.flags.contains(Flags::WRITE) {
+            categories.insert(Acl::WRITE);
+        }
+        if self.flags.contains(Flags::ALLOWED_WITHOUT_BLOCKING) {
+            categories.remove(Acl::BLOCKING);
+        }
+        categories
     }
 
     /// Returns the ACL categories, including those that follow from the flags.

@@ -172,7 +172,9 @@ fn each_of_the_necessary_rights_is_checked() {
         ("~* -@admin", "FT.CONFIG SET TIMEOUT 1; FT.CONFIG GET *"),
         ("~* -@all -@write +@write", "FT.DICTADD words b"),
         ("~* -@slow", "FT.DROPINDEX idx DD; FT.DROP idx; FT.TAGVALS idx tag"),
-        ("~* -@blocking", "WAIT 0 1"),
+        ("~* -@blocking", "WAITAOF 0 0 1; BLPOP list 1"),
+        ("~* -@all +@blocking -@blocking", "WAIT 0 1"),
+        ("~* -wait -@blocking", "WAIT 0 1"),
         (
             "~* db=0",
             "CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE a; CLUSTER CANCELSLOTMIGRATIONS; CLUSTER MIGRATION CANCEL ALL",
@@ -184,6 +186,17 @@ fn each_of_the_necessary_rights_is_checked() {
         for line in lines.split("; ") {
             assert!(client.call_line(line).to_string().starts_with("-NOPERM"), "{rules}: {line}");
         }
+    }
+}
+
+#[test]
+fn rules_that_allow_wait_in_an_earlier_release_still_do() {
+    let mut stage = Stage::standalone(&[]);
+    for rules in ["+@all -@blocking", "+@connection +@blocking -@blocking", "+@blocking"] {
+        stage.admin.ok(&split_line(&format!("ACL SETUSER user reset on nopass {rules}")));
+        let mut client = stage.server.client();
+        client.ok(&["AUTH", "user", "a"]);
+        assert!(!client.call_line("WAIT 0 1").is_error(), "{rules}");
     }
 }
 

@@ -559,7 +559,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("2.8.12")
         .summary("Tells the server's role in replication.")
         .complexity("O(1)"),
-    row::generic("wait", 3, flags!(BLOCKING), wait)
+    row::generic("wait", 3, flags!(BLOCKING | ALLOWED_WITHOUT_BLOCKING), wait)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
         .summary("Waits for replicas to have this connection's writes.")
