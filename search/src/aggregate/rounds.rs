@@ -10,8 +10,8 @@
 
 use super::inputs::Found;
 use super::rows::Rows;
-use super::stage::{End, Stage, Step};
-use super::syntax::{Clause, Round, Syntax};
+use super::stage::{End, Stage};
+use super::syntax::Round;
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};
 use super::{Aggregation, needs};
@@ -58,22 +58,10 @@ impl Aggregation {
         (left < selections.first()?.end / 2).then_some(Rounds { selecting: stages, loading: stages })
     }
 
-    /// Returns the rounds for a cursor, if it can repeat the second one for each page.
-    pub(super) fn plan_pages(&self, syntax: &Syntax<'_>) -> Option<Rounds> {
-        let (selections, loading) = (self.selections(), self.stages.len());
-        let last = selections.get(loading - 1)?;
-        let keeps_all = last.keys.is_empty() && (last.start, last.end) == (0, usize::MAX);
-        // The total reflects each FILTER, except in a plain export, whose first page must not wait until all keys are read.
-        let changes_total = self.args_for_keys.is_none()
-            && self.stages[loading - 1].steps.iter().any(|step| matches!(step, Step::Filter(_)));
-        let selecting = loading - usize::from(keeps_all && !changes_total);
-        // Fields that are loaded before SORTBY must stay in order, also if they are written before their page is read.
-        let decisive = syntax
-            .clauses
-            .iter()
-            .rfind(|clause| matches!(clause, Clause::Sort(..) | Clause::Load(_) | Clause::LoadAll));
-        (!matches!(decisive, Some(Clause::Sort(..))) && self.inputs.from_key.last()?.need.stage >= selecting)
-            .then_some(Rounds { selecting, loading })
+    /// Returns the rounds for a cursor, if it can repeat the second one for each page. A cursor that sorts or limits its rows
+    /// keeps them instead, so that later writes change neither the order of their values nor their number.
+    pub(super) fn plan_pages(&self) -> Option<Rounds> {
+        self.args_for_keys.is_some().then_some(Rounds { selecting: 0, loading: self.stages.len() })
     }
 
     /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.

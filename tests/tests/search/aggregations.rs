@@ -178,6 +178,16 @@ fn a_cursor_belongs_to_its_user_and_ends_with_its_rights() {
 }
 
 #[test]
+fn writes_do_not_change_the_rows_of_a_sorted_cursor() {
+    let (_server, mut client) = start(&[]);
+    let client = &mut client;
+    (0..100).for_each(|n| run(client, &format!("HSET doc:{n} n {n} tag a")));
+    let (_, id) = page(client, "FT.AGGREGATE idx * SORTBY 1 @n LOAD 1 tag WITHCURSOR COUNT 98");
+    run(client, "HSET doc:98 n 0 tag z\n DEL doc:99");
+    assert_eq!(ask(client, &format!("FT.CURSOR READ idx {id} COUNT 5")), "2 n 98 tag a n 99 tag a 0");
+}
+
+#[test]
 fn cursors_have_a_limit_and_expire() {
     let (_server, mut client) = start(&["search-index-cursor-limit 1"]);
     let (client, open) = (&mut client, "FT.AGGREGATE idx * WITHCURSOR COUNT 1");
@@ -194,7 +204,6 @@ fn cursors_evict_nothing_and_load_only_their_pages() {
     let (client, body) = (&mut client, "x".repeat(20_000));
     (0..100).for_each(|n| run(client, &format!("HSET doc:{n} n {n} body {body}")));
     (0..20).for_each(|_| run(client, "FT.AGGREGATE idx * LOAD * WITHCURSOR COUNT 1"));
-    (0..20).for_each(|_| run(client, "FT.AGGREGATE idx * SORTBY 1 @n LOAD * WITHCURSOR COUNT 1"));
     assert!((0..20).any(|_| {
         ask(client, "FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR COUNT 1").starts_with("-OOM")
     }));

@@ -87,7 +87,7 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
     };
     match round {
         Some((stages, round)) => whole.narrow(stages, round),
-        None => (whole.rounds, whole.pages) = (whole.plan_rounds(), whole.plan_pages(syntax)),
+        None => (whole.rounds, whole.pages) = (whole.plan_rounds(), whole.plan_pages()),
     }
     Ok(whole)
 }
