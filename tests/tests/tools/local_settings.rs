@@ -124,6 +124,17 @@ fn a_setting_that_cannot_be_used_is_named() {
 }
 
 #[test]
+fn a_test_server_starts_without_the_settings_that_it_cannot_use() {
+    let project = Project(TempFolder::new());
+    let settings = ["dir=data", "logfile=logs/a", "pidfile=pid", "daemonize=yes", "port=0"];
+    let output = project.run(&format!("cluster control --standalone --set {}", settings.join(" --set ")));
+    for (name, _) in settings.map(|setting| setting.split_once('=').unwrap()) {
+        assert_output(output.clone(), 0, &format!("--set: '{name}' is not used"));
+    }
+    assert_output(project.run("cluster control --standalone --bind 0.0.0.0"), 1, "needs a password");
+}
+
+#[test]
 fn a_start_that_cannot_succeed_names_the_cause_and_keeps_the_logs() {
     let (project, port) = (Project(TempFolder::new()), free_ports(2));
     let up = format!("sentinel up -d --replicas 1 -p {port} --sentinel-port 0 -a one --set masterauth=two");

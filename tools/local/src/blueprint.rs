@@ -1,7 +1,8 @@
 //! Turns the options and the settings of the user into the files of new nodes.
 //!
 //! No setting disappears silently. One that the nodes cannot use is an error if an option has given it. If it is in a
-//! file, which was written for another machine, it gets a note.
+//! file, which was written for another machine, it gets a note. So do the `settings` of the test packages, because
+//! test suites that have such a setting pass with release 0.2.0.
 //!
 //! The files do not contain the path of the deployment, so its folder can be renamed and copied.
 
@@ -81,7 +82,8 @@ impl<'a> Blueprint<'a> {
     fn reject(&mut self, name: &str, reason: &str) -> Result<(), Error> {
         if let Some((place, origin)) = self.servers.last(name).and_then(|line| line.source.as_ref()) {
             let place = describe(place);
-            if *origin == Origin::Arguments {
+            let is_setting_of_test = self.options.starter == Starter::Control && place == "--set";
+            if *origin == Origin::Arguments && !is_setting_of_test {
                 return Err(Error::Usage(format!("{place}: '{name}' cannot be used: {reason}")));
             }
             self.notes.push(format!("{place}: '{name}' is not used: {reason}"));
