@@ -113,7 +113,6 @@ fn backup_has_subcommands_and_takes_options_anywhere() {
     assert_output(shell.run("backup list all --prune --keep 1"), 1, "only one of");
     assert_output(shell.run("backup release all --prune --keep 1 --dry-run"), 1, "cannot be used");
     assert_output(shell.run("backup lst all"), 1, "list, verify");
-    assert_output(shell.run("backup list"), 1, "give a directory after 'list'");
     assert_output(shell.run(&format!("backup list -p {}", server.port)), 0, "to list");
     assert_output(shell.run("backup --verify list"), 0, "intact");
 }
@@ -196,16 +195,18 @@ fn without_an_address_only_commands_that_read_take_a_local_deployment() {
         "$0" cli --dir balas-sentinel set a kept
         "$0" sentinel status | grep :6400
         "$0" check-move --json | grep :6400
-        "$0" backup saved
+        "$0" backup --dir balas-sentinel saved
         for line in 'cli flushall' 'benchmark -n 1' 'change set timeout 1' 'restore saved --replace' \
-            'backup all --dated --timeout 0' 'sentinel failover'; do
+            'backup all --dated --timeout 0' 'backup one --timeout 0' 'sentinel check' 'sentinel failover'; do
             "$0" $line 2>error && exit 1
             grep 'give --dir ./balas-sentinel' error
         done
         "$0" cli --dir balas-sentinel get a | grep kept
-        "$0" server >log &
+        "$0" server --repl-diskless-sync-delay 0 >log &
         until "$0" cli ping; do kill -0 $!; sleep 0.05; done
         "$0" check-move --json | grep :6379
+        "$0" backup release 2>&1 | grep "give a directory after 'release'"
+        "$0" backup verify release
     "#;
     assert_output(isolated(script), 0, "Using the nodes in ./balas-sentinel.");
 }

@@ -5,6 +5,7 @@
 //! - The commands of `balas cluster` use `./balas-cluster`.
 //! - The others prefer a server at the usual port. Without one, those that only read use the folder whose nodes run.
 //!   Those that can write only mention it: a server that is down must not turn a FLUSHALL against another deployment.
+//!   So do `backup` and `sentinel check`, whose success must not hide that the server is down.
 
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
@@ -28,6 +29,8 @@ const DEFAULT_DIRS: [&str; 2] = [DEFAULT_DIR, DEFAULT_SENTINEL_DIR];
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Effect {
     Reads,
+    /// Only reads, but scripts take its success to mean that the server is healthy or backed up.
+    Confirms,
     Writes,
 }
 
@@ -35,9 +38,8 @@ enum Effect {
 pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
     match &mut command {
         Command::Cluster(command) => of_cluster_command(command)?,
-        Command::Sentinel(SentinelCommand::Status(args) | SentinelCommand::Check(args)) => {
-            sentinel(&mut args.seed, Effect::Reads)?
-        }
+        Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, Effect::Reads)?,
+        Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, Effect::Confirms)?,
         Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
             sentinel(&mut args.failover.seed, Effect::Writes)?
@@ -58,7 +60,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Backup(args) => {
             let place = args.read_words()?;
             // A series must not get a backup of another deployment.
-            let effect = if args.dated { Effect::Writes } else { Effect::Reads };
+            let effect = if args.dated { Effect::Writes } else { Effect::Confirms };
             if args.saves() {
                 args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;
             }
@@ -183,7 +185,7 @@ fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effec
     let folders = running(dirs);
     let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
     if let Some((_, folder)) = folders.iter().find(|(_, folder)| folder.nodes.iter().any(is_at_port)) {
-        if effect == Effect::Reads && Access::password_of_environment().is_none() {
+        if effect != Effect::Writes && Access::password_of_environment().is_none() {
             in_folder(folder, login)?;
         }
     } else if let [(dir, folder)] = &folders[..]

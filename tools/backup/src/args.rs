@@ -5,7 +5,7 @@ use client::Address;
 use client::topology::SlotRange;
 use common::approval::Consent;
 use common::connection::SentinelLogin;
-use common::connection::{Place, PlaceOptions, address_or_uri, environment_has_address};
+use common::connection::{Place, PlaceOptions, address_or_uri};
 use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -123,20 +123,23 @@ impl Backup {
         self.check(&place).map(|()| place)
     }
 
-    /// Refuses a directory that is probably meant as something else.
+    /// Refuses a directory that is probably meant as something else. The name of a subcommand only gets a note.
     fn check_destination(&self, place: &Place) -> Result<(), Error> {
         let name = self.directory.to_string_lossy();
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);
+        if is_verb && !self.dated && !place.is_given() {
+            common::print_error!(
+                "note: this saves a backup in ./{name}. For the subcommand, give a directory after '{name}'."
+            );
+        }
         let fault = if self.directory == Path::new("-") {
-            "a backup is a directory. 'balas cli --rdb -' writes one node to stdout".into()
+            "a backup is a directory. 'balas cli --rdb -' writes one node to stdout"
         } else if !place.is_given() && Place::address_in(&self.directory).is_some() {
-            "give a directory after the address".into()
-        } else if is_verb && !self.dated && !place.is_given() && !environment_has_address() {
-            format!("give a directory after '{name}'. To save a backup under this name, give ./{name}")
+            "give a directory after the address"
         } else {
             return Ok(());
         };
-        Err(Error::Usage(fault))
+        Err(Error::Usage(fault.into()))
     }
 
     /// Whether the command makes a backup, and so needs a server.
