@@ -112,8 +112,17 @@ impl Hinter for Assistant {
 
     fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<Syntax> {
         let docs = self.docs.as_ref().filter(|_| !self.hides_hints)?;
-        let hint = docs.hint(line.as_bytes()).filter(|hint| !hint.is_empty())?;
+        let hint = shortened(docs.hint(line.as_bytes()).filter(|hint| !hint.is_empty())?);
         Some(Syntax(if line.ends_with(' ') { hint } else { format!(" {hint}") }))
+    }
+}
+
+/// Cuts a hint that would fill the screen, such as that of FT.CREATE. `help` shows all of it.
+fn shortened(hint: String) -> String {
+    const BYTES_MAX: usize = 320;
+    match hint.match_indices(' ').find(|&(at, _)| at >= BYTES_MAX) {
+        Some((end, _)) => format!("{} ...", &hint[..end]),
+        None => hint,
     }
 }
 
@@ -147,3 +156,12 @@ impl Highlighter for Assistant {
 impl Validator for Assistant {}
 
 impl Helper for Assistant {}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_long_hint_is_cut_between_words() {
+        assert_eq!(super::shortened("key value".into()), "key value");
+        assert_eq!(super::shortened("word ".repeat(500)), "word ".repeat(65) + "...");
+    }
+}
