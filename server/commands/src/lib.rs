@@ -14,6 +14,7 @@ mod figures;
 mod admin;
 
 pub use admin::introspection::all_docs;
+pub use admin::introspection::syntax::{Argument, Kind as ArgumentKind, arguments_of};
 pub use exec::cx::BusyServer;
 pub use exec::replay::Loader;
 pub use exec::reply_limit::note_disconnection;
@@ -22,7 +23,7 @@ pub use exec::usage::Sizes;
 pub use exec::writes::{Refusal, check_now as check_writes};
 pub use exec::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess};
 pub use figures::Figures;
-pub use figures::declare::{Figure, Group, InPrometheus, MetricKind, Value, View};
+pub use figures::declare::{Figure, Group, InInfo, InPrometheus, MetricKind, Value, View};
 pub use figures::values::Total;
 
 use crate::common::type_commands::TypeCommands;

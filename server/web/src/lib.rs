@@ -24,3 +24,4 @@ mod connection;
 mod port;
 
 pub use port::start_if_needed;
+pub use prometheus::OMITTED_METRIC;

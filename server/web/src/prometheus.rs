@@ -12,6 +12,11 @@ pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 /// Clients can create users, databases, replicas and monitored masters. Of each list, only this many have metrics.
 const ELEMENTS_MAX: usize = 500;
+/// The name and the help text of the gauge that counts the rest. It is the only metric that is no figure.
+pub const OMITTED_METRIC: (&str, &str) = (
+    "balas_omitted_elements",
+    "Users, databases, replicas or masters that have no metrics, because there are too many.",
+);
 /// A longer value of a label is truncated.
 const LABEL_BYTES_MAX: usize = 256;
 
@@ -19,9 +24,9 @@ const LABEL_BYTES_MAX: usize = 256;
 pub(crate) fn text_of(figures: &impl Group) -> String {
     let mut metrics = Metrics::default();
     figures.show(&mut metrics);
-    let help = "Users, databases, replicas or masters that have no metrics, because there are too many.";
+    let (name, help) = OMITTED_METRIC;
     let omitted = metrics.omitted;
-    metrics.family("balas_omitted_elements".into(), MetricKind::Gauge, help).sample("", "", omitted);
+    metrics.family(name.into(), MetricKind::Gauge, help).sample("", "", omitted);
     metrics.families.iter().map(|family| family.text.as_str()).collect::<Vec<_>>().concat()
 }
 
@@ -83,12 +88,7 @@ impl Family {
 impl Metrics {
     fn family(&mut self, name: Cow<'static, str>, kind: MetricKind, help: &str) -> &mut Family {
         let position = *self.positions.entry(name.clone()).or_insert_with(|| {
-            let kind = match kind {
-                MetricKind::Gauge => "gauge",
-                MetricKind::Counter => "counter",
-                MetricKind::Histogram => "histogram",
-                MetricKind::Summary => "summary",
-            };
+            let kind = kind.name();
             let mut text = String::with_capacity(3 * name.len() + help.len() + 64);
             text.extend(["# HELP ", &name, " ", help.trim_start(), "\n# TYPE ", &name, " ", kind, "\n"]);
             self.families.push(Family { name, text });

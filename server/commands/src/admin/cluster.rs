@@ -34,12 +34,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("info", 2, flags!(STALE), views::info)
         .since("3.0.0")
-        .summary("Shows how the cluster is.")
+        .summary("Shows whether the cluster is up, and counts its slots, nodes and messages.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("myid", 2, flags!(STALE), views::myid)
         .since("3.0.0")
-        .summary("Tells the id of this node.")
+        .summary("Tells the ID of this node.")
         .complexity("O(1)"),
     row::cluster("syncslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE), super::slot_sync::syncslots)
         .all_keys(key!(UPDATE))
@@ -73,7 +73,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .syntax("subcommand(IMPORT=import{start-slot:integer end-slot:integer}...|CANCEL=cancel(ID=task-id|ALL)|STATUS=status(ID=task-id|ALL))"),
     row::cluster("myshardid", 2, flags!(STALE), views::myshardid)
         .since("7.2.0")
-        .summary("Tells the id of this node's shard.")
+        .summary("Tells the ID of this node's shard.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("slots", 2, flags!(LOADING | STALE), views::slots)

@@ -147,12 +147,12 @@ const SLOWLOG: &[CommandSpec] = &[
         .tips(&[Tip::ToAllNodes, Tip::NondeterministicOutput]),
     row::server("len", 2, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), slowlog_len)
         .since("2.2.12")
-        .summary("Counts the entries.")
+        .summary("Counts the entries of the slow log.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllNodes, Tip::SumOfReplies, Tip::NondeterministicOutput]),
     row::server("reset", 2, flags!(ADMIN | LOADING | STALE), slowlog_reset)
         .since("2.2.12")
-        .summary("Forgets the entries.")
+        .summary("Empties the slow log.")
         .complexity("O(N) where N is the number of entries in the slowlog")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), slowlog_help)

@@ -226,13 +226,13 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const CONFIG: &[CommandSpec] = &[
     row::server("get", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), config_get)
         .since("2.0.0")
-        .summary("Shows parameters.")
+        .summary("Shows the values of the directives that match patterns.")
         .complexity("O(N) when N is the number of configuration parameters provided")
         .syntax("parameter..."),
     row::server("set", -4, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_set)
         .secrets(Secrets::At(sensitive_values))
         .since("2.0.0")
-        .summary("Changes parameters.")
+        .summary("Changes directives, either all of them or none.")
         .complexity("O(N) when N is the number of configuration parameters provided")
         .syntax("data{parameter value}...")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),

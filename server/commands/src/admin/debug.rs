@@ -566,5 +566,6 @@ pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::server("debug", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | PROTECTED | EXCLUSIVE), debug)
         .since("1.0.0")
         .internal()
-        .summary("Tools for tests of the server.")
+        .summary("Tools for tests of the server. DEBUG HELP lists them.")
+        .syntax("subcommand [arg...]")
         .complexity("Depends on subcommand.")];

@@ -228,7 +228,7 @@ const HOTKEYS: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
     row::server("reset", 2, flags!(ADMIN | NOSCRIPT), reset)
         .since("8.6.0")
-        .summary("Removes the results.")
+        .summary("Discards the hot keys that were found.")
         .complexity("O(1)")
         .tips(&[Tip::SpecialRequest]),
     row::server("help", 2, flags!(LOADING | STALE), hotkeys_help)

@@ -1,7 +1,7 @@
 //! COMMAND and its subcommands. All replies are derived from the command tables.
 
 mod docs;
-mod syntax;
+pub(crate) mod syntax;
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -329,7 +329,7 @@ const COMMAND: &[CommandSpec] = &[
     row::server("info", -2, flags!(LOADING | STALE | SENTINEL), command_info)
         .acl(acl!(CONNECTION))
         .since("2.8.13")
-        .summary("Shows facts about commands.")
+        .summary("Shows the arity, flags and key positions of commands.")
         .complexity("O(N) where N is the number of commands to look up")
         .syntax("[command-name...]")
         .tips(&[Tip::NondeterministicOrder]),
@@ -357,7 +357,7 @@ const COMMAND: &[CommandSpec] = &[
     row::server("docs", -2, flags!(LOADING | STALE | SENTINEL), command_docs)
         .acl(acl!(CONNECTION))
         .since("7.0.0")
-        .summary("Tells what commands are for.")
+        .summary("Shows the description and the syntax of commands.")
         .complexity("O(N) where N is the number of commands to look up")
         .syntax("[command-name...]")
         .tips(&[Tip::NondeterministicOrder]),
@@ -373,6 +373,6 @@ pub(crate) const COMMANDS: &[CommandSpec] =
         .acl(acl!(CONNECTION))
         .subcommands(COMMAND)
         .since("2.8.13")
-        .summary("Facts about commands.")
+        .summary("Shows the arity, flags and key positions of all commands.")
         .complexity("O(N) where N is the total number of Redis commands")
         .tips(&[Tip::NondeterministicOrder])];

@@ -190,7 +190,7 @@ const LATENCY: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("reset", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), reset)
         .since("2.8.13")
-        .summary("Forgets samples.")
+        .summary("Removes the samples of some events, or of all.")
         .complexity("O(1)")
         .syntax("[event...]")
         .tips(&[Tip::ToAllNodes, Tip::SumOfReplies]),

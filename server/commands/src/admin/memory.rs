@@ -156,7 +156,7 @@ const MEMORY: &[CommandSpec] = &[
     row::server("usage", -3, flags!(READONLY), memory_usage)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("4.0.0")
-        .summary("Estimates the memory of a key.")
+        .summary("Tells about how many bytes a key and its value take.")
         .complexity("O(N) where N is the number of samples.")
         .syntax("key:key [SAMPLES=count:integer]"),
     row::server("doctor", 2, flags!(), memory_doctor)

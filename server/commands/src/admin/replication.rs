@@ -553,6 +553,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .since("3.0.0")
     .internal()
     .summary("Settles replication between servers.")
+    .syntax("[data{option value}...]")
     .complexity("O(1)"),
     row::server("role", 1, flags!(NOSCRIPT | LOADING | STALE | FAST | SENTINEL | CHANGES_NOTHING), role)
         .acl(acl!(ADMIN | DANGEROUS))

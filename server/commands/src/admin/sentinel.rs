@@ -433,54 +433,109 @@ fn sentinel_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// The summary of SENTINEL and its subcommands.
-const SUMMARY: &str = "A command of this server.";
-
 /// Begins a row of [`SENTINEL`].
 const fn subcommand(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
-    row::sentinel(name, arity, flags!(ADMIN | SENTINEL | ONLY_SENTINEL), handler)
-        .summary(SUMMARY)
-        .complexity("O(1)")
+    row::sentinel(name, arity, flags!(ADMIN | SENTINEL | ONLY_SENTINEL), handler).complexity("O(1)")
 }
 
 const SENTINEL: &[CommandSpec] = &[
-    subcommand("ckquorum", 3, check_quorum).since("2.8.4"),
+    subcommand("ckquorum", 3, check_quorum)
+        .since("2.8.4")
+        .summary("Checks whether enough Sentinels are up for a failover.")
+        .syntax("master-name"),
     // Exclusive, because it reads all settings, changes some, and stores all.
     row::sentinel("config", -4, flags!(ADMIN | SENTINEL | ONLY_SENTINEL | EXCLUSIVE), config)
         .syntax("action(SET=set{parameter value}...|GET=parameter...)")
         .since("6.2.0")
-        .summary(SUMMARY)
+        .summary("Shows or changes the settings that apply to all masters.")
         .complexity("O(1)"),
-    subcommand("debug", -2, debug).since("7.0.0"),
-    subcommand("failover", -3, failover).since("2.8.4").syntax("master-name [COORDINATED]"),
-    subcommand("flushconfig", 2, flush_config).since("2.8.4"),
-    subcommand("get-master-addr-by-name", 3, master_address).since("2.8.4"),
-    subcommand("get-primary-addr-by-name", 3, master_address).since("8.0.0"),
+    subcommand("debug", -2, debug)
+        .since("7.0.0")
+        .summary("Shows or changes internal intervals and time limits, for tests.")
+        .syntax("[data{parameter milliseconds:integer}...]"),
+    subcommand("failover", -3, failover)
+        .since("2.8.4")
+        .summary("Replaces a master by a replica. With COORDINATED, the master hands over its role.")
+        .syntax("master-name [COORDINATED]"),
+    subcommand("flushconfig", 2, flush_config)
+        .since("2.8.4")
+        .summary("Writes the present state to sentinel.conf."),
+    subcommand("get-master-addr-by-name", 3, master_address)
+        .since("2.8.4")
+        .summary("Tells the present address of a master.")
+        .syntax("master-name"),
+    subcommand("get-primary-addr-by-name", 3, master_address)
+        .since("8.0.0")
+        .summary("Valkey's name for SENTINEL GET-MASTER-ADDR-BY-NAME.")
+        .syntax("master-name"),
     row::sentinel("help", 2, flags!(LOADING | STALE | SENTINEL | ONLY_SENTINEL), sentinel_help)
         .since("6.2.0")
         .summary("Explains the subcommands.")
         .complexity("O(1)"),
-    subcommand("info-cache", -3, info_cache).since("3.2.0"),
-    subcommand("is-master-down-by-addr", 6, is_master_down).since("2.8.4"),
-    subcommand("is-primary-down-by-addr", 6, is_master_down).since("8.0.0"),
-    subcommand("master", 3, master).since("2.8.4"),
-    subcommand("masters", 2, masters).since("2.8.4"),
-    subcommand("monitor", 6, monitor).since("2.8.4"),
-    subcommand("myid", 2, myid).since("6.2.0"),
-    subcommand("pending-scripts", 2, pending_scripts).since("2.8.4"),
-    subcommand("primaries", 2, masters).since("8.0.0"),
-    subcommand("primary", 3, master).since("8.0.0"),
-    subcommand("remove", 3, remove).since("2.8.4"),
-    subcommand("replicas", 3, replicas).since("5.0.0"),
-    subcommand("reset", 3, reset).since("2.8.4"),
-    subcommand("sentinels", 3, sentinels).since("2.8.4"),
-    subcommand("set", -5, set).since("2.8.4"),
-    subcommand("simulate-failure", -3, simulate_failure).since("3.2.0"),
-    subcommand("slaves", 3, replicas).since("2.8.0"),
+    subcommand("info-cache", -3, info_cache)
+        .since("3.2.0")
+        .summary("Shows the last replies of masters and their replicas to INFO.")
+        .syntax("master-name..."),
+    subcommand("is-master-down-by-addr", 6, is_master_down)
+        .since("2.8.4")
+        .summary("Tells another Sentinel whether this one sees a master as down, and votes.")
+        .syntax("ip port:integer current-epoch:integer runid"),
+    subcommand("is-primary-down-by-addr", 6, is_master_down)
+        .since("8.0.0")
+        .summary("Valkey's name for SENTINEL IS-MASTER-DOWN-BY-ADDR.")
+        .syntax("ip port:integer current-epoch:integer runid"),
+    subcommand("master", 3, master)
+        .since("2.8.4")
+        .summary("Shows what this Sentinel knows about a master.")
+        .syntax("master-name"),
+    subcommand("masters", 2, masters)
+        .since("2.8.4")
+        .summary("Shows what this Sentinel knows about each master."),
+    subcommand("monitor", 6, monitor)
+        .since("2.8.4")
+        .summary("Adds a master to those that this Sentinel watches.")
+        .syntax("master-name host port:integer quorum:integer"),
+    subcommand("myid", 2, myid).since("6.2.0").summary("Tells the ID of this Sentinel."),
+    subcommand("pending-scripts", 2, pending_scripts)
+        .since("2.8.4")
+        .summary("Shows the scripts that run or wait."),
+    subcommand("primaries", 2, masters).since("8.0.0").summary("Valkey's name for SENTINEL MASTERS."),
+    subcommand("primary", 3, master)
+        .since("8.0.0")
+        .summary("Valkey's name for SENTINEL MASTER.")
+        .syntax("master-name"),
+    subcommand("remove", 3, remove)
+        .since("2.8.4")
+        .summary("Makes this Sentinel forget a master.")
+        .syntax("master-name"),
+    subcommand("replicas", 3, replicas)
+        .since("5.0.0")
+        .summary("Shows the replicas of a master.")
+        .syntax("master-name"),
+    subcommand("reset", 3, reset)
+        .since("2.8.4")
+        .summary("Forgets the replicas and Sentinels of the masters whose names match.")
+        .syntax("pattern:pattern"),
+    subcommand("sentinels", 3, sentinels)
+        .since("2.8.4")
+        .summary("Shows the other Sentinels that watch a master.")
+        .syntax("master-name"),
+    subcommand("set", -5, set)
+        .since("2.8.4")
+        .summary("Changes settings of a master on this Sentinel.")
+        .syntax("master-name setting(RENAME-COMMAND=rename{old new}|data{option value})..."),
+    subcommand("simulate-failure", -3, simulate_failure)
+        .since("3.2.0")
+        .summary("Crashes this Sentinel during its next failover, for tests.")
+        .syntax("mode(CRASH-AFTER-ELECTION|CRASH-AFTER-PROMOTION|HELP)..."),
+    subcommand("slaves", 3, replicas)
+        .since("2.8.0")
+        .summary("The old name of SENTINEL REPLICAS.")
+        .syntax("master-name"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("sentinel", flags!(ADMIN | SENTINEL | ONLY_SENTINEL), SENTINEL)
         .since("2.8.4")
-        .summary(SUMMARY)
+        .summary("The monitoring and failover of masters.")
         .complexity("O(1)")];

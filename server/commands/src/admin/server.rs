@@ -132,22 +132,22 @@ fn module_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const MODULE: &[CommandSpec] = &[
     row::server("list", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), module_list)
         .since("4.0.0")
-        .summary("Lists modules.")
+        .summary("Lists the built-in modules.")
         .complexity("O(N) where N is the number of loaded modules.")
         .tips(&[Tip::NondeterministicOrder]),
     row::server("load", -3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_refused)
         .since("4.0.0")
-        .summary("Loads a module.")
+        .summary("Fails, because Balas loads no libraries.")
         .complexity("O(1)")
         .syntax("path [arg...]"),
     row::server("loadex", -3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_refused)
         .since("7.0.0")
-        .summary("Loads a module with parameters.")
+        .summary("Fails like MODULE LOAD.")
         .complexity("O(1)")
         .syntax("path [CONFIG=configs{name value}+...] [ARGS=args...]"),
     row::server("unload", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_unload)
         .since("4.0.0")
-        .summary("Unloads a module.")
+        .summary("Fails, because the modules of Balas are built in.")
         .complexity("O(1)")
         .syntax("name"),
     row::server("help", 2, flags!(LOADING | STALE), module_help)
@@ -176,7 +176,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("info", -1, flags!(LOADING | STALE | SENTINEL | CHANGES_NOTHING | COUNTS_KEYS), info)
         .acl(acl!(DANGEROUS))
         .since("1.0.0")
-        .summary("Shows how the server is.")
+        .summary("Shows the state and the counters of the server, in sections.")
         .complexity("O(1)")
         .syntax("[section...]")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
@@ -198,7 +198,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         shutdown,
     )
     .since("1.0.0")
-    .summary("Ends the server.")
+    .summary("Stops the server, after a save if the settings or the options ask for one.")
     .complexity(
         "O(N) when saving, where N is the total number of keys in all databases when saving data, \
          otherwise O(1)",
@@ -206,10 +206,12 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .syntax(
         "[save-selector(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [SAFE@9.0.0] [FAILOVER@9.0.0] [ABORT@7.0.0]",
     ),
-    row::container("module", flags!(), MODULE).since("4.0.0").summary("Modules."),
+    row::container("module", flags!(), MODULE)
+        .since("4.0.0")
+        .summary("The parts of Balas that are modules in Redis."),
     row::server("lolwut", -1, flags!(READONLY | FAST), lolwut)
         .since("5.0.0")
         .summary("Shows a picture and the version.")
         .without_complexity()
-        .syntax("[VERSION=version:integer]"),
+        .syntax("[VERSION=version:integer] [ignored...]"),
 ];

@@ -175,7 +175,7 @@ fn trackinginfo(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 pub(super) const TRACKING: CommandSpec =
     row::connection("tracking", -3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE), tracking)
         .since("6.0.0")
-        .summary("Has the server tell of changes to keys that were read.")
+        .summary("Turns the invalidation messages for a client-side cache on or off.")
         .complexity("O(1). Some options may introduce additional complexity.")
         .syntax(
             "status(ON|OFF) [REDIRECT=client-id:integer] [PREFIX=prefix+...] [BCAST] [OPTIN] [OPTOUT] \
@@ -185,7 +185,7 @@ pub(super) const TRACKING: CommandSpec =
 pub(super) const CACHING: CommandSpec =
     row::connection("caching", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), caching)
         .since("6.0.0")
-        .summary("Has the next command tracked, or not.")
+        .summary("Decides whether the keys of the next command are tracked.")
         .complexity("O(1)")
         .syntax("mode(YES|NO)");
 

@@ -246,7 +246,7 @@ fn client_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const CLIENT: &[CommandSpec] = &[
     row::connection("id", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_id)
         .since("5.0.0")
-        .summary("Tells the id of this connection.")
+        .summary("Tells the ID of this connection.")
         .complexity("O(1)"),
     row::connection("getname", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_getname)
         .since("2.6.9")

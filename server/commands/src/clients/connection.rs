@@ -250,7 +250,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .secrets(Secrets::At(|argv| secrets::all_from(argv, 1)))
     .since("1.0.0")
-    .summary("Authenticates the connection.")
+    .summary("Logs in as a user, or without a name as the default user.")
     .complexity("O(N) where N is the number of passwords defined for the user")
     .syntax("[username@6.0.0] password"),
     row::connection(
@@ -272,7 +272,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .since("1.0.0")
     .deprecated("7.2.0", "just closing the connection")
-    .summary("Closes the connection.")
+    .summary("Asks the server to disconnect after its last reply.")
     .complexity("O(1)"),
     row::connection(
         "reset",
@@ -291,7 +291,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::cluster("readwrite", 1, flags!(FAST | LOADING | STALE), readwrite)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
-        .summary("Takes READONLY back.")
+        .summary("Ends the effect of READONLY.")
         .complexity("O(1)"),
     row::cluster("asking", 1, flags!(FAST | STARTS_ASKING), asking)
         .acl(acl!(CONNECTION))

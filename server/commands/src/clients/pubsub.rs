@@ -331,7 +331,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .channels(ChannelSpec::FIRST)
     .since("2.0.0")
-    .summary("Sends a message to a channel.")
+    .summary("Delivers a message to the subscribers of a channel.")
     .complexity(
         "O(N+M) where N is the number of clients subscribed to the receiving channel and M is the total \
              number of subscribed patterns (by any client).",
@@ -346,7 +346,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(1).flags(key!(NOT_KEY))])
     .channels(ChannelSpec::FIRST)
     .since("7.0.0")
-    .summary("Sends a message to a shard channel.")
+    .summary("Delivers a message to the subscribers of a shard channel.")
     .complexity("O(N) where N is the number of clients subscribed to the receiving shard channel.")
     .syntax("shardchannel message"),
     row::container("pubsub", flags!(), PUBSUB).since("2.8.0").summary("Channels and who listens."),

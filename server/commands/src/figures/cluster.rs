@@ -44,7 +44,7 @@ figures! {
         /// Messages that were received on the cluster bus.
         cluster_stats_messages_received: u64 = summary.received.iter().map(|(_, count)| count).sum()
             => gauge("redis_cluster_messages_received_total");
-        /// Messages of one type on the cluster bus.
+        /// Messages of one type on the cluster bus. The name ends with the type and direction, as in ping_sent.
         cluster_stats_messages: Counts = messages_by_type(&summary) => gauge("redis_cluster_stats_messages_");
         /// Links that were closed because of cluster-link-sendbuf-limit.
         total_cluster_links_buffer_limit_exceeded: u64 = summary.links_buffer_limit_exceeded

@@ -40,16 +40,24 @@ macro_rules! figures {
         }
 
         impl $crate::figures::declare::Group for $group {
-            fn show(&self, view: &mut dyn $crate::figures::declare::View) {
+            const FIGURES: &[$crate::figures::declare::Figure] = &[$({
                 use $crate::figures::declare::*;
+                let role = [plain() $(, $role)?];
+                Figure {
+                    name: stringify!($name),
+                    help: concat!($($help),*),
+                    role: role[role.len() - 1],
+                    members: <$type as Shown>::MEMBERS,
+                }
+            }),*];
+
+            fn show(&self, view: &mut dyn $crate::figures::declare::View) {
+                let mut figures = Self::FIGURES.iter();
                 view.begin_group();
                 $(
-                    let figure = &const {
-                        let role = [plain() $(, $role)?];
-                        Figure { name: stringify!($name), help: concat!($($help),*), role: role[role.len() - 1] }
-                    };
+                    let figure = figures.next().expect("one figure for each row");
                     if view.wants(figure) {
-                        Shown::show_as(&self.$name, figure, view);
+                        $crate::figures::declare::Shown::show_as(&self.$name, figure, view);
                     }
                 )*
                 view.end_group();
@@ -63,6 +71,8 @@ pub struct Figure {
     pub name: &'static str,
     pub help: &'static str,
     pub role: Role,
+    /// The rows of the group that it stands for, if any.
+    pub members: &'static [Figure],
 }
 
 /// What a figure is in INFO and for Prometheus.
@@ -106,6 +116,18 @@ pub enum MetricKind {
     Counter,
     Histogram,
     Summary,
+}
+
+impl MetricKind {
+    /// Returns the name of the type in Prometheus.
+    pub fn name(self) -> &'static str {
+        match self {
+            MetricKind::Gauge => "gauge",
+            MetricKind::Counter => "counter",
+            MetricKind::Histogram => "histogram",
+            MetricKind::Summary => "summary",
+        }
+    }
 }
 
 /// A field of INFO without a metric. Rows without a role have this one.
@@ -191,27 +213,38 @@ pub trait View {
 
 /// A struct of [`figures!`].
 pub trait Group {
+    const FIGURES: &[Figure];
+
     fn show(&self, view: &mut dyn View);
 }
 
 /// The type of a row.
 pub(crate) trait Shown {
+    /// See [`Figure::members`].
+    const MEMBERS: &[Figure] = &[];
+
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View);
 }
 
 impl<T: Group> Shown for T {
+    const MEMBERS: &'static [Figure] = T::FIGURES;
+
     fn show_as(&self, _: &'static Figure, view: &mut dyn View) {
         self.show(view);
     }
 }
 
 impl<T: Shown> Shown for Option<T> {
+    const MEMBERS: &'static [Figure] = T::MEMBERS;
+
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
         self.iter().for_each(|value| value.show_as(figure, view));
     }
 }
 
 impl<T: Shown> Shown for Vec<T> {
+    const MEMBERS: &'static [Figure] = T::MEMBERS;
+
     fn show_as(&self, figure: &'static Figure, view: &mut dyn View) {
         self.iter().take(view.limit(figure, self.len())).for_each(|value| value.show_as(figure, view));
     }

@@ -59,34 +59,63 @@ pub enum Reader {
 }
 
 figures! {
-    /// All figures. The sections about data are absent in a Sentinel.
+    /// All figures. The sections about data are absent in a Sentinel. The comments are the headings of
+    /// `docs/reference/metrics.md`.
     pub struct Figures(source: &Source<'_>) with {
         let has_data = source.server.sentinel.is_none();
     } {
-        instance: instance::Instance = instance::Instance::read(source);
+        /// Node
+        instance: instance::Instance = instance::Instance::read(source)
+            => plain().not_in_info();
+        /// Process
         server: server::Process = server::Process::read(source);
+        /// Clients
         clients: clients::Clients = clients::Clients::read(source);
+        /// Memory
         memory: Option<memory::Memory> = has_data.then(|| memory::Memory::read(source));
+        /// Persistence
         persistence: Option<persistence::Persistence> = has_data.then(|| persistence::Persistence::read(source));
+        /// Statistics
         stats: stats::Stats = stats::Stats::read(source);
+        /// Replication
         replication: Option<replication::Replication> = has_data.then(|| replication::Replication::read(source));
-        failovers: Option<replication::Failovers> = has_data.then(|| replication::Failovers::read(source));
+        /// Failovers
+        failovers: Option<replication::Failovers> = has_data.then(|| replication::Failovers::read(source))
+            => plain().not_in_info();
+        /// CPU
         cpu: server::Cpu = server::Cpu::read(source);
+        /// Hot keys
         hotkeys: Option<clients::Hotkeys> = clients::Hotkeys::of(source);
+        /// Commands
         commandstats: Vec<commands::Calls> = commands::Calls::all(source);
+        /// Errors
         errorstats: Vec<commands::Errors> = commands::Errors::all(source);
+        /// Running times
         latencystats: Vec<commands::Latency> = commands::Latency::all(source);
-        commandlog: commands::Logs = commands::Logs::read(source);
+        /// Slow and large commands
+        commandlog: commands::Logs = commands::Logs::read(source)
+            => plain().not_in_info();
+        /// Cluster
         cluster: Option<cluster::Cluster> = has_data.then(|| cluster::Cluster::read(source));
+        /// Cluster bus
         bus: Option<cluster::Bus> = has_data.then(|| cluster::Bus::read(source));
+        /// Slot migration
         migration: Option<migration::Migration> = migration::Migration::of(source);
+        /// Search
         search: Option<search::Search> = search::Search::of(source);
+        /// TLS
         tls: tls::Tls = tls::Tls::read(source);
+        /// Databases
         keyspace: Option<keyspace::Keyspace> = has_data.then(|| keyspace::Keyspace::read(source));
+        /// Sentinel
         sentinel: Option<sentinel::Sentinel> = sentinel::Sentinel::of(source);
+        /// Event loop
         debug: stats::EventLoop = stats::EventLoop::read(source);
+        /// Users
         users: Vec<users::User> = users::User::all(source) => unbounded();
-        config: Option<instance::Config> = has_data.then(|| instance::Config::read(source));
+        /// Configuration
+        config: Option<instance::Config> = has_data.then(|| instance::Config::read(source))
+            => plain().not_in_info();
     }
 }
 

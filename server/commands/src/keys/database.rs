@@ -87,14 +87,14 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .databases(DatabaseSpec::All)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
-        .summary("Removes all keys of all databases.")
+        .summary("Empties every database.")
         .complexity("O(N) where N is the total number of keys in all databases")
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::server("flushdb", -1, flags!(WRITE | EXCLUSIVE | ALWAYS_PROPAGATED), flushdb)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
-        .summary("Removes all keys of the database.")
+        .summary("Empties the selected database.")
         .complexity("O(N) where N is the number of keys in the selected database")
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),

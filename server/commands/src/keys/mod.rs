@@ -238,7 +238,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .databases(DatabaseSpec::Arguments(&[2]))
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Moves a key to another database.")
+        .summary("Takes a key out of the selected database, and puts it into the given one.")
         .complexity("O(1)")
         .syntax("key:key db:integer [REPLACE]"),
     row::generic("copy", -3, flags!(WRITE | DENYOOM | TWO_DATABASES | EXCLUSIVE), copy)

@@ -209,7 +209,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
     row::generic("randomkey", 1, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), randomkey)
         .since("1.0.0")
-        .summary("Draws a key.")
+        .summary("Picks a key at random.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::SpecialResponse, Tip::NondeterministicOutput]),
 ];

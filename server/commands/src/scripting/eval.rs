@@ -167,7 +167,7 @@ const SCRIPT: &[CommandSpec] = &[
     row::scripting("load", 3, flags!(NOSCRIPT | STALE), script_load)
         .secrets(Secrets::At(|argv| secrets::of_script(argv, 2)))
         .since("2.6.0")
-        .summary("Keeps a script.")
+        .summary("Caches a script for EVALSHA, and tells its digest.")
         .complexity("O(N) with N being the length in bytes of the script body.")
         .syntax("script")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
@@ -178,7 +178,7 @@ const SCRIPT: &[CommandSpec] = &[
         .syntax("sha1"),
     row::scripting("exists", -3, flags!(NOSCRIPT), script_exists)
         .since("2.6.0")
-        .summary("Tells which scripts are kept.")
+        .summary("Tells which scripts are cached.")
         .complexity(
             "O(N) with N being the number of scripts to check (so checking a single script is an O(1) \
              operation).",
@@ -217,7 +217,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | UPDATE))])
     .secrets(Secrets::At(|argv| secrets::of_script(argv, 1)))
     .since("2.6.0")
-    .summary("Runs a script.")
+    .summary("Runs a Lua script.")
     .complexity("Depends on the script that is executed.")
     .syntax("script numkeys:integer [key:key...] [arg...]"),
     row::scripting(

@@ -273,7 +273,7 @@ const FUNCTION: &[CommandSpec] = &[
     row::scripting("load", -3, flags!(NOSCRIPT | WRITE | DENYOOM | EXCLUSIVE), load)
         .secrets(Secrets::At(|argv| secrets::of_script(argv, argv.len() - 1)))
         .since("7.0.0")
-        .summary("Makes a library.")
+        .summary("Loads a library of Lua functions.")
         .complexity("O(1) (considering compilation time is redundant)")
         .syntax("[REPLACE] function-code")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),

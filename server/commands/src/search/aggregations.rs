@@ -2,6 +2,7 @@
 
 use super::common::{deadline, find, query, refusal, run};
 use super::rights::Use;
+use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
 use indexing::{Cursor, CursorOwner, Deadline, Place, Query, SearchError, Searches};
@@ -142,7 +143,7 @@ const CURSOR: &[CommandSpec] = &[
         .since("1.1.0")
         .summary("Returns the next rows of an aggregation.")
         .complexity("O(N) where N is the number of returned rows")
-        .syntax("index cursor [option...]"),
+        .syntax("index cursor [MAXIDLE=milliseconds:integer] [COUNT=rows:integer]"),
     row::search("del", 4, flags!(READONLY), delete_cursor)
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")
@@ -163,12 +164,12 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("1.1.0")
         .summary("Groups, transforms and sorts the matches of a query.")
         .complexity("O(N) where N is the number of matches")
-        .syntax("index query [option...]"),
+        .syntax(syntax::AGGREGATE),
     row::search("ft.hybrid", -7, flags!(READONLY | WALKS), hybrid)
         .acl(acl!(SEARCH | READ))
         .since("8.4.0")
         .summary("Combines the rankings of a text search and a vector search.")
         .complexity("O(N) where N is the number of matches")
-        .syntax("index option..."),
+        .syntax(syntax::HYBRID),
     row::container("ft.cursor", flags!(), CURSOR).since("1.1.0").summary("The cursors of aggregations."),
 ];

@@ -5,6 +5,7 @@ use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, refusal, reply_later, unknown_index,
 };
 use super::rights::{self, Use};
+use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use indexing::{Reach, SearchError};
@@ -168,24 +169,24 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Creates an index of hashes or JSON documents.")
         .complexity("O(1). Existing keys are indexed in the background")
-        .syntax("index [option...] SCHEMA=field..."),
+        .syntax(syntax::CREATE),
     row::search("ft.alter", -5, flags!(WRITE | DENYOOM | EXCLUSIVE), alter)
         .since("1.0.0")
         .summary("Adds fields to an index.")
         .complexity("O(1). The index is built again in the background")
-        .syntax("index [SKIPINITIALSCAN] SCHEMA ADD=field..."),
+        .syntax(syntax::ALTER),
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("2.0.0")
         .summary("Removes an index, and with DD its keys.")
         .complexity("O(1), or O(N) with DD, where N is the number of keys in the index")
-        .syntax("index [DD]"),
+        .syntax("index [DD] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.drop", -2, flags!(WRITE | EXCLUSIVE), drop_with_keys)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("1.0.0")
         .summary("Removes an index, and without KEEPDOCS its keys.")
         .complexity("O(N) where N is the number of keys in the index")
-        .syntax("index [KEEPDOCS]"),
+        .syntax("index [KEEPDOCS] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.aliasadd", 3, flags!(WRITE | EXCLUSIVE), aliasadd)
         .since("1.0.0")
         .summary("Gives an index another name.")
@@ -215,6 +216,6 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     logged("ft._alterifnx", -5, |cx, args| as_logged(cx, args, alter)),
     logged("ft._dropindexifx", -2, |cx, args| as_logged(cx, args, dropindex)),
     logged("ft._dropifx", -2, |cx, args| as_logged(cx, args, drop_with_keys)),
-    logged("ft._aliasaddifnx", 3, |cx, args| as_logged(cx, args, aliasadd)),
-    logged("ft._aliasdelifx", 2, |cx, args| as_logged(cx, args, aliasdel)),
+    logged("ft._aliasaddifnx", 3, |cx, args| as_logged(cx, args, aliasadd)).syntax("alias index"),
+    logged("ft._aliasdelifx", 2, |cx, args| as_logged(cx, args, aliasdel)).syntax("alias"),
 ];

@@ -1,5 +1,6 @@
 //! The FT commands.
 
+mod syntax;
 mod rights;
 mod common;
 mod change;

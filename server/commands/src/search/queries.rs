@@ -3,6 +3,7 @@
 use super::aggregations::{hybrid_query, reply_hybrid};
 use super::common::{find, query, query_of, refusal, run};
 use super::rights::{self, Use};
+use super::syntax;
 use crate::common::prelude::*;
 use indexing::{Deadline, Place, Query, SearchError, Searches};
 use persistence::index_catalog::Kind;
@@ -140,25 +141,25 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Finds the keys of an index that match a query.")
         .complexity("O(N) where N is the number of matches")
-        .syntax("index query [option...]"),
+        .syntax(syntax::SEARCH),
     row::search("ft.explain", -3, flags!(READONLY | WALKS), explain::<false>)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Shows how a query is read.")
+        .summary("Shows how a query is read. It takes the options of FT.SEARCH.")
         .complexity("O(N) where N is the length of the query")
-        .syntax("index query [option...]"),
+        .syntax("index query [search-option...]"),
     row::search("ft.explaincli", -3, flags!(READONLY | WALKS), explain::<true>)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
         .summary("Shows how a query is read, as a list of lines.")
         .complexity("O(N) where N is the length of the query")
-        .syntax("index query [option...]"),
+        .syntax("index query [search-option...]"),
     row::search("ft.profile", -5, flags!(READONLY | WALKS), profile)
         .acl(acl!(SEARCH | READ))
         .since("2.2.0")
-        .summary("Runs a search or an aggregation, and tells what each shard has done.")
+        .summary("Runs a query with the options of its command, and tells what each shard has done.")
         .complexity("O(N) where N is the number of matches")
-        .syntax("index kind option..."),
+        .syntax("index command(SEARCH|AGGREGATE|HYBRID) [LIMITED] QUERY=argument..."),
     row::search("ft.tagvals", 3, flags!(READONLY | WALKS), tag_values)
         .acl(acl!(SEARCH | READ | SLOW | DANGEROUS))
         .since("1.0.0")
@@ -170,7 +171,10 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("1.4.0")
         .summary("Suggests corrections for the unknown words of a query.")
         .complexity("O(N) where N is the number of words in the index")
-        .syntax("index query [option...]"),
+        .syntax(
+            "index query [DISTANCE=edits:integer] [TERMS=terms{use(INCLUDE|EXCLUDE) dict}+...] \
+             [DIALECT=dialect:integer]",
+        ),
     row::search("ft.info", 2, flags!(READONLY | WALKS), info)
         .since("1.0.0")
         .summary("Tells the definition and the figures of an index.")

@@ -1,4 +1,4 @@
-//! The arguments of commands, for COMMAND DOCS. redis-cli shows them as hints.
+//! The arguments of commands, for COMMAND DOCS and the manual. redis-cli shows them as hints.
 //!
 //! The `syntax` in a command's row is one line in a notation similar to that of the manual:
 //!
@@ -16,27 +16,32 @@ use protocol::Reply;
 
 /// Replies with the arguments in a line.
 pub(super) fn reply(reply: &mut Reply<'_>, line: &'static str) {
-    write_all(reply, &Parser { rest: line }.all(' '));
+    write_all(reply, &arguments_of(line));
+}
+
+/// Parses the `syntax` of a row.
+pub fn arguments_of(line: &'static str) -> Vec<Argument> {
+    if line.is_empty() { Vec::new() } else { Parser { rest: line }.all(' ') }
 }
 
 /// An argument as COMMAND DOCS describes it.
 #[derive(PartialEq, Eq, Debug, Default)]
-struct Argument {
-    name: &'static str,
+pub struct Argument {
+    pub name: &'static str,
     name_is_token: bool,
-    token: Option<&'static str>,
-    kind: Kind,
-    display: Option<&'static str>,
+    pub token: Option<&'static str>,
+    pub kind: Kind,
+    pub display: Option<&'static str>,
     key_spec: Option<i64>,
-    is_optional: bool,
-    is_multiple: bool,
-    repeats_token: bool,
+    pub is_optional: bool,
+    pub is_multiple: bool,
+    pub repeats_token: bool,
     since: Option<&'static str>,
     deprecated_since: Option<&'static str>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
-enum Kind {
+pub enum Kind {
     /// A word or a value, with the name of its type.
     Plain(&'static str),
     OneOf(Vec<Argument>),
@@ -176,21 +181,7 @@ fn write(reply: &mut Reply<'_>, argument: &Argument) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use command_table::{Command, table};
-
-    #[test]
-    fn every_command_with_arguments_has_a_syntax() {
-        crate::register();
-        for command in table().each() {
-            let is_only_name = command.spec.arity == 1 + i32::from(command.is_subcommand());
-            // QUIT ignores its arguments.
-            let is_exempt =
-                command.docs.is_internal || !command.subcommands.is_empty() || command.full_name == "quit";
-            if !is_exempt {
-                assert_eq!(command.docs.syntax.is_empty(), is_only_name, "{}", command.full_name);
-            }
-        }
-    }
+    use command_table::{Command, CommandTable, Mode};
 
     #[test]
     fn every_syntax_parses_completely_and_names_existing_key_specs() {
@@ -206,7 +197,10 @@ mod tests {
             }
         }
         crate::register();
-        for command in table().each().filter(|command| !command.docs.syntax.is_empty()) {
+        let tables = [Mode::Server, Mode::Sentinel].map(|mode| CommandTable::new(mode, &[]));
+        for command in
+            tables.iter().flat_map(CommandTable::each).filter(|command| !command.docs.syntax.is_empty())
+        {
             let mut parser = Parser { rest: command.docs.syntax };
             check(&parser.all(' '), command);
             assert_eq!(parser.rest, "", "{}", command.full_name);

@@ -70,13 +70,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hexpire", -6, flags!(WRITE | FAST), hexpire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire after seconds.")
+        .summary("Lets fields expire after a number of seconds.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax("key:key seconds:integer [condition(NX|XX|GT|LT)] FIELDS=fields{numfields:integer field...}"),
     row::hash("hpexpire", -6, flags!(WRITE | FAST), hpexpire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire after milliseconds.")
+        .summary("Lets fields expire after a number of milliseconds.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax(
             "key:key milliseconds:integer [condition(NX|XX|GT|LT)] FIELDS=fields{numfields:integer field...}",
@@ -84,7 +84,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hexpireat", -6, flags!(WRITE | FAST), hexpireat)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire at a second.")
+        .summary("Lets fields expire at a Unix time in seconds.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax(
             "key:key unix-time-seconds:unix-time [condition(NX|XX|GT|LT)] \
@@ -93,7 +93,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hpexpireat", -6, flags!(WRITE | FAST), hpexpireat)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire at a millisecond.")
+        .summary("Lets fields expire at a Unix time in milliseconds.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax(
             "key:key unix-time-milliseconds:unix-time [condition(NX|XX|GT|LT)] \
@@ -116,19 +116,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hexpiretime", -5, flags!(READONLY | FAST), hexpiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the second at which fields expire.")
+        .summary("Tells the Unix time in seconds at which fields expire.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
     row::hash("hpexpiretime", -5, flags!(READONLY | FAST), hpexpiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the millisecond at which fields expire.")
+        .summary("Tells the Unix time in milliseconds at which fields expire.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
     row::hash("hpersist", -5, flags!(WRITE | FAST), hpersist)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields stay that would expire.")
+        .summary("Takes the expiry of fields away.")
         .complexity("O(N) where N is the number of specified fields")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
 ];

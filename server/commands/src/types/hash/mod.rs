@@ -355,7 +355,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::hash("hrandfield", -2, flags!(READONLY), hrandfield)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Draws fields of a hash.")
+        .summary("Picks fields of a hash at random.")
         .complexity("O(N) where N is the number of fields returned")
         .syntax("key:key [options{count:integer [WITHVALUES]}]")
         .tips(&[Tip::NondeterministicOutput]),

@@ -144,7 +144,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity(
             "O(N + M), where N is the number of values that the path visits and M is the size of the values",
         )
-        .syntax("key:key [path] [index:integer]"),
+        .syntax("key:key [FORMAT=format(STRINGS|EXPAND1|EXPAND)] [place{path [index:integer]}]"),
     row::json("json.arrtrim", 5, flags!(WRITE), arrtrim)
         .keys(WRITES)
         .since("1.0.0")

@@ -141,7 +141,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity(
             "O(N + M), where N is the number of values that the path visits and M is the size of the values",
         )
-        .syntax("key:key [INDENT=indent] [NEWLINE=newline] [SPACE=space] [path...]"),
+        .syntax(
+            "key:key [INDENT=indent] [NEWLINE=newline] [SPACE=space] [NOESCAPE] \
+             [FORMAT=format(STRING|EXPAND1|EXPAND)] [path...]",
+        ),
     row::json("json.mget", -3, flags!(READONLY), mget)
         .keys(READS)
         .finder_of_all(keys_of_mget)

@@ -222,12 +222,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity(
             "O(N + M), where N is the number of values that the path visits and M is the size of the values",
         )
-        .syntax("key:key path value [start:integer] [stop:integer]"),
+        .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
         // Stock has no key here, so clients send the command to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Tells the memory of the JSON values at a path.")
         .complexity("O(N), where N is the number of values that the path visits")
-        .syntax("subcommand(MEMORY|HELP) [key:key] [path]"),
+        .syntax("subcommand(MEMORY=memory{key:key [path]}|HELP)"),
 ];

@@ -207,7 +207,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity(
             "O(N + M), where N is the number of values that the path visits and M is the size of the values",
         )
-        .syntax("key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)]"),
+        .syntax(
+            "key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)] \
+             [FORMAT=format(JSON|STRING)]",
+        ),
     row::json("json.mset", -4, flags!(WRITE | DENYOOM), mset)
         .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW | UPDATE))])
         .since("2.6.0")
@@ -223,5 +226,5 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity(
             "O(N + M), where N is the number of values that the path visits and M is the size of the values",
         )
-        .syntax("key:key path value"),
+        .syntax("key:key path value [FORMAT=format(JSON|STRING)]"),
 ];

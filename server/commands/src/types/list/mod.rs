@@ -464,13 +464,13 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::list("lrem", 4, flags!(WRITE), lrem)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.0.0")
-        .summary("Removes elements equal to one.")
+        .summary("Removes the elements that equal a value.")
         .complexity("O(N+M) where N is the length of the list and M is the number of elements removed.")
         .syntax("key:key count:integer element"),
     row::list("linsert", 5, flags!(WRITE | DENYOOM), linsert)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.2.0")
-        .summary("Inserts an element before or after another.")
+        .summary("Adds an element next to the first one that equals the pivot.")
         .complexity(
             "O(N) where N is the number of elements to traverse before seeing the value pivot. This means \
              that inserting somewhere on the left end on the list (head) can be considered O(1) and \

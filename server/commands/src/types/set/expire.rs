@@ -155,7 +155,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sexpire", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, Ex))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire after seconds.")
+        .summary("Lets members expire after a number of seconds.")
         .complexity("O(N) where N is the number of specified members")
         .syntax(
             "key:key seconds:integer [condition(NX|XX|GT|LT)] \
@@ -164,7 +164,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("spexpire", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, Px))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire after milliseconds.")
+        .summary("Lets members expire after a number of milliseconds.")
         .complexity("O(N) where N is the number of specified members")
         .syntax(
             "key:key milliseconds:integer [condition(NX|XX|GT|LT)] \
@@ -173,7 +173,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sexpireat", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, ExAt))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire at a second.")
+        .summary("Lets members expire at a Unix time in seconds.")
         .complexity("O(N) where N is the number of specified members")
         .syntax(
             "key:key unix-time-seconds:unix-time [condition(NX|XX|GT|LT)] \
@@ -182,7 +182,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("spexpireat", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, PxAt))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire at a millisecond.")
+        .summary("Lets members expire at a Unix time in milliseconds.")
         .complexity("O(N) where N is the number of specified members")
         .syntax(
             "key:key unix-time-milliseconds:unix-time [condition(NX|XX|GT|LT)] \
@@ -205,19 +205,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sexpiretime", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, ExAt))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the second at which members expire.")
+        .summary("Tells the Unix time in seconds at which members expire.")
         .complexity("O(N) where N is the number of specified members")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
     row::set("spexpiretime", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, PxAt))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the millisecond at which members expire.")
+        .summary("Tells the Unix time in milliseconds at which members expire.")
         .complexity("O(N) where N is the number of specified members")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
     row::set("spersist", -5, flags!(WRITE | FAST), spersist)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members stay that would expire.")
+        .summary("Takes the expiry of members away.")
         .complexity("O(N) where N is the number of specified members")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
 ];

@@ -264,7 +264,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::set("spop", -2, flags!(WRITE | FAST), spop)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("1.0.0")
-        .summary("Draws members and removes them.")
+        .summary("Picks members of a set at random, and removes them.")
         .complexity(
             "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
         )
@@ -273,7 +273,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::set("srandmember", -2, flags!(READONLY), srandmember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Draws members of a set.")
+        .summary("Picks members of a set at random.")
         .complexity(
             "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed \
              count.",

@@ -389,7 +389,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xsetid", -3, flags!(WRITE | DENYOOM | FAST), xsetid)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Sets a stream's last id.")
+        .summary("Sets a stream's last ID.")
         .complexity("O(1)")
         .syntax(
             "key:key last-id [ENTRIESADDED=entries-added:integer@7.0.0] [MAXDELETEDID=max-deleted-id@7.0.0]",

@@ -210,13 +210,13 @@ const XGROUP: &[CommandSpec] = &[
     row::stream("create", -5, flags!(WRITE | DENYOOM), xgroup_create)
         .keys(&[KeySpec::index(2).flags(key!(RW | INSERT))])
         .since("5.0.0")
-        .summary("Makes a group.")
+        .summary("Adds a consumer group to a stream.")
         .complexity("O(1)")
         .syntax("key:key group id-selector(id|$=new-id:token) [MKSTREAM] [ENTRIESREAD=entries-read:integer]"),
     row::stream("setid", -5, flags!(WRITE), xgroup_setid)
         .keys(&[KeySpec::index(2).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Sets where a group goes on.")
+        .summary("Sets the ID after which a group reads on.")
         .complexity("O(1)")
         .syntax(
             "key:key group id-selector(id|$=new-id:token) [ENTRIESREAD=entriesread:integer/entries-read]",
@@ -230,7 +230,7 @@ const XGROUP: &[CommandSpec] = &[
     row::stream("createconsumer", 5, flags!(WRITE | DENYOOM), xgroup_createconsumer)
         .keys(&[KeySpec::index(2).flags(key!(RW | INSERT))])
         .since("6.2.0")
-        .summary("Makes a consumer.")
+        .summary("Adds a consumer to a group.")
         .complexity("O(1)")
         .syntax("key:key group consumer"),
     row::stream("delconsumer", 5, flags!(WRITE), xgroup_delconsumer)

@@ -216,7 +216,7 @@ const XINFO: &[CommandSpec] = &[
     row::stream("stream", -3, flags!(READONLY), xinfo_stream)
         .keys(&[KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Shows a stream.")
+        .summary("Shows the length, the IDs and other facts of a stream.")
         .complexity("O(1)")
         .syntax("key:key [full-block{FULL [COUNT=count:integer]}]"),
     row::stream("groups", 3, flags!(READONLY), xinfo_groups)

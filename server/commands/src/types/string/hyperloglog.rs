@@ -246,7 +246,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hyperloglog("pfadd", -2, flags!(WRITE | DENYOOM | FAST), pfadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.8.9")
-        .summary("Adds elements to a HyperLogLog.")
+        .summary("Lets a HyperLogLog count elements.")
         .complexity("O(1) to add every element.")
         .syntax("key:key [element...]"),
     row::hyperloglog("pfcount", -2, flags!(READONLY | MAY_REPLICATE), pfcount)

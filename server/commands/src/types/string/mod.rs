@@ -323,14 +323,14 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE))])
         .since("2.0.0")
         .deprecated("2.6.12", "`SET` with the `EX` argument")
-        .summary("Sets a string and after how many seconds it ends.")
+        .summary("Sets a string and after how many seconds it expires.")
         .complexity("O(1)")
         .syntax("key:key seconds:integer value"),
     row::string("psetex", 4, flags!(WRITE | DENYOOM | BRIEF), psetex)
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE))])
         .since("2.6.0")
         .deprecated("2.6.12", "`SET` with the `PX` argument")
-        .summary("Sets a string and after how many milliseconds it ends.")
+        .summary("Sets a string and after how many milliseconds it expires.")
         .complexity("O(1)")
         .syntax("key:key milliseconds:integer value"),
     row::string("getset", 3, flags!(WRITE | DENYOOM | FAST), getset)
@@ -349,7 +349,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("getex", -2, flags!(WRITE | FAST), getex)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("6.2.0")
-        .summary("Reads a string and changes when it ends.")
+        .summary("Reads a string and changes when it expires.")
         .complexity("O(1)")
         .syntax(
             "key:key [expiration(EX=seconds:integer|PX=milliseconds:integer|EXAT=unix-time-seconds:unix-time|\

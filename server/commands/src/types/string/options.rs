@@ -199,7 +199,7 @@ fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::string("msetex", -4, flags!(WRITE | DENYOOM), msetex)
     .keys(&[KeySpec::index(1).keynum(0, 1, 2).flags(key!(OW | UPDATE))])
     .since("8.4.0")
-    .summary("Sets several strings and when they end.")
+    .summary("Sets several strings and when they expire.")
     .complexity("O(N) where N is the number of keys to set.")
     .syntax(
         "numkeys:integer data{key:key value}... [condition(NX|XX)] \

@@ -105,7 +105,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("setrange", 4, flags!(WRITE | DENYOOM), setrange)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("2.2.0")
-        .summary("Overwrites a part of a string.")
+        .summary("Writes bytes into a string, from an offset on.")
         .complexity(
             "O(1), not counting the time taken to copy the new string in place. Usually, this string is very \
              small so the amortized complexity is O(1). Otherwise, complexity is O(M) with M being the \

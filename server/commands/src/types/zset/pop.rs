@@ -284,7 +284,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zrandmember", -2, flags!(READONLY), zrandmember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Draws members of a sorted set.")
+        .summary("Picks members of a sorted set at random.")
         .complexity("O(N) where N is the number of members returned")
         .syntax("key:key [options{count:integer [WITHSCORES]}]")
         .tips(&[Tip::NondeterministicOutput]),

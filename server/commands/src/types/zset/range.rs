@@ -345,7 +345,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zrangestore", -5, flags!(WRITE | DENYOOM), zrangestore)
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE)), KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Stores a range of members.")
+        .summary("Writes what ZRANGE would return to another key.")
         .complexity(
             "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
              stored into the destination key.",
