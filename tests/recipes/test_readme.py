@@ -1,10 +1,8 @@
-"""The README, the quick start, and the defaults in the tables of docs/reference/configuration.md."""
+"""The README and the quick start."""
 
-import re
 import sys
 from dataclasses import replace
 
-from harness import ROOT
 from manual import blocks_of, section
 from support import Protection, Recipe
 
@@ -29,13 +27,3 @@ class Readme(Recipe):
 
         self.follow(stop)
         self.assertIn("Connection refused", self.shell("balas cli -p 7000 ping")[1])
-
-    def test_the_defaults_of_directives(self) -> None:
-        page = (ROOT / "docs/reference/configuration.md").read_text()
-        rows = re.findall(r"^\| (`[^|]*`) \| `([^`]*)` \|", page.split("## Redis or Valkey")[0], re.MULTILINE)
-        defaults = {name: default for names, default in rows for name in re.findall("`([^`]*)`", names)}
-        self.assertGreater(len(defaults), 20)
-        node = self.server()
-        for name, default in defaults.items():
-            expected = str(int(default[:-2]) << 20) if default.endswith("mb") else default
-            self.assertEqual(self.must(f"balas cli config get {name}", node).split(), [name, expected])

@@ -30,9 +30,11 @@ mod tls;
 mod settings;
 mod types;
 mod value;
+mod directive;
 
 pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;
+pub use directive::{Directive, Effect, directives};
 pub use events::Classes;
 pub use io_threads::IoThreads;
 pub use no_failover::NoFailover;
@@ -46,7 +48,7 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::memory as memory_bytes;
+pub use value::{Kind as ParamKind, Param, Relation, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
 use field::{Choice, Field};
@@ -56,7 +58,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use threads::ExclusiveProof;
-use value::{Param, Value};
+use value::Value;
 
 /// One value per row of [`PARAMS`], in the table's order.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 //! Each has one row:
 //!
 //! ```text
+//! /// The seconds of silence after which …          its description; without a field, why it has no effect
 //! Param::int("tcp-keepalive", 300, 0..=I32_MAX)     type, name, default and range
 //!     .on_change(&[SetKeepalive]) =>                what CONFIG SET does besides storing the value
 //!     tcp_keepalive_seconds: u64;                   its field of `Settings`
@@ -15,7 +16,8 @@
 //! Names, ranges and defaults are those of Redis, except that defragmentation has other defaults. CONFIG REWRITE
 //! writes the name, not the alias, so the name is the one that most servers read. CONFIG GET with a pattern shows what
 //! Redis or Valkey shows; the parameters that only Balas has are hidden.
-//! `docs/reference/configuration.md` must describe each row.
+//!
+//! `docs/reference/directives.md` is generated from the rows, so the links in descriptions are relative to that page.
 
 use crate::custom;
 use crate::events::Classes;
@@ -57,459 +59,802 @@ table! {
         recorded_from_bytes: usize,
     }
 
+    /// Whether RDB files get a checksum, and whether it is verified when they are loaded.
     Param::bool("rdbchecksum", true).immutable() => rdb_checksum: bool;
-    Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden() => rdb_dialect: Option<Dialect>;
+    /// The server for which [files are written](../tasks/moving-back.md#the-way-back). `auto` keeps the dialect of the
+    /// data directory.
+    Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden().only_in_balas() =>
+        rdb_dialect: Option<Dialect>;
+    /// `strict` refuses an RDB file or a RESTORE payload of an unknown version. `relaxed` loads it if it has only known
+    /// types.
     Param::choice("rdb-version-check", VersionCheck::NAMES, "strict") => rdb_version_check: VersionCheck;
+    /// Whether the server detaches from the terminal and runs in the background.
     Param::bool("daemonize", false).immutable() => daemonize: bool;
+    /// Balas does this by itself, or has no such part.
     Param::bool("io-threads-do-reads", false).immutable().harmless();
+    /// Whether the log begins with the logo even if it does not go to a terminal.
     Param::bool("always-show-logo", false).immutable() => always_show_logo: bool;
+    /// Whether clients on other machines are refused while the user `default` has no password.
     Param::bool("protected-mode", true) => protected_mode: bool;
-    Param::bool("rdbcompression", true).or_one_of(&["lzf", "lz4", "zstd"]) => rdb_compression: bool;
-    Param::bool("rdb-del-sync-files", false) =>
-        /// Whether the RDB file of a full synchronization is deleted.
-        rdb_del_sync_files: bool;
+    /// Whether strings in RDB files are compressed. `lzf`, `lz4` and `zstd` mean `yes`: Balas always writes LZF, which
+    /// every server reads.
+    Param::bool("rdbcompression", true).or_one_of(&["lzf", "lz4", "zstd"]).differs() => rdb_compression: bool;
+    /// Whether a node without persistence deletes the RDB file of a full sync after its use.
+    Param::bool("rdb-del-sync-files", false) => rdb_del_sync_files: bool;
+    /// Balas does this by itself, or has no such part.
     Param::bool("activerehashing", true).harmless();
+    /// Whether a server with `save` rules refuses writes after a failed save, until a save succeeds.
     Param::bool("stop-writes-on-bgsave-error", true) => stop_writes_on_bgsave_error: bool;
+    /// Whether `ps` shows `proc-title-template` instead of the command line.
     Param::bool("set-proc-title", true).immutable() => set_proc_title: bool;
+    /// Balas does this by itself, or has no such part.
     Param::bool("dynamic-hz", true).harmless();
+    /// Whether the large values of evicted keys are freed in the background.
     Param::bool("lazyfree-lazy-eviction", false).in_valkey("yes") => lazyfree_eviction: bool;
+    /// Whether the large values of expired keys are freed in the background.
     Param::bool("lazyfree-lazy-expire", false).in_valkey("yes") => lazyfree_expire: bool;
+    /// Whether large values that a command replaces, as RENAME can, are freed in the background.
     Param::bool("lazyfree-lazy-server-del", false).in_valkey("yes") => lazyfree_server_del: bool;
+    /// Whether DEL frees large values in the background, as UNLINK does.
     Param::bool("lazyfree-lazy-user-del", false).in_valkey("yes") => lazyfree_user_del: bool;
+    /// Balas does this by itself, or has no such part.
     Param::bool("lazyfree-lazy-user-flush", false).in_valkey("yes").harmless();
+    /// Replication uses one connection.
     Param::bool("repl-disable-tcp-nodelay", false);
+    /// Whether a master sends the snapshot of a full sync without first writing it to a file.
     Param::bool("repl-diskless-sync", true) => repl_diskless_sync: bool;
+    /// Whether a rewrite of the AOF syncs its file in steps, and not only at the end.
     Param::bool("aof-rewrite-incremental-fsync", true) => aof_rewrite_incremental_fsync: bool;
-    Param::bool("aof-strict-everysec", false).hidden() =>
-        /// With `appendfsync everysec`, replies to writes wait while the disk is two seconds behind.
-        aof_strict_everysec: bool;
-    Param::bool("no-appendfsync-on-rewrite", false) => no_appendfsync_on_rewrite: bool;
+    /// With `appendfsync everysec`, whether replies to writes wait while the disk is two seconds behind. This [limits
+    /// the loss](../concepts/durability.md) on a slow disk.
+    Param::bool("aof-strict-everysec", false).hidden().only_in_balas() => aof_strict_everysec: bool;
+    /// Whether the AOF goes without fsync while a snapshot is taken. This applies to any snapshot.
+    Param::bool("no-appendfsync-on-rewrite", false).differs() => no_appendfsync_on_rewrite: bool;
+    /// Whether the whole cluster stops serving keys while any slot has no working master.
     Param::bool("cluster-require-full-coverage", true) => cluster_require_full_coverage: bool;
+    /// Whether a save syncs the RDB file in steps, and not only at the end.
     Param::bool("rdb-save-incremental-fsync", true) => rdb_save_incremental_fsync: bool;
+    /// Whether the server starts with an AOF that ends inside a command, and cuts that command off.
     Param::bool("aof-load-truncated", true) => aof_load_truncated: bool;
+    /// Whether a rewrite stores the base of the AOF in the RDB format, and not as commands.
     Param::bool("aof-use-rdb-preamble", true) => aof_use_rdb_preamble: bool;
-    Param::bool("aof-timestamp-enabled", false) =>
-        /// Whether timestamps are written to the AOF.
-        aof_timestamp_enabled: bool;
+    /// Whether the AOF gets timestamps, so that it can be cut at a point in time.
+    Param::bool("aof-timestamp-enabled", false) => aof_timestamp_enabled: bool;
+    /// Keeps this replica from replacing a failed master by itself. With `if-empty`, this holds only while it has
+    /// received no data.
     Param::bool("cluster-replica-no-failover", false).alias("cluster-slave-no-failover").or_one_of(&["if-empty"]) =>
         cluster_replica_no_failover: NoFailover;
-    Param::int("cluster-replica-priority", 0, 0..=U32_MAX) => cluster_replica_priority: u32;
+    /// Of the replicas with the same data, the one with the lowest value asks for votes first. Valkey nodes and Balas
+    /// nodes see each other's value as 0.
+    Param::int("cluster-replica-priority", 0, 0..=U32_MAX).differs() => cluster_replica_priority: u32;
+    /// Balas does this by itself, or has no such part.
     Param::bool("replica-lazy-flush", false).alias("slave-lazy-flush").in_valkey("yes").harmless();
+    /// Whether a replica answers reads while it has no link to its master.
     Param::bool("replica-serve-stale-data", true).alias("slave-serve-stale-data") =>
         replica_serve_stale_data: bool;
+    /// Whether a replica refuses writes from clients.
     Param::bool("replica-read-only", true).alias("slave-read-only") => replica_read_only: bool;
+    /// Whether a replica leaves eviction to its master.
     Param::bool("replica-ignore-maxmemory", true).alias("slave-ignore-maxmemory") =>
         replica_ignore_maxmemory: bool;
+    /// Balas does this by itself, or has no such part.
     Param::bool("jemalloc-bg-thread", true).harmless();
-    Param::bool("activedefrag", true) => activedefrag: bool;
-    Param::bool("active-defrag-always", false).hidden() => defrag_always: bool;
+    /// Whether the server [defragments its memory](memory.md#defragmentation) in the background. The default
+    /// of Redis is `no`.
+    Param::bool("activedefrag", true).differs() => activedefrag: bool;
+    /// For tests: defragmentation runs and moves values even if no memory is wasted.
+    Param::bool("active-defrag-always", false).hidden().only_in_balas() => defrag_always: bool;
+    /// Whether the log also goes to syslog.
     Param::bool("syslog-enabled", false).immutable() => syslog_enabled: bool;
+    /// Whether the server is a node of a cluster.
     Param::bool("cluster-enabled", false).immutable() => cluster_enabled: bool;
+    /// Whether writes are recorded in the append-only file (AOF), from which the server loads its data at the start.
     Param::bool("appendonly", false).not_while_loading().on_change(&[SwitchAof]) => appendonly: bool;
+    /// Whether a node serves reads of its own slots while the cluster is down.
     Param::bool("cluster-allow-reads-when-down", false) => cluster_allow_reads_when_down: bool;
+    /// Whether a node serves the shard channels of its own slots while the cluster is down.
     Param::bool("cluster-allow-pubsubshard-when-down", true) => cluster_allow_pubsubshard_when_down: bool;
+    /// This is always on, or automatic.
     Param::bool("crash-log-enabled", true);
+    /// Balas does this by itself, or has no such part.
     Param::bool("crash-memcheck-enabled", true).harmless();
+    /// Whether an internal error ends the process with exit code 1 instead of SIGABRT.
     Param::bool("use-exit-on-panic", false).hidden() => use_exit_on_panic: bool;
-    Param::bool("disable-thp", true).immutable() => disable_thp: bool;
+    /// Whether the process turns transparent huge pages off for itself. Values of 64 MB or more still use them.
+    Param::bool("disable-thp", true).immutable().differs() => disable_thp: bool;
+    /// Whether a node may change its master by itself: to a master without replicas, or to the one that took its
+    /// shard's last slot.
     Param::bool("cluster-allow-replica-migration", true) => cluster_allow_replica_migration: bool;
+    /// Whether Sentinels name this replica to clients.
     Param::bool("replica-announced", true) => replica_announced: bool;
+    /// Whether the running times of each command are recorded, for LATENCY HISTOGRAM, INFO and the metrics.
     Param::bool("latency-tracking", true).on_change(&[TrackLatency]) => latency_tracking: bool;
+    /// This debugs Redis.
     Param::bool("aof-disable-auto-gc", false).hidden();
+    /// Replication uses one connection.
     Param::bool("replica-ignore-disk-write-errors", false);
+    /// The file with the users, which the start and ACL LOAD read, and ACL SAVE writes.
     Param::text("aclfile", "").immutable() => aclfile: String;
-    Param::text("unixsocket", "").immutable() => unixsocket: String;
+    /// The path of a Unix socket for clients. Balas never replaces a file there that is no socket.
+    Param::text("unixsocket", "").immutable().differs() => unixsocket: String;
+    /// The file to which the server writes its process ID.
     Param::text("pidfile", "").immutable() => pidfile: String;
+    /// The address under which the master lists this replica, if it is not that of the connection.
     Param::text("replica-announce-ip", "").alias("slave-announce-ip") => replica_announce_ip: String;
+    /// The user as which this node logs in to its master and to other nodes.
     Param::text("masteruser", "").alias("primaryuser").sensitive() => masteruser: String;
+    /// The IP address at which others reach this node, as behind NAT. If it is empty, the address is detected.
     Param::text("cluster-announce-ip", "") => cluster_announce_ip: String;
-    Param::custom("cluster-seeds", "", custom::seeds).multi().hidden() => cluster_seeds: String;
+    /// Hosts through which this node finds the others at [new addresses](../tasks/cluster.md#addresses). Each is
+    /// `HOST`, `HOST:PORT` or `HOST:PORT@BUS-PORT`.
+    Param::custom("cluster-seeds", "", custom::seeds).multi().hidden().only_in_balas() =>
+        cluster_seeds: String;
+    /// The file in which a node keeps its ID and its view of the cluster.
     Param::text("cluster-config-file", "nodes.conf").immutable() => cluster_config_file: String;
+    /// The host name of this node for clients. See `cluster-preferred-endpoint-type`.
     Param::custom("cluster-announce-hostname", "", custom::hostname) => cluster_announce_hostname: String;
+    /// A name that logs show beside the ID of this node.
     Param::custom("cluster-announce-human-nodename", "", custom::nodename) =>
         cluster_announce_human_nodename: String;
+    /// The name of the program in syslog.
     Param::text("syslog-ident", "redis").in_valkey("valkey").immutable() => syslog_ident: String;
+    /// The name of the RDB file in `dir`.
     Param::custom("dbfilename", "dump.rdb", custom::dbfilename).protected() => dbfilename: String;
+    /// The beginning of the names of the AOF's files.
     Param::custom("appendfilename", "appendonly.aof", custom::appendfilename).immutable() =>
         appendfilename: String;
+    /// The name of the directory in `dir` that holds the AOF's files.
     Param::custom("appenddirname", "appendonlydir", custom::appenddirname).immutable() =>
         appenddirname: String;
+    /// Balas lacks the feature.
     Param::text("server_cpulist", "").alias("server-cpulist").constant();
+    /// Balas lacks the feature.
     Param::text("bio_cpulist", "").alias("bio-cpulist").constant();
+    /// Balas lacks the feature.
     Param::text("aof_rewrite_cpulist", "").alias("aof-rewrite-cpulist").constant();
+    /// Balas lacks the feature.
     Param::text("bgsave_cpulist", "").alias("bgsave-cpulist").constant();
+    /// Balas lacks the feature.
     Param::text("ignore-warnings", "");
+    /// The title that `ps` shows. It can contain `{title}`, `{listen-addr}`, `{server-mode}`, `{port}`, `{tls-port}`,
+    /// `{unixsocket}` and `{config-file}`.
     Param::custom("proc-title-template", "{title} {listen-addr} {server-mode}", custom::proc_title_template)
         .on_change(&[SetTitle]) =>
         proc_title_template: String;
-    Param::text("bind-source-addr", "") =>
-        /// The local address of connections to other nodes; if empty, the system chooses.
-        bind_source_addr: String;
+    /// The local address of connections to other nodes. If it is empty, the system chooses.
+    Param::text("bind-source-addr", "") => bind_source_addr: String;
+    /// The file of the log. If it is empty, the log goes to standard output.
     Param::text("logfile", "").immutable() => logfile: String;
-    Param::text("audit-log-file", "").protected().hidden().on_change(&[OpenAuditLog]) =>
+    /// The file of the [audit log](log.md#audit-log). If it is empty, there is none.
+    Param::text("audit-log-file", "").protected().hidden().on_change(&[OpenAuditLog]).only_in_balas() =>
         audit_log_file: String;
+    /// Balas lacks the feature.
     Param::text("locale-collate", "");
+    /// The password with which this node logs in to its master and to other nodes.
     Param::text("masterauth", "").alias("primaryauth").sensitive() => masterauth: String;
+    /// The password of the user `default`.
     Param::text("requirepass", "").sensitive().on_change(&[SetDefaultPassword]) => requirepass: String;
-    Param::text("requirepass-extra", "").immutable().hidden().sensitive() =>
-        /// A second password with which the user `default` starts.
+    /// A second password with which the user `default` starts, for [a rotation by
+    /// restarts](../tasks/kubernetes-updates.md#rotate-the-password). CONFIG SET removes it when it changes `requirepass`.
+    Param::text("requirepass-extra", "").immutable().hidden().sensitive().only_in_balas() =>
         requirepass_extra: String;
+    /// The service manager that is told when the server is ready. `auto` finds it from the environment.
     Param::choice("supervised", &["upstart", "systemd", "auto", "no"], "no").immutable() =>
         supervised: String;
+    /// The facility of the messages to syslog.
     Param::choice("syslog-facility", SYSLOG_FACILITIES, "local0").immutable() => syslog_facility: String;
-    Param::choice("repl-diskless-load", DisklessLoad::NAMES, "disabled").not_while_loading() =>
+    /// Whether a replica loads a full sync from the connection, without a file. `swapdb` keeps the old data until the
+    /// new data is complete. `flushdb` drops the old data when a sync begins, so a failed sync leaves the replica
+    /// empty.
+    Param::choice("repl-diskless-load", DisklessLoad::NAMES, "disabled").not_while_loading().differs() =>
         repl_diskless_load: DisklessLoad;
+    /// The least important kind of message that is logged.
     Param::choice("loglevel", &["debug", "verbose", "notice", "warning", "nothing"], "notice")
         .on_change(&[ConfigureLog]) =>
         loglevel: String;
+    /// Which keys are evicted at `maxmemory`. With `noeviction`, writes that need memory fail instead.
     Param::choice("maxmemory-policy", Policy::NAMES, "noeviction") => maxmemory_policy: Policy;
+    /// When the AOF is synced to disk: each second, before each reply to a write, or when the system chooses. See
+    /// [durability](../concepts/durability.md).
     Param::choice("appendfsync", AppendFsync::NAMES, "everysec").on_change(&[ChangeFsync, ReviewCommits]) =>
         appendfsync: AppendFsync;
+    /// Whether `oom-score-adj-values` are ignored (`no`), are added to the initial score of the process (`yes`,
+    /// `relative`), or replace it (`absolute`).
     Param::choice("oom-score-adj", OomScore::NAMES, "no").on_change(&[AdjustOomScore]) =>
         oom_score_adj: OomScore;
+    /// Whether a new user may use all channels or none.
     Param::choice("acl-pubsub-default", PubsubDefault::NAMES, "resetchannels") =>
         acl_pubsub_default: PubsubDefault;
-    Param::choice("sanitize-dump-payload", Sanitize::NAMES, "no") => sanitize_dump_payload: Sanitize;
+    /// Balas always checks the payloads of RESTORE. With `no`, INFO does not count these checks.
+    Param::choice("sanitize-dump-payload", Sanitize::NAMES, "no").differs() =>
+        sanitize_dump_payload: Sanitize;
+    /// Whether CONFIG SET may change the directives that choose where files are written. `local` allows it to clients
+    /// on this machine.
     Param::choice("enable-protected-configs", Access::NAMES, "no").immutable() =>
         enable_protected_configs: Access;
+    /// Whether clients may run DEBUG. `local` allows it to clients on this machine.
     Param::choice("enable-debug-command", Access::NAMES, "no").immutable() => enable_debug: Access;
+    /// Whether clients may send MODULE LOAD, LOADEX and UNLOAD. Balas loads no library in any case.
     Param::choice("enable-module-command", Access::NAMES, "no").immutable() => enable_module_command: Access;
+    /// How redirects and CLUSTER SLOTS name a node. With `unknown-endpoint`, they give only its port.
     Param::choice("cluster-preferred-endpoint-type", Endpoint::NAMES, "ip") =>
         cluster_preferred_endpoint: Endpoint;
-    Param::choice("propagation-error-behavior", OnPropagationError::NAMES, "ignore") =>
+    /// What a replica does if it cannot apply a write of its master. With `ignore`, it asks for a full sync. With the
+    /// other values, it exits.
+    Param::choice("propagation-error-behavior", OnPropagationError::NAMES, "ignore").differs() =>
         on_propagation_error: OnPropagationError;
-    Param::custom("shutdown-on-sigint", "default", custom::shutdown_flags).multi() =>
+    /// Like `shutdown-on-sigterm`, for SIGINT.
+    Param::custom("shutdown-on-sigint", "default", custom::shutdown_flags).multi().differs() =>
         shutdown_on_sigint: String;
-    Param::custom("shutdown-on-sigterm", "default", custom::shutdown_flags).multi() =>
+    /// The options of SHUTDOWN that apply at SIGTERM: `default`, or any of `save`, `nosave`, `now`, `force`, `safe` and
+    /// `failover`. With `failover`, a master [hands over first](../tasks/restarts.md#restart-a-node), as in Valkey.
+    Param::custom("shutdown-on-sigterm", "default", custom::shutdown_flags).multi().differs() =>
         shutdown_on_sigterm: String;
+    /// The number of databases outside a cluster.
     Param::int("databases", 16, 1..=I32_MAX).immutable() => databases: usize;
+    /// The TCP port for clients without TLS; 0 for none.
     Param::int("port", 6379, 0..=65535).on_change(&[Listen]) => port: u16;
-    Param::custom("io-threads", "1", io_threads::parse) => io_threads: IoThreads;
+    /// The number of [threads that serve clients](configuration.md#io-threads), up to 128, or `auto`. Unlike in Redis,
+    /// they also run commands.
+    Param::custom("io-threads", "1", io_threads::parse).differs() => io_threads: IoThreads;
+    /// The AOF is rewritten when it has grown by this percentage since the last rewrite; 0 for never.
     Param::int("auto-aof-rewrite-percentage", 100, 0..=I32_MAX) => aof_rewrite_percentage: u64;
+    /// A replica does not replace its master if their link was down for longer than about this many node timeouts; 0
+    /// for no limit.
     Param::int("cluster-replica-validity-factor", 10, 0..=I32_MAX).alias("cluster-slave-validity-factor") =>
         cluster_replica_validity_factor: u64;
+    /// The most elements in one node of a list. The values -1 to -5 limit a node to 4, 8, 16, 32 or 64 KB instead.
     Param::int("list-max-listpack-size", -2, I32_MIN..=I32_MAX).alias("list-max-ziplist-size") =>
         .limits.list_max_listpack_size;
+    /// The seconds of silence after which TCP probes whether a client is still there; 0 for never.
     Param::int("tcp-keepalive", 300, 0..=I32_MAX).on_change(&[SetKeepalive]) => tcp_keepalive_seconds: u64;
+    /// The number of working replicas that a master must keep when one moves to a master without replicas.
     Param::int("cluster-migration-barrier", 1, 0..=I32_MAX) => cluster_migration_barrier: usize;
-    Param::int("active-defrag-cycle-min", 5, 1..=99) => defrag_cpu_min_percent: u32;
-    Param::int("active-defrag-cycle-max", 10, 1..=99) => defrag_cpu_max_percent: u32;
+    /// The percentage of CPU time for defragmentation at the lower threshold. The default of Redis is 1.
+    Param::int("active-defrag-cycle-min", 5, 1..=99).differs() => defrag_cpu_min_percent: u32;
+    /// The percentage of CPU time for defragmentation at the upper threshold. Near a memory limit, it takes more than
+    /// this.
+    Param::int("active-defrag-cycle-max", 10, 1..=99).differs() => defrag_cpu_max_percent: u32;
+    /// The percentage of wasted memory at which defragmentation begins.
     Param::int("active-defrag-threshold-lower", 10, 0..=1000) => defrag_lower_percent: u32;
+    /// The percentage of wasted memory at which defragmentation works hardest.
     Param::int("active-defrag-threshold-upper", 100, 0..=1000) => defrag_upper_percent: u32;
+    /// The higher it is, the more uses of a key it takes to raise its counter for LFU eviction.
     Param::int("lfu-log-factor", 10, 0..=I32_MAX) => lfu_log_factor: u32;
+    /// The minutes without a use after which the LFU counter of a key falls by one; 0 for never.
     Param::int("lfu-decay-time", 1, 0..=I32_MAX) => lfu_decay_minutes: u32;
+    /// Sentinels prefer the replica with the lowest value as the new master, and never promote one with 0.
     Param::int("replica-priority", 100, 0..=I32_MAX).alias("slave-priority") => replica_priority: i64;
+    /// The seconds that a master waits for more replicas before it begins a diskless sync.
     Param::int("repl-diskless-sync-delay", 5, 0..=I32_MAX) => repl_diskless_sync_delay_seconds: u64;
+    /// The number of keys that eviction compares at a time. More keys give a better choice, and cost more CPU time.
     Param::int("maxmemory-samples", 5, 1..=I32_MAX) => maxmemory_samples: usize;
+    /// The higher it is, the longer eviction may delay a command. With 100, there is no limit.
     Param::int("maxmemory-eviction-tenacity", 10, 0..=100) => maxmemory_eviction_tenacity: u32;
+    /// The seconds after which an idle client is disconnected; 0 for never.
     Param::int("timeout", 0, 0..=I32_MAX) => timeout_seconds: u64;
+    /// The port under which the master lists this replica; 0 for the port on which it listens.
     Param::int("replica-announce-port", 0, 0..=65535).alias("slave-announce-port") =>
         replica_announce_port: u16;
+    /// The number of new connections that the system queues until the server accepts them.
     Param::int("tcp-backlog", 511, 0..=I32_MAX).immutable() => tcp_backlog: i32;
+    /// The port of the cluster bus; 0 for the port for clients plus 10000.
     Param::int("cluster-port", 0, 0..=65535).immutable() => cluster_port: u16;
+    /// The port at which other nodes reach this node's bus; 0 for the port on which it listens.
     Param::int("cluster-announce-bus-port", 0, 0..=65535) => cluster_announce_bus_port: u16;
+    /// The port at which clients and replicas reach this node; 0 for the port on which it listens.
     Param::int("cluster-announce-port", 0, 0..=65535) => cluster_announce_port: u16;
+    /// The address of this node for IPv4 clients, if it is not the one that other nodes use.
     Param::custom("cluster-announce-client-ipv4", "", custom::ipv4) => cluster_announce_client_ipv4: String;
+    /// The address of this node for IPv6 clients, if it is not the one that other nodes use.
     Param::custom("cluster-announce-client-ipv6", "", custom::ipv6) => cluster_announce_client_ipv6: String;
+    /// The port of this node for clients; 0 for the one that other nodes use.
     Param::int("cluster-announce-client-port", 0, 0..=65535) => cluster_announce_client_port: u16;
+    /// Like `cluster-announce-client-port`, for TLS.
     Param::int("cluster-announce-client-tls-port", 0, 0..=65535) => cluster_announce_client_tls_port: u16;
+    /// The name of this node's zone, by which clients can choose a replica near them.
     Param::text("availability-zone", "") => availability_zone: String;
-    Param::int("cluster-databases", 1, 1..=I32_MAX).constant() =>
-        /// In a cluster, `databases` has this value.
-        cluster_databases: usize;
+    /// The number of databases in a cluster.
+    Param::int("cluster-databases", 1, 1..=I32_MAX).constant() => cluster_databases: usize;
+    /// The seconds after CLUSTER FORGET during which gossip does not bring the node back.
     Param::int("cluster-blacklist-ttl", 60, 0..=i64::MAX) => cluster_blacklist_ttl_seconds: i64;
+    /// The milliseconds after which CLUSTER FAILOVER is given up.
     Param::int("cluster-manual-failover-timeout", 5000, 1..=I32_MAX) => cluster_manual_failover_timeout_ms: i64;
+    /// This tunes another implementation.
     Param::choice("cluster-config-save-behavior", &["sync", "best-effort"], "sync");
+    /// What CLUSTER SLOT-STATS shows besides the number of keys: `no`, `yes` for everything, or any of `cpu`, `net` and
+    /// `mem`.
     Param::custom("cluster-slot-stats-enabled", "no", SlotMetrics::parse).multi() => slot_metrics: SlotMetrics;
-    Param::bool("import-mode", false) =>
-        /// Keys neither expire nor are evicted, because a tool copies them from another server.
-        import_mode: bool;
-    Param::text("cluster-secret", "").hidden().sensitive() =>
-        /// Nodes with the same secret accept each other's links.
-        cluster_secret: String;
-    Param::text("cluster-old-secret", "").hidden().sensitive() => cluster_old_secret: String;
-    Param::choice("server-identity", Identity::NAMES, "redis").hidden().on_change(&[SetIdentity]) =>
+    /// Keeps keys from expiring and from being evicted, while a tool copies them from another server.
+    Param::bool("import-mode", false) => import_mode: bool;
+    /// The secret with which nodes authenticate each other on [the cluster bus](../tasks/security.md#the-cluster-bus).
+    Param::text("cluster-secret", "").hidden().sensitive().only_in_balas() => cluster_secret: String;
+    /// A second secret that is accepted while you change `cluster-secret`.
+    Param::text("cluster-old-secret", "").hidden().sensitive().only_in_balas() => cluster_old_secret: String;
+    /// Whether Balas presents itself as [Redis or Valkey](configuration.md#redis-or-valkey), and which one it follows
+    /// where they disagree.
+    Param::choice("server-identity", Identity::NAMES, "redis").hidden().on_change(&[SetIdentity]).only_in_balas() =>
         identity: Identity;
+    /// Whether the identity `valkey` calls itself Redis, for clients that insist on Redis.
     Param::bool("extended-redis-compatibility", false).on_change(&[SetIdentity]) =>
-        /// Under the identity of Valkey, replies name Redis.
         extended_redis_compatibility: bool;
+    /// The form of the lines of the log. `legacy` is that of Redis.
     Param::choice("log-format", LogFormat::NAMES, "legacy").on_change(&[ConfigureLog]) =>
         log_format: LogFormat;
+    /// The form of the times in the log. `milliseconds` is Unix time.
     Param::choice("log-timestamp-format", LogTimestamps::NAMES, "legacy").on_change(&[ConfigureLog]) =>
         log_timestamps: LogTimestamps;
-    Param::bool("hide-user-data-from-log", false).in_valkey("yes").on_change(&[ConfigureLog]) =>
+    /// Whether keys and values are left out of the log. This does not apply to what scripts log, and to the audit log.
+    Param::bool("hide-user-data-from-log", false).in_valkey("yes").on_change(&[ConfigureLog]).differs() =>
         hide_user_data_from_log: bool;
+    /// The group that owns the Unix socket.
     Param::text("unixsocketgroup", "").constant() => unixsocketgroup: String;
-    Param::text("hash-seed", "").constant().sensitive() =>
-        /// If it is empty, the seed is random.
-        hash_seed: String;
+    /// A text from which the hash function of keys gets its seed, which decides the order of SCAN. If it is empty, the
+    /// seed is random.
+    Param::text("hash-seed", "").constant().sensitive() => hash_seed: String;
+    /// The largest damaged end of the AOF that the server cuts off in order to start; 0 for none.
     Param::memory("aof-load-corrupt-tail-max-size", 0, 0..=i64::MAX) => aof_corrupt_tail_max_bytes: u64;
 
     // Directives of Redis 7.4 to 8.8 without effect.
+    /// Balas lacks the feature.
     Param::int("array-slice-size", 4096, 256..=65536);
+    /// Balas lacks the feature.
     Param::int("array-sparse-kmax", 10, 0..=256);
+    /// Balas lacks the feature.
     Param::int("array-sparse-kmin", 5, 0..=256);
+    /// Balas lacks the feature.
     Param::bool("vset-force-single-threaded-execution", false);
+    /// Balas lacks the feature.
     Param::int("cluster-compatibility-sample-ratio", 0, 0..=100);
+    /// Slots are handed over when the target has caught up.
     Param::memory("cluster-slot-migration-handoff-max-lag-bytes", 1048576, 0..=i64::MAX);
+    /// Slots are handed over when the target has caught up.
     Param::int("cluster-slot-migration-write-pause-timeout", 10000, 0..=i64::MAX);
+    /// Slots are handed over when the target has caught up.
     Param::int("cluster-slot-migration-max-archived-tasks", 32, 0..=I32_MAX).hidden();
+    /// Slots are handed over when the target has caught up.
     Param::int("cluster-slot-migration-sync-buffer-drain-timeout", 60000, 0..=i64::MAX).hidden();
+    /// Balas lacks the feature.
     Param::bool("key-memory-histograms", false);
+    /// Balas does this by itself, or has no such part.
     Param::int("lookahead", 16, 1..=I32_MAX).harmless();
+    /// Replication uses one connection.
     Param::bytes("replica-full-sync-buffer-limit", 0);
+    /// Replication uses one connection.
     Param::bool("repl-rdb-channel", true).hidden();
+    /// This is always on, or automatic.
     Param::bool("lazyexpire-nested-arbitrary-keys", true).hidden();
+    /// This is always on, or automatic.
     Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden();
 
     // Directives of Valkey 8 to 9.1 without effect.
+    /// The microseconds that defragmentation works at a time.
     Param::int("active-defrag-cycle-us", 500, 0..=100_000) => defrag_cycle_micros: u64;
+    /// This tunes another implementation.
     Param::int("cluster-message-gossip-perc", 10, 1..=100).hidden();
+    /// The number of finished atomic slot migrations that a node remembers.
     Param::int("cluster-slot-migration-log-max-len", 1000, 0..=i64::MAX) => slot_migration_log_max_len: usize;
+    /// Slots are handed over when the target has caught up.
     Param::custom("slot-migration-max-failover-repl-bytes", "0", custom::memory_or_unlimited);
+    /// Replication uses one connection.
     Param::bool("dual-channel-replication-enabled", false);
+    /// Balas does this by itself, or has no such part.
     Param::int("prefetch-batch-max-size", 16, 0..=128).harmless();
+    /// Balas does this by itself, or has no such part.
     Param::int("events-per-io-thread", 2, 0..=I32_MAX).hidden().harmless();
+    /// Balas does this by itself, or has no such part.
     Param::bool("io-threads-always-active", false).hidden().harmless();
+    /// Balas does this by itself, or has no such part.
     Param::int("min-io-threads-avoid-copy-reply", 7, 0..=I32_MAX).hidden().harmless();
+    /// Balas does this by itself, or has no such part.
     Param::memory("min-string-size-avoid-copy-reply", 16384, 0..=I32_MAX).hidden().harmless();
+    /// Balas does this by itself, or has no such part.
     Param::memory("min-string-size-avoid-copy-reply-threaded", 65536, 0..=I32_MAX).hidden().harmless();
+    /// Balas lacks the feature.
     Param::bool("mptcp", false).constant();
+    /// Balas lacks the feature.
     Param::bool("repl-mptcp", false).constant();
+    /// Balas lacks the feature.
     Param::custom("rdma-bind", "", custom::bind).multi();
+    /// Balas lacks the feature.
     Param::int("rdma-port", 0, 0..=65535);
+    /// Balas lacks the feature.
     Param::int("rdma-rx-size", 1048576, 65536..=16_777_216).constant();
+    /// Balas lacks the feature.
     Param::int("rdma-completion-vector", -1, -1..=1024).constant();
+    /// Balas does this by itself, or has no such part.
     Param::bool("enable-debug-assert", false).immutable().hidden().harmless();
+    /// Balas does this by itself, or has no such part.
     Param::text("debug-context", "").hidden().harmless();
 
     // Directives of Redis 8.10 and 8.12 without effect.
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-min-template-entries", 0, 0..=i64::MAX);
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-max-template-entries", 0, 0..=i64::MAX);
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-rdb-load-min-template-entries", 0, 0..=i64::MAX);
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-rdb-load-max-template-entries", 0, 0..=i64::MAX);
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-rdb-load-template-disassembly-threshold", 0, 0..=i64::MAX);
+    /// Balas lacks the feature.
     Param::text("backupdirname", "backupdir");
+    /// Balas lacks the feature.
     Param::int("backup-sealed-ttl", 0, 0..=i64::MAX);
+    /// Balas lacks the feature.
     Param::custom("repl-compression", "0", custom::repl_compression).in_valkey("no");
+    /// Balas does this by itself, or has no such part.
     Param::int("repl-compression-max-latency", 100, 0..=i64::MAX).harmless();
+    /// Balas stores plain hashes and strings, which can take more memory.
     Param::bool("bitmap-default-roaring", false);
+    /// Balas lacks the feature.
     Param::bool("stream-stats", false);
+    /// Balas does this by itself, or has no such part.
     Param::bool("off-cpu-tracking", true).harmless();
+    /// Balas lacks the feature.
     Param::text("json-legacy-rdb-depth-limit", "no");
+    /// Create the parents of a path before JSON.SET.
     Param::bool("json-auto-create-deep-paths", false)
         .only_default("JSON.SET does not create the parents of a path in Balas, so such writes would be lost");
+    /// [Put the files in place](restores.md#restore-by-replacing-files).
     Param::text("preload-file", "")
         .only_default("Balas loads only dbfilename and appenddirname: copy the files there, and remove preload-file");
 
     // Directives of Valkey 9.2 without effect.
+    /// Balas does this by itself, or has no such part.
     Param::bool("forkless-infrastructure-enabled", false).harmless();
+    /// Balas does this by itself, or has no such part.
     Param::text("forkless-policy", "require-fork").harmless();
+    /// Balas lacks the feature.
     Param::bool("repl-throttling-enabled", false);
+    /// Balas does this by itself, or has no such part.
     Param::int("priority-preemptive-poll-interval-us", 2000, 0..=i64::MAX).harmless();
+    /// Balas lacks the feature.
     Param::int("hotkeys-top-k", 0, 0..=I32_MAX);
+    /// Balas lacks the feature.
     Param::int("hotkeys-sampling-percentage", 1, 0..=100);
+    /// Balas lacks the feature.
     Param::int("hotkeys-window-seconds", 1, 0..=I32_MAX);
 
-    Param::bool("cluster-bus-port-protected-mode", false) => cluster_bus_needs_tls: bool;
-    Param::choice("cluster-auth", ClusterAuth::NAMES, "auto").hidden() => cluster_auth: ClusterAuth;
+    /// Whether a cluster node insists on `tls-cluster yes`. The default of Redis 8.12 is `yes`.
+    Param::bool("cluster-bus-port-protected-mode", false).differs() => cluster_bus_needs_tls: bool;
+    /// Whether other nodes must authenticate on the bus. `auto` means `required` if there is a `cluster-secret`, and
+    /// otherwise `optional`.
+    Param::choice("cluster-auth", ClusterAuth::NAMES, "auto").hidden().only_in_balas() =>
+        cluster_auth: ClusterAuth;
+    /// Like `cluster-announce-port`, for TLS.
     Param::int("cluster-announce-tls-port", 0, 0..=65535) => cluster_announce_tls_port: u16;
+    /// The seconds of silence after which a master or a replica closes their link.
     Param::int("repl-timeout", 60, 1..=I32_MAX) => repl_timeout_seconds: u64;
+    /// The seconds between the pings of a master to its replicas.
     Param::int("repl-ping-replica-period", 10, 1..=I32_MAX).alias("repl-ping-slave-period") =>
         repl_ping_period_seconds: u64;
+    /// The number of nodes at each end of a list that stay uncompressed; 0 for no compression.
     Param::int("list-compress-depth", 0, 0..=I32_MAX) => .limits.list_compress_depth;
-    Param::int("rdb-key-save-delay", 0, I32_MIN..=I32_MAX).hidden() =>
-        /// The pause after each saved key, in microseconds. If negative, after this many keys.
-        rdb_key_save_delay_micros: i64;
-    Param::int("key-load-delay", 0, I32_MIN..=I32_MAX).hidden() =>
-        /// The pause after each loaded key, in microseconds. If negative, after this many keys.
-        key_load_delay_micros: i64;
+    /// For tests: the pause after each saved key, in microseconds. A negative value pauses once in that many keys.
+    Param::int("rdb-key-save-delay", 0, I32_MIN..=I32_MAX).hidden() => rdb_key_save_delay_micros: i64;
+    /// For tests: the pause after each loaded key, in microseconds. A negative value pauses once in that many keys.
+    Param::int("key-load-delay", 0, I32_MIN..=I32_MAX).hidden() => key_load_delay_micros: i64;
+    /// The higher it is, the more CPU time goes into removing expired keys in the background.
     Param::int("active-expire-effort", 1, 1..=10) => active_expire_effort: usize;
+    /// How often per second the server does its periodic work.
     Param::int("hz", 10, 0..=I32_MAX).clamped(1..=500) => hz: u64;
+    /// A master refuses writes while fewer replicas than this are within `min-replicas-max-lag`.
     Param::int("min-replicas-to-write", 0, 0..=I32_MAX)
         .alias("min-slaves-to-write")
         .on_change(&[CountGoodReplicas]) =>
         min_replicas_to_write: usize;
+    /// The seconds after its last acknowledgement for which a replica counts for `min-replicas-to-write`.
     Param::int("min-replicas-max-lag", 10, 0..=I32_MAX)
         .alias("min-slaves-max-lag")
         .on_change(&[CountGoodReplicas]) =>
         min_replicas_max_lag_seconds: u64;
+    /// This debugs Redis.
     Param::int("watchdog-period", 0, 0..=I32_MAX).hidden();
+    /// The seconds that a master waits at a shutdown for its replicas to catch up.
     Param::int("shutdown-timeout", 10, 0..=I32_MAX) => shutdown_timeout_seconds: u64;
-    Param::int("repl-diskless-sync-max-replicas", 0, 0..=I32_MAX) =>
-        /// A diskless synchronization starts early when this many replicas are waiting; 0 for never.
-        repl_diskless_sync_max_replicas: usize;
+    /// A diskless sync begins before the end of its delay when this many replicas are waiting; 0 for never.
+    Param::int("repl-diskless-sync-max-replicas", 0, 0..=I32_MAX) => repl_diskless_sync_max_replicas: usize;
+    /// The most clients that can be connected at once.
     Param::int("maxclients", 10000, 1..=U32_MAX).on_change(&[RaiseOpenFiles]) => maxclients: usize;
+    /// The number of new connections that a thread takes on before it serves its clients again.
     Param::int("max-new-connections-per-cycle", 10, 1..=1000) =>
         max_new_connections_per_cycle: usize;
+    /// Like `max-new-connections-per-cycle`, for TLS.
     Param::int("max-new-tls-connections-per-cycle", 1, 1..=1000) =>
         max_new_tls_connections_per_cycle: usize;
-    Param::int("maxclients-per-address", 0, 0..=U32_MAX).hidden() =>
-        /// 0 for no limit.
+    /// The most connections from [one address](limits.md#before-authentication); 0 for no limit.
+    Param::int("maxclients-per-address", 0, 0..=U32_MAX).hidden().only_in_balas() =>
         maxclients_per_address: usize;
-    Param::int("maxclients-reserved", 0, 0..=U32_MAX) =>
-        /// The part of `maxclients` that is kept for `priority_subnets`. Without these, see `connections_max`.
-        maxclients_reserved: usize;
-    Param::custom("priority-subnets", "", subnet::parse_list) => priority_subnets: Vec<Subnet>;
-    Param::int("auth-delay-max", 5000, 0..=60_000).hidden() =>
-        /// The maximum delay of the reply to a wrong password.
-        auth_delay_max_ms: u64;
+    /// The part of `maxclients` that is kept for `priority-subnets`. Without such subnets, it is a number of further
+    /// connections [for administrators](limits.md#before-authentication).
+    Param::int("maxclients-reserved", 0, 0..=U32_MAX).differs() => maxclients_reserved: usize;
+    /// The addresses that may use `maxclients-reserved`, as in `"10.0.0.0/8 ::1"`. They are not served sooner than
+    /// others.
+    Param::custom("priority-subnets", "", subnet::parse_list).differs() => priority_subnets: Vec<Subnet>;
+    /// The longest [delay after a wrong password](limits.md#before-authentication), in milliseconds.
+    Param::int("auth-delay-max", 5000, 0..=60_000).hidden().only_in_balas() => auth_delay_max_ms: u64;
+    /// The permissions of the Unix socket; 0 leaves them to the umask.
     Param::octal("unixsocketperm", 0, 0..=0o777).immutable() => unixsocketperm: u32;
+    /// Balas lacks the feature.
     Param::int("socket-mark-id", 0, 0..=U32_MAX).immutable();
+    /// Balas lacks the feature.
     Param::int("client-default-resp", 2, 2..=3).immutable().hidden();
+    /// Limits the number of allocations that defragmentation looks at in one step.
     Param::int("active-defrag-max-scan-fields", 1000, 1..=i64::MAX) => defrag_step_blocks: usize;
+    /// The number of entries that the slow log keeps.
     Param::int("slowlog-max-len", 128, 0..=i64::MAX).alias("commandlog-slow-execution-max-len") =>
         slowlog_max_len: usize;
+    /// The number of arguments that an entry of the slow log keeps.
     Param::int("slowlog-entry-max-argc", 32, 2..=I32_MAX) => slowlog_entry_max_args: usize;
+    /// The bytes of each argument that an entry of the slow log keeps.
     Param::int("slowlog-entry-max-string-len", 128, 1..=i64::MAX) => slowlog_entry_max_arg_bytes: usize;
-    Param::int("commandlog-request-larger-than", 1048576, -1..=i64::MAX) =>
-        /// Negative for no limit.
-        large_request_bytes: i64;
+    /// The size in bytes from which COMMANDLOG records a request; -1 for never.
+    Param::int("commandlog-request-larger-than", 1048576, -1..=i64::MAX) => large_request_bytes: i64;
+    /// The number of large requests that COMMANDLOG keeps.
     Param::int("commandlog-large-request-max-len", 128, 0..=i64::MAX) => large_request_log_max_len: usize;
-    Param::int("commandlog-reply-larger-than", 1048576, -1..=i64::MAX) =>
-        /// Negative for no limit.
-        large_reply_bytes: i64;
+    /// The size in bytes from which COMMANDLOG records a reply; -1 for never.
+    Param::int("commandlog-reply-larger-than", 1048576, -1..=i64::MAX) => large_reply_bytes: i64;
+    /// The number of large replies that COMMANDLOG keeps.
     Param::int("commandlog-large-reply-max-len", 128, 0..=i64::MAX) => large_reply_log_max_len: usize;
+    /// The number of entries that ACL LOG keeps.
     Param::int("acllog-max-len", 128, 0..=i64::MAX) => acllog_max_len: usize;
+    /// The milliseconds that a script can run before other clients get `BUSY` and can kill it; 0 for no limit.
     Param::int("busy-reply-threshold", 5000, 0..=i64::MAX).alias("lua-time-limit") =>
-        /// Scripts that run longer are slow; 0 for none.
         busy_reply_threshold_ms: u64;
+    /// The milliseconds without an answer after which a node suspects that another has failed.
     Param::int("cluster-node-timeout", 15000, 0..=i64::MAX) => cluster_node_timeout_ms: u64;
+    /// The milliseconds after which a node pings another again; 0 for half of `cluster-node-timeout`.
     Param::int("cluster-ping-interval", 0, 0..=i64::MAX).hidden() => cluster_ping_interval_ms: u64;
+    /// The running time in microseconds from which the slow log records a command; -1 for never.
     Param::int("slowlog-log-slower-than", 10000, -1..=i64::MAX).alias("commandlog-execution-slower-than") =>
         slowlog_slower_than_micros: i64;
+    /// The duration in milliseconds from which LATENCY records an event; 0 for never.
     Param::int("latency-monitor-threshold", 0, 0..=i64::MAX) => latency_monitor_threshold_ms: u64;
+    /// The largest argument of a command, and the largest string.
     Param::memory("proto-max-bulk-len", 536870912, 1048576..=i64::MAX) => proto_max_bulk_len: i64;
+    /// The most entries in one node of a stream; 0 for no limit.
     Param::int("stream-node-max-entries", 100, 0..=i64::MAX) => .limits.stream_node_max_entries;
+    /// How much of its latest writes a master keeps, so that a replica can reconnect without a full sync.
     Param::memory("repl-backlog-size", 1048576, 1..=i64::MAX)
         .in_valkey("10mb")
         .clamped(16384..=i64::MAX)
         .on_change(&[ResizeBacklog]) =>
         repl_backlog_bytes: u64;
-    Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]) => maxmemory_bytes: u64;
-    Param::choice("replication-mode", ReplicationMode::NAMES, "async").on_change(&[ReviewCommits]) =>
+    /// The memory at which `maxmemory-policy` applies; 0 for no limit. Unlike in Redis, it can be [a
+    /// percentage](../tasks/memory.md#in-a-container).
+    Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]).differs() => maxmemory_bytes: u64;
+    /// With [`sync`](../tasks/sync-replication.md), a master replies to a write only when its in-sync replicas have it.
+    Param::choice("replication-mode", ReplicationMode::NAMES, "async").on_change(&[ReviewCommits]).only_in_balas() =>
         replication_mode: ReplicationMode;
-    Param::int("min-sync-replicas", 0, 0..=I32_MAX).on_change(&[ReviewCommits]) => min_sync_replicas: usize;
-    Param::memory("uncommitted-buffer-limit", 16 << 20, 1..=i64::MAX) => uncommitted_limit_bytes: u64;
-    Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX) => snapshot_buffer_limit_bytes: u64;
-    Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX) => cluster_link_sendbuf_limit_bytes: usize;
+    /// With `replication-mode sync`, a master refuses writes while it has fewer [in-sync
+    /// replicas](../tasks/sync-replication.md#in-sync-replicas) than this.
+    Param::int("min-sync-replicas", 0, 0..=I32_MAX).on_change(&[ReviewCommits]).only_in_balas() =>
+        min_sync_replicas: usize;
+    /// With `replication-mode sync`, writers wait while the in-sync replicas are this far behind.
+    Param::memory("uncommitted-buffer-limit", 16 << 20, 1..=i64::MAX).only_in_balas() =>
+        uncommitted_limit_bytes: u64;
+    /// Writes wait while [a snapshot's memory](memory.md#during-a-snapshot) is above this size. With 0, only
+    /// the free memory limits it.
+    Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX).only_in_balas() =>
+        snapshot_buffer_limit_bytes: u64;
+    /// A link of the cluster bus is closed if more than this waits to be sent. 0 means 256 MB or `maxmemory`, whichever
+    /// is more.
+    Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX).differs() =>
+        cluster_link_sendbuf_limit_bytes: usize;
+    /// The most fields of a hash in the compact encoding.
     Param::int("hash-max-listpack-entries", 512, 0..=i64::MAX).alias("hash-max-ziplist-entries") =>
         .limits.hash_max_listpack_entries;
+    /// The most members of a set in the encoding for integers.
     Param::int("set-max-intset-entries", 512, 0..=i64::MAX) => .limits.set_max_intset_entries;
+    /// The most members of a set in the compact encoding.
     Param::int("set-max-listpack-entries", 128, 0..=i64::MAX) => .limits.set_max_listpack_entries;
+    /// The longest member of a set in the compact encoding, in bytes.
     Param::int("set-max-listpack-value", 64, 0..=i64::MAX) => .limits.set_max_listpack_value_bytes;
+    /// The most members of a sorted set in the compact encoding.
     Param::int("zset-max-listpack-entries", 128, 0..=i64::MAX).alias("zset-max-ziplist-entries") =>
         .limits.zset_max_listpack_entries;
-    Param::memory("active-defrag-ignore-bytes", 4 << 20, 1..=i64::MAX) => defrag_ignored_bytes: u64;
+    /// Defragmentation does not begin for less wasted memory than this. The default of Redis is `100mb`.
+    Param::memory("active-defrag-ignore-bytes", 4 << 20, 1..=i64::MAX).differs() => defrag_ignored_bytes: u64;
+    /// The longest field or value of a hash in the compact encoding.
     Param::memory("hash-max-listpack-value", 64, 0..=i64::MAX).alias("hash-max-ziplist-value") =>
         .limits.hash_max_listpack_value_bytes;
+    /// The seconds for which a stream remembers a message of XADD IDMP or IDMPAUTO, unless XCFGSET changes them.
     Param::int("stream-idmp-duration", 100, 1..=86400) => .limits.stream_idmp_duration_seconds;
+    /// How many messages of XADD IDMP or IDMPAUTO a stream remembers for each producer, unless XCFGSET changes that.
     Param::int("stream-idmp-maxsize", 100, 1..=10000) => .limits.stream_idmp_max_size;
+    /// The largest size of one node of a stream; 0 for no limit.
     Param::memory("stream-node-max-bytes", 4096, 0..=i64::MAX) => .limits.stream_node_max_bytes;
+    /// The longest member of a sorted set in the compact encoding.
     Param::memory("zset-max-listpack-value", 64, 0..=i64::MAX).alias("zset-max-ziplist-value") =>
         .limits.zset_max_listpack_value_bytes;
+    /// The size above which a HyperLogLog changes to the dense encoding.
     Param::memory("hll-sparse-max-bytes", 3000, 0..=i64::MAX) => .limits.hll_sparse_max_bytes;
+    /// The capacity of a new Bloom filter, if the command gives none.
     Param::int("bf-initial-size", 100, 1..=bloom::CAPACITY_MAX).alias("bf.bloom-capacity") => bloom_capacity: u64;
+    /// The rate of false positives of a new Bloom filter, if the command gives none. It lies between 0 and 1, and more
+    /// than 0.25 counts as 0.25.
     Param::custom("bf-error-rate", "0.01", custom::error_rate).alias("bf.bloom-fp-rate") => bloom_error_rate: f64;
+    /// How many times larger each new layer of a Bloom filter is, if the command does not say. With 0, the filter does
+    /// not grow.
     Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
-    Param::memory("search-max-memory", 0, 0..=i64::MAX) => search_max_memory_bytes: u64;
+    /// The memory that all running searches together may use; 0 for [an automatic limit](search.md#memory).
+    Param::memory("search-max-memory", 0, 0..=i64::MAX).only_in_balas() => search_max_memory_bytes: u64;
+    /// The milliseconds after which a search fails; 0 for no limit.
     Param::int("search-timeout", 10000, 0..=I32_MAX) => search_timeout_ms: u64;
+    /// The dialect of a query without the option DIALECT.
     Param::int("search-default-dialect", 1, 1..=4) => search_default_dialect: u32;
+    /// The milliseconds without a read after which the cursor of an aggregation expires.
     Param::int("search-cursor-max-idle", 300000, 1..=i64::MAX) => search_cursor_max_idle_ms: u64;
+    /// The most cursors that a user can have for one index.
     Param::int("search-index-cursor-limit", 128, 0..=i64::MAX) => search_index_cursor_limit: usize;
+    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
     Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail");
+    /// The largest number in the LIMIT of FT.SEARCH; -1 for no limit.
     Param::int("search-max-search-results", 1000000, -1..=i64::MAX) => search_max_search_results: i64;
+    /// The largest number in the LIMIT of FT.AGGREGATE; -1 for no limit.
     Param::int("search-max-aggregate-results", 1 << 31, -1..=i64::MAX) => search_max_aggregate_results: i64;
+    /// The most words that a pattern in a query matches on each shard.
     Param::int("search-max-prefix-expansions", 1000000, 1..=i64::MAX) => search_max_prefix_expansions: usize;
+    /// A prefix, suffix or infix in a query matches nothing if it has fewer bytes than this.
     Param::int("search-min-prefix", 2, 1..=i64::MAX) => search_min_prefix_bytes: usize;
+    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
     Param::int("search-min-stem-len", 4, 2..=i64::MAX);
+    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
     Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX);
+    /// This tunes the search of Redis.
     Param::int("search-workers", 0, 0..=i64::MAX).harmless();
+    /// This tunes the search of Redis.
     Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).constant().harmless();
+    /// This tunes the search of Redis.
     Param::int("search-fork-gc-run-interval", 30, 0..=i64::MAX).harmless();
+    /// This tunes the search of Redis.
     Param::int("search-fork-gc-clean-threshold", 100, 0..=i64::MAX).harmless();
+    /// This tunes the search of Redis.
     Param::bool("search-enable-unstable-features", false).harmless();
+    /// The most keys that the server remembers for CLIENT TRACKING before it invalidates some; 0 for no limit.
     Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
+    /// A client is disconnected if its unprocessed requests are larger than this.
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
         query_buffer_limit_bytes: usize;
+    /// The memory that all clients together may use before the largest are disconnected; 0 for no limit.
     Param::memory_or_percent("maxmemory-clients", 0, -100..=i64::MAX) =>
         /// Bytes, or a percentage if negative. See `client_memory_limit_bytes`.
         maxmemory_clients: i64;
-    Param::memory_or_percent("maxmemory-scripts", 0, -100..=i64::MAX) => maxmemory_scripts: i64;
+    /// The memory for the scripts that EVAL has cached; 0 for no limit. Unlike in Valkey, a lower value applies only
+    /// when the next script is cached.
+    Param::memory_or_percent("maxmemory-scripts", 0, -100..=i64::MAX).differs() => maxmemory_scripts: i64;
+    /// The seconds without replicas after which a master frees its backlog; 0 for never.
     Param::int("repl-backlog-ttl", 3600, 0..=i64::MAX) => repl_backlog_ttl_seconds: u64;
+    /// An AOF below this size is not rewritten automatically.
     Param::memory("auto-aof-rewrite-min-size", 67108864, 0..=i64::MAX) => aof_rewrite_min_bytes: u64;
+    /// A replica loads a dataset of up to this many bytes from its master before it does anything else.
     Param::int("loading-process-events-interval-bytes", 2097152, 1024..=I32_MAX).hidden() =>
-        /// A dataset from the master that is not larger than this is loaded before anything else is done.
         loading_interval_bytes: u64;
-    Param::int("http-port", 0, 0..=65535).hidden().on_change(&[ListenHttp]) =>
-        /// The port for metrics, health probes and the dashboard; 0 for none.
-        http_port: u16;
-    Param::bool("http-metrics-login", false).hidden() => http_metrics_login: bool;
-    Param::choice("http-tls", <Option<bool>>::NAMES, "auto").hidden().on_change(&[ReloadTls]) => .tls.http;
-    Param::choice("http-tls-auth-clients", <Option<ClientAuth>>::NAMES, "auto").hidden().on_change(&[ReloadTls]) =>
+    /// The port for [metrics, health checks and the dashboard](../tasks/monitoring.md); 0 for none.
+    Param::int("http-port", 0, 0..=65535).hidden().on_change(&[ListenHttp]).only_in_balas() => http_port: u16;
+    /// Whether `/metrics` needs the login of a user who may run INFO.
+    Param::bool("http-metrics-login", false).hidden().only_in_balas() => http_metrics_login: bool;
+    /// Whether the HTTP port uses TLS. `auto` follows the settings for other clients.
+    Param::choice("http-tls", <Option<bool>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
+        .tls.http;
+    /// Whether the HTTP port asks for client certificates. `auto` follows the settings for other clients.
+    Param::choice("http-tls-auth-clients", <Option<ClientAuth>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
         .tls.options.http_client_auth;
-    Param::custom("http-dashboard-hosts", "", custom::host_names).multi().hidden() => http_dashboard_hosts: Vec<String>;
+    /// [The host names of the dashboard](http.md#host-names-and-reverse-proxies), without ports. Each may
+    /// begin with `*.`.
+    Param::custom("http-dashboard-hosts", "", custom::host_names).multi().hidden().only_in_balas() =>
+        http_dashboard_hosts: Vec<String>;
+    /// The port for clients with [TLS](../tasks/tls.md); 0 for none.
     Param::int("tls-port", 0, 0..=65535).on_change(&[ReloadTls, Listen]) => .tls.port;
+    /// This tunes another implementation.
     Param::int("tls-session-cache-size", 20480, 0..=I32_MAX);
+    /// The seconds for which a client can resume a TLS session.
     Param::int("tls-session-cache-timeout", 300, 0..=I32_MAX).on_change(&[ReloadTls]) =>
         .tls.options.session_timeout_seconds;
+    /// Whether the cluster bus uses TLS.
     Param::bool("tls-cluster", false).on_change(&[ReloadTls]) => .tls.cluster;
+    /// Whether a replica connects to its master with TLS.
     Param::bool("tls-replication", false).on_change(&[ReloadTls]) => .tls.replication;
+    /// Whether TLS clients need a certificate. With `optional`, a certificate is checked only if the client sends one.
     Param::choice("tls-auth-clients", ClientAuth::NAMES, "yes").on_change(&[ReloadTls]) =>
         .tls.options.client_auth;
+    /// The part of a client's certificate that names the ACL user as which it is logged in.
     Param::choice("tls-auth-clients-user", Option::<CertificateName>::NAMES, "off").on_change(&[ReloadTls]) =>
         .tls.user_name;
-    Param::int("tls-auto-reload-interval", 10, 0..=I32_MAX).on_change(&[ReloadTls]) =>
+    /// The seconds between checks for [renewed certificates](../tasks/tls.md#renew-certificates); 0 for never. Unlike
+    /// in Valkey, this is on by default.
+    Param::int("tls-auto-reload-interval", 10, 0..=I32_MAX).on_change(&[ReloadTls]).differs() =>
         .tls.reload_seconds;
+    /// Whether the server's order of ciphers decides, and not the client's.
     Param::bool("tls-prefer-server-ciphers", false).on_change(&[ReloadTls]) =>
         .tls.options.prefers_own_ciphers;
+    /// Whether clients can resume TLS sessions, which makes a new connection cheaper.
     Param::bool("tls-session-caching", true).on_change(&[ReloadTls]) => .tls.options.resumes_sessions;
+    /// The PEM file with the certificate of this node.
     Param::text("tls-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.cert_file;
+    /// The PEM file with the private key for `tls-cert-file`.
     Param::text("tls-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.key_file;
+    /// The password of `tls-key-file`, if that is encrypted.
     Param::text("tls-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.key_password;
+    /// The certificate with which this node connects to others. If it is empty, `tls-cert-file` is used.
     Param::text("tls-client-cert-file", "").rereads_files().on_change(&[ReloadTls]) =>
         .tls.options.client_cert_file;
+    /// The private key for `tls-client-cert-file`.
     Param::text("tls-client-key-file", "").rereads_files().on_change(&[ReloadTls]) =>
         .tls.options.client_key_file;
+    /// The password of `tls-client-key-file`, if that is encrypted.
     Param::text("tls-client-key-file-pass", "").sensitive().on_change(&[ReloadTls]) =>
         .tls.options.client_key_password;
+    /// A second certificate, for clients that cannot use the key type of `tls-cert-file`.
     Param::text("tls-alt-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.alt_cert_file;
+    /// The private key for `tls-alt-cert-file`.
     Param::text("tls-alt-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.alt_key_file;
+    /// The password of `tls-alt-key-file`, if that is encrypted.
     Param::text("tls-alt-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.alt_key_password;
+    /// DNS names in one argument. The certificates of other nodes [must have one of
+    /// them](tls.md#names-in-certificates).
     Param::custom("tls-expected-peer-name", "", custom::peer_names).on_change(&[ReloadTls]) => .tls.options.peer_names;
-    Param::text("tls-groups", "").on_change(&[ReloadTls]) => .tls.options.groups;
+    /// The groups for the key exchange. Balas has only [some of OpenSSL's](tls.md#differences-to-openssl).
+    Param::text("tls-groups", "").on_change(&[ReloadTls]).differs() => .tls.options.groups;
+    /// This tunes another implementation.
     Param::text("tls-dh-params-file", "");
+    /// The PEM file with the CAs that the certificates of clients and other nodes are checked against.
     Param::text("tls-ca-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_file;
+    /// Like `tls-ca-cert-file`, but a directory of such files.
     Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_folder;
-    Param::text("tls-protocols", "").on_change(&[ReloadTls]) => .tls.options.protocols;
-    Param::text("tls-ciphers", "").on_change(&[ReloadTls]) => .tls.options.ciphers;
-    Param::text("tls-ciphersuites", "").on_change(&[ReloadTls]) => .tls.options.ciphersuites;
+    /// The allowed versions, as in `"TLSv1.2 TLSv1.3"`. Balas has only [modern
+    /// ones](tls.md#differences-to-openssl).
+    Param::text("tls-protocols", "").on_change(&[ReloadTls]).differs() => .tls.options.protocols;
+    /// The allowed ciphers of TLS 1.2. Balas has only [modern ones](tls.md#differences-to-openssl).
+    Param::text("tls-ciphers", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphers;
+    /// The allowed cipher suites of TLS 1.3. Balas has only [some of
+    /// OpenSSL's](tls.md#differences-to-openssl).
+    Param::text("tls-ciphersuites", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphersuites;
+    /// The data directory, which holds the RDB file, the AOF and `cluster-config-file`.
     Param::custom("dir", ".", custom::dir)
         .protected()
         .not_while_loading()
         .rereads_files()
         .on_change(&[ChangeDirectory, SwitchAof]) =>
         dir: PathBuf;
+    /// Pairs of seconds and changes. The RDB file is saved when both numbers of a pair are reached since the last save.
+    /// `""` turns this off.
     Param::custom("save", "3600 1 300 100 60 10000", custom::save).multi().layout(Layout::SavePoints) =>
         save: Vec<Save>;
+    /// Groups of a class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and seconds. A client is
+    /// disconnected if its unsent replies exceed the hard limit, or the soft limit for that long. 0 means no limit. A
+    /// replica is disconnected only when it also lags by more than `repl-backlog-size`.
     Param::custom("client-output-buffer-limit", BUFFER_LIMITS, custom::client_output_buffer_limit)
         .multi()
-        .layout(Layout::WordsPerLine(4)) =>
+        .layout(Layout::WordsPerLine(4))
+        .differs() =>
         buffer_limits: BufferLimits;
+    /// Three scores from -2000 to 2000 for the kernel's OOM killer: for a master, for a replica, and for a child
+    /// process, which Balas does not have.
     Param::custom("oom-score-adj-values", "0 200 800", custom::oom_score_adj_values)
         .multi()
         .on_change(&[AdjustOomScore]) =>
-        /// For a master, for a replica, and for a child process, which does not exist here.
         oom_score_adj_values: [i32; 3];
+    /// Letters that choose which events of keys are published. `K` and `E` choose the channels by key and by event, and
+    /// `S`, `T`, `I` and `V` those that name the fields of hashes. The events are `g` (any type), `$` (strings), `l`
+    /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `d` (module types), `x` (expiry) and `e`
+    /// (eviction), or `A` for all of these. Further events are `m` (misses), `n` (new keys), `o` (overwritten keys) and
+    /// `c` (changed types).
     Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(Layout::Quoted) =>
         notify: Classes;
+    /// Up to 16 addresses on which the server listens. `*` and `::*` mean all of IPv4 and of IPv6. An address with `-`
+    /// before it is skipped if the machine lacks it.
     Param::custom("bind", "* -::*", custom::bind).multi().on_change(&[Listen, ListenHttp]) => bind: Vec<String>;
+    /// The host and port of the master of this server. At run time, use the command REPLICAOF.
     Param::custom("replicaof", "", custom::replicaof)
         .immutable()
         .multi()
         .alias("slaveof")
         .layout(Layout::Master) =>
         replicaof: Option<(String, u16)>;
+    /// The percentiles of running times that INFO and the metrics show, each from 0 to 100.
     Param::custom("latency-tracking-info-percentiles", "50 99 99.9", custom::percentiles).multi() =>
         latency_percentiles: Vec<f64>;
 }

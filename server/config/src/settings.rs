@@ -6,7 +6,7 @@ use crate::slot_metrics::SlotMetrics;
 use crate::types::{AppendFsync, Identity, PubsubDefault};
 use keyspace::access::LfuKnobs;
 
-/// Defines `PARAMS` and `Settings`. A row has one of three forms:
+/// Defines `PARAMS` and `Settings`. After its description, a row has one of three forms:
 ///
 /// ```text
 /// param;                    no field
@@ -16,10 +16,17 @@ use keyspace::access::LfuKnobs;
 macro_rules! table {
     (
         shared { $($(#[$shared_doc:meta])* $shared:ident: $shared_type:ty,)* }
-        $($param:expr $(=> $(#[$doc:meta])* $field:ident: $type:ty)? $(=> $(.$part:ident)+)?;)*
+        $(
+            $(#[doc = $description:literal])+
+            Param::$kind:ident $arguments:tt $(.$method:ident $method_arguments:tt)*
+            $(=> $(#[$doc:meta])* $field:ident: $type:ty)? $(=> $(.$part:ident)+)?;
+        )*
     ) => {
         /// All parameters, in the order in which CONFIG GET shows them and CONFIG REWRITE appends them.
-        pub const PARAMS: &[Param] = &[$($param),*];
+        pub const PARAMS: &[Param] = &[$(Param::$kind $arguments $(.$method $method_arguments)*),*];
+
+        /// The description of each row. It is no part of `PARAMS`, because only the manual needs it.
+        pub(crate) const DESCRIPTIONS: &[&str] = &[$(concat!($($description),+)),*];
 
         /// The field of each row, if it has one.
         pub(crate) const FIELDS: &[&str] = &[$(concat!($(stringify!($field))? $(stringify!($($part).+))?)),*];

@@ -1,4 +1,4 @@
-//! Checks of the table as a whole, and of its reference page.
+//! Checks of the table as a whole.
 
 use super::*;
 use crate::params::FIELDS;
@@ -87,65 +87,17 @@ fn reactions_run_once_in_their_order_and_only_for_changes() {
     assert_eq!(Vec::from_iter(new.reactions_since(&old)), [Reaction::ReloadTls, Reaction::Listen]);
 }
 
-/// Returns the directives in the first column of the reference page's tables of directives, and for each
-/// whether its row or the heading of its section says "without effect".
-fn described_directives() -> Vec<(String, bool)> {
-    let page = std::fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/configuration.md"
-    ));
-    let is_without_effect = |line: &str| line.to_lowercase().contains("without effect");
-    let (mut found, mut heading, mut is_in_table) = (Vec::new(), "", false);
-    let page = page.unwrap();
-    for line in page.lines() {
-        if line.starts_with("## ") {
-            heading = line;
-        }
-        is_in_table = line.starts_with("| directive") || is_in_table && line.starts_with('|');
-        if is_in_table {
-            let names = line.split('|').nth(1).unwrap_or_default().split('`').skip(1).step_by(2);
-            let has_no_effect = is_without_effect(heading) || is_without_effect(line);
-            found.extend(names.map(|name| (name.to_owned(), has_no_effect)));
-        }
-    }
-    found
-}
-
-#[test]
-fn the_reference_page_describes_every_directive_and_no_other() {
-    let described = described_directives();
-    for (param, field) in PARAMS.iter().zip(FIELDS) {
-        let name = param.name;
-        let Some((_, has_no_effect)) = described.iter().find(|(described, _)| described == name) else {
-            panic!("docs/reference/configuration.md does not describe {name}");
-        };
-        assert!(
-            *has_no_effect || !field.is_empty(),
-            "docs/reference/configuration.md must list {name} without effect"
-        );
-    }
-    // Directives outside of the table are shown with their arguments, as in `user …`.
-    for (name, _) in described.iter().filter(|(name, _)| !name.contains(' ')) {
-        assert!(
-            row_of(name).is_some(),
-            "docs/reference/configuration.md describes {name}, which does not exist"
-        );
-    }
-}
-
 #[test]
 fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
-    let page = include_str!("../../../docs/reference/configuration.md");
-    let harmless: String = page.lines().filter(|line| line.contains("| harmless")).collect();
-    for (row, (param, field)) in PARAMS.iter().zip(FIELDS).enumerate() {
+    for (row, (Directive { param, effect, .. }, field)) in directives().zip(FIELDS).enumerate() {
         let (name, old) = (param.name, Values::default());
-        assert_eq!(harmless.contains(&format!("`{name}`")), param.flags.harmless, "{name}");
         let warns = ["yes", "no", "3", "65536", "best-effort", "return"].iter().any(|&value| {
             let mut new = old.clone();
             field.is_empty()
                 && new.set(row, &[value.into()]).is_ok()
                 && new.warning_of_ignored(&old).is_some_and(|warning| warning.contains(name))
         });
+        assert_eq!(warns, effect == Effect::IgnoredWithWarning, "{name}");
         let kinds = [!field.is_empty(), param.flags.harmless, warns, param.refusal.is_some()];
         assert_eq!(kinds.iter().filter(|&&applies| applies).count(), 1, "{name}: {kinds:?}");
     }

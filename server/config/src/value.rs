@@ -79,6 +79,15 @@ pub enum Layout {
     Master,
 }
 
+/// How a parameter relates to those of Redis and Valkey.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Relation {
+    Stock,
+    /// Its default or its effect is different here.
+    Changed,
+    Balas,
+}
+
 /// One row of the table.
 pub struct Param {
     pub name: &'static str,
@@ -89,6 +98,7 @@ pub struct Param {
     /// See [`Param::in_valkey`].
     valkey_default: Option<&'static str>,
     pub flags: Flags,
+    pub relation: Relation,
     pub layout: Layout,
     pub on_change: &'static [Reaction],
     /// See [`Param::clamped`].
@@ -118,6 +128,7 @@ impl Param {
             default,
             valkey_default: None,
             flags: NO_FLAGS,
+            relation: Relation::Stock,
             layout: Layout::OneLine,
             on_change: &[],
             supported: None,
@@ -211,6 +222,17 @@ impl Param {
     /// Lets a boolean accept the words that a later version has added. A `bool` field takes them for `yes`.
     pub(crate) const fn or_one_of(mut self, words: Words) -> Param {
         self.kind = Kind::Bool(words);
+        self
+    }
+
+    pub(crate) const fn only_in_balas(mut self) -> Param {
+        self.relation = Relation::Balas;
+        self
+    }
+
+    /// It differs from the parameter of Redis or Valkey, in a way that its description names.
+    pub(crate) const fn differs(mut self) -> Param {
+        self.relation = Relation::Changed;
         self
     }
 

@@ -76,6 +76,7 @@ impl std::error::Error for Problem {}
 /// A directive that applies to all masters: `sentinel NAME VALUE`.
 struct GlobalRow {
     name: &'static str,
+    description: &'static str,
     read: fn(&mut GlobalOptions, &str) -> Result<(), Problem>,
     /// Returns the value as text, or `None` if it is not set.
     show: fn(&GlobalOptions) -> Option<String>,
@@ -86,36 +87,42 @@ struct GlobalRow {
 const GLOBAL: [GlobalRow; 8] = [
     GlobalRow {
         name: "deny-scripts-reconfig",
+        description: "Whether SENTINEL SET refuses to change the paths of scripts.",
         read: |o, v| yes_or_no(&mut o.deny_scripts_reconfig, v, Problem::DenyScriptsReconfig),
         show: |o| Some(yes_no(o.deny_scripts_reconfig)),
         default: "yes",
     },
     GlobalRow {
         name: "resolve-hostnames",
+        description: "Whether addresses can be host names.",
         read: |o, v| yes_or_no(&mut o.resolve_hostnames, v, Problem::ResolveHostnames),
         show: |o| Some(yes_no(o.resolve_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "announce-hostnames",
+        description: "Whether clients and replicas are told host names instead of IP addresses.",
         read: |o, v| yes_or_no(&mut o.announce_hostnames, v, Problem::AnnounceHostnames),
         show: |o| Some(yes_no(o.announce_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "tls-verify-hostnames",
+        description: "Whether a peer's certificate must name the host to which this Sentinel connects.",
         read: |o, v| yes_or_no(&mut o.tls_verify_hostnames, v, Problem::TlsVerifyHostnames),
         show: |o| Some(yes_no(o.tls_verify_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "announce-ip",
+        description: "The address at which other Sentinels reach this one, as behind NAT.",
         read: |o, v| set_text(&mut o.announce_ip, v),
         show: |o| o.announce_ip.clone(),
         default: "",
     },
     GlobalRow {
         name: "announce-port",
+        description: "The port at which other Sentinels reach this one, as behind NAT.",
         read: |o, v| {
             o.announce_port = u16::try_from(number(v)).ok().filter(|port| *port != 0);
             Ok(())
@@ -125,12 +132,14 @@ const GLOBAL: [GlobalRow; 8] = [
     },
     GlobalRow {
         name: "sentinel-user",
+        description: "The user as which this Sentinel logs in to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_user, v),
         show: |o| o.sentinel_user.clone(),
         default: "",
     },
     GlobalRow {
         name: "sentinel-pass",
+        description: "The password with which this Sentinel logs in to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_pass, v),
         show: |o| o.sentinel_pass.clone(),
         default: "",
@@ -140,67 +149,113 @@ const GLOBAL: [GlobalRow; 8] = [
 /// A setting of one master: `sentinel NAME MASTER VALUE`.
 struct MasterRow {
     name: &'static str,
+    description: &'static str,
     read: fn(&mut MasterOptions, &str) -> Result<(), Problem>,
-    /// Returns the value as text, or `None` if it is the default.
+    /// Returns the value as text, or `None` if it is not set.
     show: fn(&MasterOptions) -> Option<String>,
+}
+
+impl MasterRow {
+    fn default_value(&self) -> Option<String> {
+        (self.show)(&MasterOptions::default())
+    }
+
+    /// Returns the value as text, or `None` if it is the default.
+    fn changed(&self, options: &MasterOptions) -> Option<String> {
+        (self.show)(options).filter(|value| Some(value) != self.default_value().as_ref())
+    }
 }
 
 const PER_MASTER: [MasterRow; 9] = [
     MasterRow {
         name: "down-after-milliseconds",
+        description: "The time without a valid answer after which a server counts as down.",
         read: |o, v| positive(&mut o.down_after_ms, v),
-        show: |o| changed(o, |o| o.down_after_ms),
+        show: |o| Some(o.down_after_ms.to_string()),
     },
     MasterRow {
         name: "failover-timeout",
+        description: "The milliseconds after which a failover is given up.",
         read: |o, v| positive(&mut o.failover_timeout_ms, v),
-        show: |o| changed(o, |o| o.failover_timeout_ms),
+        show: |o| Some(o.failover_timeout_ms.to_string()),
     },
     MasterRow {
         name: "parallel-syncs",
+        description: "The number of replicas that change to a new master at the same time.",
         read: |o, v| {
             o.parallel_syncs = number(v);
             Ok(())
         },
-        show: |o| changed(o, |o| o.parallel_syncs),
+        show: |o| Some(o.parallel_syncs.to_string()),
     },
     MasterRow {
         name: "notification-script",
+        description: "A program that is run for each warning, with the event and its text.",
         read: |o, v| set_text(&mut o.notification_script, v),
         show: |o| o.notification_script.clone(),
     },
     MasterRow {
         name: "client-reconfig-script",
+        description: "A program that is run at a failover, with the old and the new address.",
         read: |o, v| set_text(&mut o.client_reconfig_script, v),
         show: |o| o.client_reconfig_script.clone(),
     },
     MasterRow {
         name: "auth-pass",
+        description: "The password for the master and its replicas.",
         read: |o, v| set_text(&mut o.auth_pass, v),
         show: |o| o.auth_pass.clone(),
     },
     MasterRow {
         name: "auth-user",
+        description: "The user for the master and its replicas.",
         read: |o, v| set_text(&mut o.auth_user, v),
         show: |o| o.auth_user.clone(),
     },
     MasterRow {
         name: "master-reboot-down-after-period",
+        description: "The milliseconds within which a restarted master must serve again; 0 for no check.",
         read: |o, v| {
             o.reboot_down_after_ms = number(v);
             if o.reboot_down_after_ms < 0 { Err(Problem::Negative) } else { Ok(()) }
         },
-        show: |o| changed(o, |o| o.reboot_down_after_ms),
+        show: |o| Some(o.reboot_down_after_ms.to_string()),
     },
     // Redis refuses this directive, so it is only in the file if it is switched off.
     MasterRow {
         name: "crash-detection",
+        description: "Whether a master whose process has ended is replaced early. Only in Balas.",
         read: |o, v| yes_or_no(&mut o.crash_detection, v, Problem::CrashDetection),
-        show: |o| (!o.crash_detection).then(|| yes_no(false)),
+        show: |o| Some(yes_no(o.crash_detection)),
     },
 ];
 
+/// A setting as the manual shows it.
+pub struct Directive {
+    pub name: &'static str,
+    pub description: &'static str,
+    pub default: Option<String>,
+}
+
+impl MasterOptions {
+    pub fn directives() -> impl Iterator<Item = Directive> {
+        PER_MASTER.iter().map(|row| Directive {
+            name: row.name,
+            description: row.description,
+            default: row.default_value(),
+        })
+    }
+}
+
 impl GlobalOptions {
+    pub fn directives() -> impl Iterator<Item = Directive> {
+        GLOBAL.iter().map(|row| Directive {
+            name: row.name,
+            description: row.description,
+            default: (row.show)(&GlobalOptions::default()),
+        })
+    }
+
     /// Returns a setting by its name in sentinel.conf. A setting that is not set is empty.
     pub fn get(&self, name: &str) -> Option<String> {
         let row = GLOBAL.iter().find(|row| row.name == name)?;
@@ -253,11 +308,6 @@ fn set_text(option: &mut Option<String>, value: &str) -> Result<(), Problem> {
 fn positive(option: &mut i64, value: &str) -> Result<(), Problem> {
     *option = number(value);
     if *option <= 0 { Err(Problem::NotPositive) } else { Ok(()) }
-}
-
-fn changed(options: &MasterOptions, get: fn(&MasterOptions) -> i64) -> Option<String> {
-    let value = get(options);
-    (value != get(&MasterOptions::default())).then(|| value.to_string())
 }
 
 /// Reads the number at the beginning of a word. As in Redis, anything else is 0, and the rest is ignored.
@@ -520,7 +570,7 @@ impl File {
         let name = quoted(&master.name);
         self.put("monitor", &format!("{name} {} {} {}", quoted(&address.host), address.port, options.quorum));
         for row in &PER_MASTER {
-            if let Some(value) = (row.show)(options) {
+            if let Some(value) = row.changed(options) {
                 self.put(row.name, &format!("{name} {}", quoted(&value)));
             }
         }

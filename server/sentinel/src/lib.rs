@@ -26,7 +26,7 @@ mod scripts;
 pub mod sim;
 
 pub use address::Address;
-pub use conf::{ConfError, Problem};
+pub use conf::{ConfError, Directive, Problem};
 pub use hello::Hello;
 pub use hosts::Hosts;
 pub use info::{Info, Role};

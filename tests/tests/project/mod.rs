@@ -3,4 +3,5 @@
 mod build;
 mod docs;
 mod layers;
+mod reference;
 mod workspace;

@@ -32,6 +32,7 @@ pub use args::top::{Top, View};
 pub use check_move::Abilities;
 pub use clients::{run_benchmark, run_cli};
 pub use program::is_command;
+pub use program::reference::reference_page;
 
 /// Runs a command or prints its help, and passes the arguments of `balas top` to `top`. `args` begin with the subcommand.
 ///

@@ -12,8 +12,7 @@ mod help;
 pub(crate) mod suggest;
 pub(crate) mod man;
 mod parse;
-#[cfg(test)]
-mod reference;
+pub(crate) mod reference;
 #[cfg(test)]
 mod tests;
 

@@ -1,0 +1,36 @@
+//! The rows of the table as the manual shows them.
+
+use crate::params::{DESCRIPTIONS, FIELDS, PARAMS};
+use crate::value::Param;
+
+pub struct Directive {
+    pub param: &'static Param,
+    /// In Markdown.
+    pub description: &'static str,
+    pub effect: Effect,
+}
+
+/// What happens with a value other than the default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Effect {
+    Applied,
+    Ignored,
+    IgnoredWithWarning,
+    Refused,
+}
+
+/// Returns the directives in the order of [`PARAMS`].
+pub fn directives() -> impl Iterator<Item = Directive> {
+    PARAMS.iter().enumerate().map(|(row, param)| {
+        let effect = if !FIELDS[row].is_empty() {
+            Effect::Applied
+        } else if param.refusal.is_some() {
+            Effect::Refused
+        } else if param.flags.harmless {
+            Effect::Ignored
+        } else {
+            Effect::IgnoredWithWarning
+        };
+        Directive { param, description: DESCRIPTIONS[row].trim_start(), effect }
+    })
+}
