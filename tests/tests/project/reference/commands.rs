@@ -153,6 +153,7 @@ fn section(command: &Command) -> String {
             (command.has(Flags::SENTINEL) && !command.has(Flags::ONLY_SENTINEL), " Also on a Sentinel."),
             (docs.deprecated.is_some(), " Deprecated in Redis."),
             (docs.is_internal, " Not meant for applications."),
+            (docs.syntax.contains("nargs"), " [`nargs` counts the words of its list](#search-commands)."),
         ];
         text.extend(notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)));
         text.push('\n');
