@@ -79,7 +79,8 @@ table! {
     /// Whether strings in RDB files are compressed. `lzf`, `lz4` and `zstd` mean `yes`: Balas always writes LZF, which
     /// every server reads.
     Param::bool("rdbcompression", true).or_one_of(&["lzf", "lz4", "zstd"]).differs() => rdb_compression: bool;
-    /// Whether a node without persistence deletes the RDB file of a full sync after its use.
+    /// Whether the RDB file of a full sync is deleted after its use. A replica deletes it only if it has no
+    /// persistence. A master without `save` rules never keeps it.
     Param::bool("rdb-del-sync-files", false) => rdb_del_sync_files: bool;
     /// Balas does this by itself, or has no such part.
     Param::bool("activerehashing", true).harmless();
@@ -93,7 +94,8 @@ table! {
     Param::bool("lazyfree-lazy-eviction", false).in_valkey("yes") => lazyfree_eviction: bool;
     /// Whether the large values of expired keys are freed in the background.
     Param::bool("lazyfree-lazy-expire", false).in_valkey("yes") => lazyfree_expire: bool;
-    /// Whether large values that a command replaces, as RENAME can, are freed in the background.
+    /// Whether replicas and the AOF get UNLINK instead of DEL when SPOP or RESTORE deletes a key. Large values that a
+    /// command replaces, as RENAME can, are freed in the background in any case.
     Param::bool("lazyfree-lazy-server-del", false).in_valkey("yes") => lazyfree_server_del: bool;
     /// Whether DEL frees large values in the background, as UNLINK does.
     Param::bool("lazyfree-lazy-user-del", false).in_valkey("yes") => lazyfree_user_del: bool;
@@ -177,7 +179,8 @@ table! {
     Param::text("aclfile", "").immutable() => aclfile: String;
     /// The path of a Unix socket for clients. Balas never replaces a file there that is no socket.
     Param::text("unixsocket", "").immutable().differs() => unixsocket: String;
-    /// The file to which the server writes its process ID.
+    /// The file to which the server writes its process ID. If it is empty, `daemonize yes` uses `/var/run/redis.pid`,
+    /// or `valkey.pid` with the identity `valkey`.
     Param::text("pidfile", "").immutable() => pidfile: String;
     /// The address under which the master lists this replica, if it is not that of the connection.
     Param::text("replica-announce-ip", "").alias("slave-announce-ip") => replica_announce_ip: String;
@@ -313,7 +316,7 @@ table! {
     /// The percentage of CPU time for defragmentation at the lower threshold. The default of Redis is 1.
     Param::int("active-defrag-cycle-min", 5, 1..=99).differs() => defrag_cpu_min_percent: u32;
     /// The percentage of CPU time for defragmentation at the upper threshold. Near a memory limit, it takes more than
-    /// this.
+    /// this. The default of Redis is 25.
     Param::int("active-defrag-cycle-max", 10, 1..=99).differs() => defrag_cpu_max_percent: u32;
     /// The percentage of wasted memory at which defragmentation begins.
     Param::int("active-defrag-threshold-lower", 10, 0..=1000) => defrag_lower_percent: u32;
@@ -545,7 +548,8 @@ table! {
         .alias("min-slaves-to-write")
         .on_change(&[CountGoodReplicas]) =>
         min_replicas_to_write: usize;
-    /// The seconds after its last acknowledgement for which a replica counts for `min-replicas-to-write`.
+    /// The seconds after its last acknowledgement for which a replica counts for `min-replicas-to-write`. 0 turns that
+    /// check off.
     Param::int("min-replicas-max-lag", 10, 0..=I32_MAX)
         .alias("min-slaves-max-lag")
         .on_change(&[CountGoodReplicas]) =>
@@ -753,9 +757,9 @@ table! {
     /// The seconds for which a client can resume a TLS session.
     Param::int("tls-session-cache-timeout", 300, 0..=I32_MAX).on_change(&[ReloadTls]) =>
         .tls.options.session_timeout_seconds;
-    /// Whether the cluster bus uses TLS.
+    /// Whether the cluster bus and MIGRATE use TLS.
     Param::bool("tls-cluster", false).on_change(&[ReloadTls]) => .tls.cluster;
-    /// Whether a replica connects to its master with TLS.
+    /// Whether replication, atomic slot migrations, searches across shards and the connections of a Sentinel use TLS.
     Param::bool("tls-replication", false).on_change(&[ReloadTls]) => .tls.replication;
     /// Whether TLS clients need a certificate. With `optional`, a certificate is checked only if the client sends one.
     Param::choice("tls-auth-clients", ClientAuth::NAMES, "yes").on_change(&[ReloadTls]) =>
