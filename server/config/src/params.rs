@@ -68,11 +68,12 @@ table! {
     /// `strict` refuses an RDB file or a RESTORE payload of an unknown version. `relaxed` loads it if it has only known
     /// types.
     Param::choice("rdb-version-check", VersionCheck::NAMES, "strict") => rdb_version_check: VersionCheck;
-    /// Whether the server detaches from the terminal and runs in the background.
+    /// Whether the server detaches from the terminal and runs in the background. It does not if `supervised` finds a
+    /// service manager.
     Param::bool("daemonize", false).immutable() => daemonize: bool;
     /// Balas does this by itself, or has no such part.
     Param::bool("io-threads-do-reads", false).immutable().harmless();
-    /// Whether the log begins with the logo even if it does not go to a terminal.
+    /// Whether the log begins with the logo even if it does not go to a terminal. Only `log-format legacy` has a logo.
     Param::bool("always-show-logo", false).immutable() => always_show_logo: bool;
     /// Whether clients on other machines are refused while the user `default` has no password.
     Param::bool("protected-mode", true) => protected_mode: bool;
@@ -81,7 +82,7 @@ table! {
     Param::bool("rdbcompression", true).or_one_of(&["lzf", "lz4", "zstd"]).differs() => rdb_compression: bool;
     /// Whether the RDB file of a full sync is deleted after its use. A replica deletes it only if it has no
     /// persistence. A master without `save` rules never keeps it.
-    Param::bool("rdb-del-sync-files", false) => rdb_del_sync_files: bool;
+    Param::bool("rdb-del-sync-files", false).differs() => rdb_del_sync_files: bool;
     /// Balas does this by itself, or has no such part.
     Param::bool("activerehashing", true).harmless();
     /// Whether a server with `save` rules refuses writes after a failed save, until a save succeeds.
@@ -96,12 +97,12 @@ table! {
     Param::bool("lazyfree-lazy-expire", false).in_valkey("yes") => lazyfree_expire: bool;
     /// Whether replicas and the AOF get UNLINK instead of DEL when SPOP or RESTORE deletes a key. Large values that a
     /// command replaces, as RENAME can, are freed in the background in any case.
-    Param::bool("lazyfree-lazy-server-del", false).in_valkey("yes") => lazyfree_server_del: bool;
+    Param::bool("lazyfree-lazy-server-del", false).in_valkey("yes").differs() => lazyfree_server_del: bool;
     /// Whether DEL frees large values in the background, as UNLINK does.
     Param::bool("lazyfree-lazy-user-del", false).in_valkey("yes") => lazyfree_user_del: bool;
-    /// Balas does this by itself, or has no such part.
+    /// FLUSHDB and FLUSHALL free a large database in the background, unless they have the option SYNC.
     Param::bool("lazyfree-lazy-user-flush", false).in_valkey("yes").harmless();
-    /// Replication uses one connection.
+    /// Replication always uses `TCP_NODELAY`.
     Param::bool("repl-disable-tcp-nodelay", false);
     /// Whether a master sends the snapshot of a full sync without first writing it to a file.
     Param::bool("repl-diskless-sync", true) => repl_diskless_sync: bool;
@@ -112,7 +113,7 @@ table! {
     Param::bool("aof-strict-everysec", false).hidden().only_in_balas() => aof_strict_everysec: bool;
     /// Whether the AOF goes without fsync while a snapshot is taken. This applies to any snapshot.
     Param::bool("no-appendfsync-on-rewrite", false).differs() => no_appendfsync_on_rewrite: bool;
-    /// Whether the whole cluster stops serving keys while any slot has no working master.
+    /// Whether this node stops serving keys while any slot of the cluster has no working master.
     Param::bool("cluster-require-full-coverage", true) => cluster_require_full_coverage: bool;
     /// Whether a save syncs the RDB file in steps, and not only at the end.
     Param::bool("rdb-save-incremental-fsync", true) => rdb_save_incremental_fsync: bool;
@@ -144,7 +145,7 @@ table! {
     /// Whether the server [defragments its memory](memory.md#defragmentation) in the background. The default
     /// of Redis is `no`.
     Param::bool("activedefrag", true).differs() => activedefrag: bool;
-    /// For tests: defragmentation runs and moves values even if no memory is wasted.
+    /// For tests: with `activedefrag yes`, defragmentation runs and moves values even if no memory is wasted.
     Param::bool("active-defrag-always", false).hidden().only_in_balas() => defrag_always: bool;
     /// Whether the log also goes to syslog.
     Param::bool("syslog-enabled", false).immutable() => syslog_enabled: bool;
@@ -173,7 +174,7 @@ table! {
     Param::bool("latency-tracking", true).on_change(&[TrackLatency]) => latency_tracking: bool;
     /// This debugs Redis.
     Param::bool("aof-disable-auto-gc", false).hidden();
-    /// Replication uses one connection.
+    /// A replica always applies the writes of its master, even if its own disk fails.
     Param::bool("replica-ignore-disk-write-errors", false);
     /// The file with the users, which the start and ACL LOAD read, and ACL SAVE writes.
     Param::text("aclfile", "").immutable() => aclfile: String;
@@ -184,7 +185,7 @@ table! {
     Param::text("pidfile", "").immutable() => pidfile: String;
     /// The address under which the master lists this replica, if it is not that of the connection.
     Param::text("replica-announce-ip", "").alias("slave-announce-ip") => replica_announce_ip: String;
-    /// The user as which this node logs in to its master and to other nodes.
+    /// The user as which this node logs in to its master and to other nodes. It has no effect without `masterauth`.
     Param::text("masteruser", "").alias("primaryuser").sensitive() => masteruser: String;
     /// The IP address at which others reach this node, as behind NAT. If it is empty, the address is detected.
     Param::text("cluster-announce-ip", "") => cluster_announce_ip: String;
@@ -238,7 +239,8 @@ table! {
     /// The password of the user `default`.
     Param::text("requirepass", "").sensitive().on_change(&[SetDefaultPassword]) => requirepass: String;
     /// A second password with which the user `default` starts, for [a rotation by
-    /// restarts](../tasks/kubernetes-updates.md#rotate-the-password). CONFIG SET removes it when it changes `requirepass`.
+    /// restarts](../tasks/kubernetes-updates.md#rotate-the-password). CONFIG SET removes it when it changes
+    /// `requirepass`. It has no effect without `requirepass`.
     Param::text("requirepass-extra", "").immutable().hidden().sensitive().only_in_balas() =>
         requirepass_extra: String;
     /// The service manager that is told when the server is ready. `auto` finds it from the environment.
@@ -246,9 +248,9 @@ table! {
         supervised: String;
     /// The facility of the messages to syslog.
     Param::choice("syslog-facility", SYSLOG_FACILITIES, "local0").immutable() => syslog_facility: String;
-    /// Whether a replica loads a full sync from the connection, without a file. `swapdb` keeps the old data until the
-    /// new data is complete. `flushdb` drops the old data when a sync begins, so a failed sync leaves the replica
-    /// empty.
+    /// Whether a replica loads a full sync from the connection, without a file. `on-empty-db` does so only if it has no
+    /// keys. `swapdb` keeps the old data until the new data is complete. `flushdb` drops the old data when the snapshot
+    /// begins to arrive, so a later failure leaves the replica empty.
     Param::choice("repl-diskless-load", DisklessLoad::NAMES, "disabled").not_while_loading().differs() =>
         repl_diskless_load: DisklessLoad;
     /// The least important kind of message that is logged.
@@ -278,12 +280,13 @@ table! {
     /// Whether clients may run DEBUG. `local` allows it to clients on this machine.
     Param::choice("enable-debug-command", Access::NAMES, "no").immutable() => enable_debug: Access;
     /// Whether clients may send MODULE LOAD, LOADEX and UNLOAD. Balas loads no library in any case.
-    Param::choice("enable-module-command", Access::NAMES, "no").immutable() => enable_module_command: Access;
+    Param::choice("enable-module-command", Access::NAMES, "no").immutable().differs() => enable_module_command: Access;
     /// How redirects and CLUSTER SLOTS name a node. With `unknown-endpoint`, they give only its port.
     Param::choice("cluster-preferred-endpoint-type", Endpoint::NAMES, "ip") =>
         cluster_preferred_endpoint: Endpoint;
-    /// What a replica does if it cannot apply a write of its master. With `ignore`, it asks for a full sync. With the
-    /// other values, it exits.
+    /// What a read-only replica does if it cannot apply a write of its master. With `ignore`, it asks for a full sync.
+    /// With the other values, it exits. A writable replica never exits for this, and ignores errors that its own writes
+    /// can have caused.
     Param::choice("propagation-error-behavior", OnPropagationError::NAMES, "ignore").differs() =>
         on_propagation_error: OnPropagationError;
     /// Like `shutdown-on-sigterm`, for SIGINT.
@@ -303,8 +306,8 @@ table! {
     /// The AOF is rewritten when it has grown by this percentage since the last rewrite; 0 for never.
     Param::int("auto-aof-rewrite-percentage", 100, 0..=I32_MAX) => aof_rewrite_percentage: u64;
     /// A replica does not replace its master if their link was down for longer than about this many node timeouts; 0
-    /// for no limit.
-    Param::int("cluster-replica-validity-factor", 10, 0..=I32_MAX).alias("cluster-slave-validity-factor") =>
+    /// for no limit. The limit does not apply if the master has lost its data or is gone for good.
+    Param::int("cluster-replica-validity-factor", 10, 0..=I32_MAX).alias("cluster-slave-validity-factor").differs() =>
         cluster_replica_validity_factor: u64;
     /// The most elements in one node of a list. The values -1 to -5 limit a node to 4, 8, 16, 32 or 64 KB instead.
     Param::int("list-max-listpack-size", -2, I32_MIN..=I32_MAX).alias("list-max-ziplist-size") =>
@@ -318,8 +321,8 @@ table! {
     /// The percentage of CPU time for defragmentation at the upper threshold. Near a memory limit, it takes more than
     /// this. The default of Redis is 25.
     Param::int("active-defrag-cycle-max", 10, 1..=99).differs() => defrag_cpu_max_percent: u32;
-    /// The percentage of wasted memory at which defragmentation begins.
-    Param::int("active-defrag-threshold-lower", 10, 0..=1000) => defrag_lower_percent: u32;
+    /// The percentage of wasted memory at which defragmentation begins. Near a memory limit, it can begin sooner.
+    Param::int("active-defrag-threshold-lower", 10, 0..=1000).differs() => defrag_lower_percent: u32;
     /// The percentage of wasted memory at which defragmentation works hardest.
     Param::int("active-defrag-threshold-upper", 100, 0..=1000) => defrag_upper_percent: u32;
     /// The higher it is, the more uses of a key it takes to raise its counter for LFU eviction.
@@ -334,7 +337,8 @@ table! {
     Param::int("maxmemory-samples", 5, 1..=I32_MAX) => maxmemory_samples: usize;
     /// The higher it is, the longer eviction may delay a command. With 100, there is no limit.
     Param::int("maxmemory-eviction-tenacity", 10, 0..=100) => maxmemory_eviction_tenacity: u32;
-    /// The seconds after which an idle client is disconnected; 0 for never.
+    /// The seconds after which an idle client is disconnected; 0 for never. Subscribers, monitors, blocked clients and
+    /// the links of replication are exempt.
     Param::int("timeout", 0, 0..=I32_MAX) => timeout_seconds: u64;
     /// The port under which the master lists this replica; 0 for the port on which it listens.
     Param::int("replica-announce-port", 0, 0..=65535).alias("slave-announce-port") =>
@@ -361,14 +365,16 @@ table! {
     Param::int("cluster-databases", 1, 1..=I32_MAX).constant() => cluster_databases: usize;
     /// The seconds after CLUSTER FORGET during which gossip does not bring the node back.
     Param::int("cluster-blacklist-ttl", 60, 0..=i64::MAX) => cluster_blacklist_ttl_seconds: i64;
-    /// The milliseconds after which CLUSTER FAILOVER is given up.
+    /// The milliseconds after which CLUSTER FAILOVER is given up. It also limits the handover of an atomic slot
+    /// migration.
     Param::int("cluster-manual-failover-timeout", 5000, 1..=I32_MAX) => cluster_manual_failover_timeout_ms: i64;
-    /// This tunes another implementation.
+    /// A node that cannot save `cluster-config-file` keeps running, and tries again.
     Param::choice("cluster-config-save-behavior", &["sync", "best-effort"], "sync");
     /// What CLUSTER SLOT-STATS shows besides the number of keys: `no`, `yes` for everything, or any of `cpu`, `net` and
-    /// `mem`.
+    /// `mem`. The identity `valkey` does not show `mem`.
     Param::custom("cluster-slot-stats-enabled", "no", SlotMetrics::parse).multi() => slot_metrics: SlotMetrics;
-    /// Keeps keys from expiring and from being evicted, while a tool copies them from another server.
+    /// Keeps a master from deleting expired keys and from evicting, while a tool copies keys from another server. At
+    /// `maxmemory`, writes that need memory fail.
     Param::bool("import-mode", false) => import_mode: bool;
     /// The secret with which nodes authenticate each other on [the cluster bus](../tasks/security.md#the-cluster-bus).
     Param::text("cluster-secret", "").hidden().sensitive().only_in_balas() => cluster_secret: String;
@@ -411,9 +417,9 @@ table! {
     Param::int("cluster-compatibility-sample-ratio", 0, 0..=100);
     /// Slots are handed over when the target has caught up.
     Param::memory("cluster-slot-migration-handoff-max-lag-bytes", 1048576, 0..=i64::MAX);
-    /// Slots are handed over when the target has caught up.
+    /// `cluster-manual-failover-timeout` limits the pause while slots are handed over.
     Param::int("cluster-slot-migration-write-pause-timeout", 10000, 0..=i64::MAX);
-    /// Slots are handed over when the target has caught up.
+    /// `cluster-slot-migration-log-max-len` limits the migrations that a node remembers.
     Param::int("cluster-slot-migration-max-archived-tasks", 32, 0..=I32_MAX).hidden();
     /// Slots are handed over when the target has caught up.
     Param::int("cluster-slot-migration-sync-buffer-drain-timeout", 60000, 0..=i64::MAX).hidden();
@@ -427,15 +433,15 @@ table! {
     Param::bool("repl-rdb-channel", true).hidden();
     /// This is always on, or automatic.
     Param::bool("lazyexpire-nested-arbitrary-keys", true).hidden();
-    /// This is always on, or automatic.
+    /// Scripts always have `getfenv` and `setfenv`, and never `newproxy`.
     Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden();
 
     // Directives of Valkey 8 to 9.1 without effect.
-    /// The microseconds that defragmentation works at a time.
-    Param::int("active-defrag-cycle-us", 500, 0..=100_000) => defrag_cycle_micros: u64;
+    /// The microseconds that defragmentation works at a time. Values above 10000 count as 10000.
+    Param::int("active-defrag-cycle-us", 500, 0..=100_000).differs() => defrag_cycle_micros: u64;
     /// This tunes another implementation.
     Param::int("cluster-message-gossip-perc", 10, 1..=100).hidden();
-    /// The number of finished atomic slot migrations that a node remembers.
+    /// The number of atomic slot migrations that a node remembers. Running ones count, but are never forgotten.
     Param::int("cluster-slot-migration-log-max-len", 1000, 0..=i64::MAX) => slot_migration_log_max_len: usize;
     /// Slots are handed over when the target has caught up.
     Param::custom("slot-migration-max-failover-repl-bytes", "0", custom::memory_or_unlimited);
@@ -528,7 +534,8 @@ table! {
         cluster_auth: ClusterAuth;
     /// Like `cluster-announce-port`, for TLS.
     Param::int("cluster-announce-tls-port", 0, 0..=65535) => cluster_announce_tls_port: u16;
-    /// The seconds of silence after which a master or a replica closes their link.
+    /// The seconds of silence after which a master or a replica closes their link. It also applies to atomic slot
+    /// migrations.
     Param::int("repl-timeout", 60, 1..=I32_MAX) => repl_timeout_seconds: u64;
     /// The seconds between the pings of a master to its replicas.
     Param::int("repl-ping-replica-period", 10, 1..=I32_MAX).alias("repl-ping-slave-period") =>
@@ -572,7 +579,7 @@ table! {
     Param::int("maxclients-per-address", 0, 0..=U32_MAX).hidden().only_in_balas() =>
         maxclients_per_address: usize;
     /// The part of `maxclients` that is kept for `priority-subnets`. Without such subnets, it is a number of further
-    /// connections [for administrators](limits.md#before-authentication).
+    /// connections [for administrators](limits.md#before-authentication), of which there are at most 16.
     Param::int("maxclients-reserved", 0, 0..=U32_MAX).differs() => maxclients_reserved: usize;
     /// The addresses that may use `maxclients-reserved`, as in `"10.0.0.0/8 ::1"`. They are not served sooner than
     /// others.
@@ -585,8 +592,9 @@ table! {
     Param::int("socket-mark-id", 0, 0..=U32_MAX).immutable();
     /// Balas lacks the feature.
     Param::int("client-default-resp", 2, 2..=3).immutable().hidden();
-    /// Limits the number of allocations that defragmentation looks at in one step.
-    Param::int("active-defrag-max-scan-fields", 1000, 1..=i64::MAX) => defrag_step_blocks: usize;
+    /// Limits the number of allocations that defragmentation looks at in one step. Values above 32, such as the
+    /// default, count as 32.
+    Param::int("active-defrag-max-scan-fields", 1000, 1..=i64::MAX).differs() => defrag_step_blocks: usize;
     /// The number of entries that the slow log keeps.
     Param::int("slowlog-max-len", 128, 0..=i64::MAX).alias("commandlog-slow-execution-max-len") =>
         slowlog_max_len: usize;
@@ -626,8 +634,8 @@ table! {
         .clamped(16384..=i64::MAX)
         .on_change(&[ResizeBacklog]) =>
         repl_backlog_bytes: u64;
-    /// The memory at which `maxmemory-policy` applies; 0 for no limit. Unlike in Redis, it can be [a
-    /// percentage](../tasks/memory.md#in-a-container).
+    /// The memory at which `maxmemory-policy` applies. With 0, the limit of a container still applies. Unlike in Redis,
+    /// it can be [a percentage](../tasks/memory.md#in-a-container).
     Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]).differs() => maxmemory_bytes: u64;
     /// With [`sync`](../tasks/sync-replication.md), a master replies to a write only when its in-sync replicas have it.
     Param::choice("replication-mode", ReplicationMode::NAMES, "async").on_change(&[ReviewCommits]).only_in_balas() =>
@@ -639,12 +647,12 @@ table! {
     /// With `replication-mode sync`, writers wait while the in-sync replicas are this far behind.
     Param::memory("uncommitted-buffer-limit", 16 << 20, 1..=i64::MAX).only_in_balas() =>
         uncommitted_limit_bytes: u64;
-    /// Writes wait while [a snapshot's memory](memory.md#during-a-snapshot) is above this size. With 0, only
-    /// the free memory limits it.
+    /// Writes wait while [a snapshot's memory](memory.md#during-a-snapshot) is above this size. With 0, only the free
+    /// memory limits it. The snapshot is given up if writes have waited too long, and on a replica at once.
     Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX).only_in_balas() =>
         snapshot_buffer_limit_bytes: u64;
-    /// A link of the cluster bus is closed if more than this waits to be sent. 0 means 256 MB or `maxmemory`, whichever
-    /// is more.
+    /// A link of the cluster bus is closed if more than this waits to be sent. With 0, the free memory limits it, and
+    /// so does `maxmemory` if that is set. A `maxmemory` below 256 MB counts as 256 MB here.
     Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX).differs() =>
         cluster_link_sendbuf_limit_bytes: usize;
     /// The most fields of a hash in the compact encoding.
@@ -659,7 +667,8 @@ table! {
     /// The most members of a sorted set in the compact encoding.
     Param::int("zset-max-listpack-entries", 128, 0..=i64::MAX).alias("zset-max-ziplist-entries") =>
         .limits.zset_max_listpack_entries;
-    /// Defragmentation does not begin for less wasted memory than this. The default of Redis is `100mb`.
+    /// Defragmentation does not begin for less wasted memory than this, unless memory is about to run out. The default
+    /// of Redis is `100mb`.
     Param::memory("active-defrag-ignore-bytes", 4 << 20, 1..=i64::MAX).differs() => defrag_ignored_bytes: u64;
     /// The longest field or value of a hash in the compact encoding.
     Param::memory("hash-max-listpack-value", 64, 0..=i64::MAX).alias("hash-max-ziplist-value") =>
@@ -685,14 +694,16 @@ table! {
     Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
     /// The memory that all running searches together may use; 0 for [an automatic limit](search.md#memory).
     Param::memory("search-max-memory", 0, 0..=i64::MAX).only_in_balas() => search_max_memory_bytes: u64;
-    /// The milliseconds after which a search fails; 0 for no limit.
-    Param::int("search-timeout", 10000, 0..=I32_MAX) => search_timeout_ms: u64;
+    /// The milliseconds after which a search without the option TIMEOUT fails; 0 for no limit. In a transaction or a
+    /// script, such a search gets at most 500 ms.
+    Param::int("search-timeout", 10000, 0..=I32_MAX).differs() => search_timeout_ms: u64;
     /// The dialect of a query without the option DIALECT.
     Param::int("search-default-dialect", 1, 1..=4) => search_default_dialect: u32;
-    /// The milliseconds without a read after which the cursor of an aggregation expires.
+    /// The milliseconds without a read after which the cursor of an aggregation expires. MAXIDLE can only shorten this
+    /// time.
     Param::int("search-cursor-max-idle", 300000, 1..=i64::MAX) => search_cursor_max_idle_ms: u64;
     /// The most cursors that a user can have for one index.
-    Param::int("search-index-cursor-limit", 128, 0..=i64::MAX) => search_index_cursor_limit: usize;
+    Param::int("search-index-cursor-limit", 128, 0..=i64::MAX).differs() => search_index_cursor_limit: usize;
     /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
     Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail");
     /// The largest number in the LIMIT of FT.SEARCH; -1 for no limit.
@@ -722,28 +733,31 @@ table! {
     /// A client is disconnected if its unprocessed requests are larger than this.
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
         query_buffer_limit_bytes: usize;
-    /// The memory that all clients together may use before the largest are disconnected; 0 for no limit.
+    /// The memory that all clients together may use before the largest are disconnected; 0 for no limit. A limit below
+    /// 128 KB counts as 128 KB.
     Param::memory_or_percent("maxmemory-clients", 0, -100..=i64::MAX) =>
         /// Bytes, or a percentage if negative. See `client_memory_limit_bytes`.
         maxmemory_clients: i64;
     /// The memory for the scripts that EVAL has cached; 0 for no limit. Unlike in Valkey, a lower value applies only
-    /// when the next script is cached.
+    /// when the next script is cached. A limit below 128 KB counts as 128 KB.
     Param::memory_or_percent("maxmemory-scripts", 0, -100..=i64::MAX).differs() => maxmemory_scripts: i64;
     /// The seconds without replicas after which a master frees its backlog; 0 for never.
     Param::int("repl-backlog-ttl", 3600, 0..=i64::MAX) => repl_backlog_ttl_seconds: u64;
     /// An AOF below this size is not rewritten automatically.
     Param::memory("auto-aof-rewrite-min-size", 67108864, 0..=i64::MAX) => aof_rewrite_min_bytes: u64;
-    /// A replica loads a dataset of up to this many bytes from its master before it does anything else.
-    Param::int("loading-process-events-interval-bytes", 2097152, 1024..=I32_MAX).hidden() =>
+    /// Files of up to this many bytes are loaded at the start before clients are served. A replica with little data
+    /// loads the file of a full sync in the same way. Unlike in Redis, this is no interval.
+    Param::int("loading-process-events-interval-bytes", 2097152, 1024..=I32_MAX).hidden().differs() =>
         loading_interval_bytes: u64;
     /// The port for [metrics, health checks and the dashboard](../tasks/monitoring.md); 0 for none.
     Param::int("http-port", 0, 0..=65535).hidden().on_change(&[ListenHttp]).only_in_balas() => http_port: u16;
     /// Whether `/metrics` needs the login of a user who may run INFO.
     Param::bool("http-metrics-login", false).hidden().only_in_balas() => http_metrics_login: bool;
-    /// Whether the HTTP port uses TLS. `auto` follows the settings for other clients.
+    /// Whether the HTTP port uses TLS. With `auto`, it does if `tls-port` is set.
     Param::choice("http-tls", <Option<bool>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
         .tls.http;
-    /// Whether the HTTP port asks for client certificates. `auto` follows the settings for other clients.
+    /// Whether HTTPS clients need a certificate, except for health checks. With `auto`, they do if `tls-auth-clients`
+    /// is `yes`.
     Param::choice("http-tls-auth-clients", <Option<ClientAuth>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
         .tls.options.http_client_auth;
     /// [The host names of the dashboard](http.md#host-names-and-reverse-proxies), without ports. Each may
@@ -752,7 +766,7 @@ table! {
         http_dashboard_hosts: Vec<String>;
     /// The port for clients with [TLS](../tasks/tls.md); 0 for none.
     Param::int("tls-port", 0, 0..=65535).on_change(&[ReloadTls, Listen]) => .tls.port;
-    /// This tunes another implementation.
+    /// TLS sessions are resumed with tickets, so the server has no cache of them.
     Param::int("tls-session-cache-size", 20480, 0..=I32_MAX);
     /// The seconds for which a client can resume a TLS session.
     Param::int("tls-session-cache-timeout", 300, 0..=I32_MAX).on_change(&[ReloadTls]) =>
@@ -782,7 +796,8 @@ table! {
     Param::text("tls-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.key_file;
     /// The password of `tls-key-file`, if that is encrypted.
     Param::text("tls-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.key_password;
-    /// The certificate with which this node connects to others. If it is empty, `tls-cert-file` is used.
+    /// The certificate with which this node connects to others. If it or `tls-client-key-file` is empty,
+    /// `tls-cert-file` is used.
     Param::text("tls-client-cert-file", "").rereads_files().on_change(&[ReloadTls]) =>
         .tls.options.client_cert_file;
     /// The private key for `tls-client-cert-file`.
@@ -802,7 +817,7 @@ table! {
     Param::custom("tls-expected-peer-name", "", custom::peer_names).on_change(&[ReloadTls]) => .tls.options.peer_names;
     /// The groups for the key exchange. Balas has only [some of OpenSSL's](tls.md#differences-to-openssl).
     Param::text("tls-groups", "").on_change(&[ReloadTls]).differs() => .tls.options.groups;
-    /// This tunes another implementation.
+    /// Balas has no ciphers that use such parameters.
     Param::text("tls-dh-params-file", "");
     /// The PEM file with the CAs that the certificates of clients and other nodes are checked against.
     Param::text("tls-ca-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_file;
@@ -839,7 +854,8 @@ table! {
     /// process, which Balas does not have.
     Param::custom("oom-score-adj-values", "0 200 800", custom::oom_score_adj_values)
         .multi()
-        .on_change(&[AdjustOomScore]) =>
+        .on_change(&[AdjustOomScore])
+        .differs() =>
         oom_score_adj_values: [i32; 3];
     /// Letters that choose which events of keys are published. `K` and `E` choose the channels by key and by event, and
     /// `S`, `T`, `I` and `V` those that name the fields of hashes. The events are `g` (any type), `$` (strings), `l`
