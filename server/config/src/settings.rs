@@ -95,6 +95,11 @@ impl Settings {
         self.appendonly || !self.save.is_empty()
     }
 
+    /// Returns `min-replicas-to-write`, or 0 if `min-replicas-max-lag 0` turns that check off.
+    pub fn required_replicas(&self) -> usize {
+        if self.min_replicas_max_lag_seconds == 0 { 0 } else { self.min_replicas_to_write }
+    }
+
     pub fn syncs_each_write(&self) -> bool {
         self.appendonly && self.appendfsync == AppendFsync::Always
     }

@@ -110,7 +110,7 @@ impl Watched<'_> {
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
         let is_needed =
-            (1..replication.replica_count()).contains(&replication.settings().min_replicas_to_write);
+            (1..replication.replica_count()).contains(&replication.settings().required_replicas());
         self.set_leaving(true);
         while !is_done() && is_possible() && clock::steady_ms() < until_ms && !is_aborted() {
             if replication.failover_awaits_replica() || has_new_master() && self.watch.lock().has_links() {

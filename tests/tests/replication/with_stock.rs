@@ -192,6 +192,17 @@ fn after_a_promotion_the_other_replicas_need_only_a_partial_sync() {
 }
 
 #[test]
+fn a_max_lag_of_0_turns_min_replicas_to_write_off() {
+    for kind in [Kind::Balas, Kind::Stock] {
+        let master = Server::start(kind, &["min-replicas-to-write 1", "min-replicas-max-lag 0"]);
+        master.ok(&["SET", "key", "1"]);
+        master.ok(&["EVAL", "return redis.call('SET', 'key', 2)", "0"]);
+        master.ok(&["CONFIG", "SET", "min-replicas-max-lag", "10"]);
+        assert!(master.ask(&["SET", "key", "3"]).starts_with("-NOREPLICAS"));
+    }
+}
+
+#[test]
 fn wait_counts_replicas_and_min_replicas_to_write_refuses_writes_without_them() {
     for (master, replica) in pairs() {
         let proxy = Proxy::to(master.port);

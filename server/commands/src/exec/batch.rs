@@ -81,7 +81,7 @@ impl Batch {
         );
         conditions.set(
             Conditions::NEEDS_REPLICAS,
-            settings.min_replicas_to_write.max(settings.min_sync_replicas) > 0 && !is_replica,
+            settings.required_replicas().max(settings.min_sync_replicas) > 0 && !is_replica,
         );
         conditions.set(Conditions::READ_ONLY, is_replica && settings.replica_read_only);
         conditions.set(Conditions::LOADING, loading != Loading::No);

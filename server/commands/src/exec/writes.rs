@@ -61,7 +61,7 @@ fn check_server(server: &Server, batch: &Batch, writer: Writer) -> Result<(), Re
         return Err(Refusal::DiskFailed);
     }
     if batch.is(Conditions::NEEDS_REPLICAS)
-        && (server.replication.good_replicas() < batch.settings.min_replicas_to_write
+        && (server.replication.good_replicas() < batch.settings.required_replicas()
             || server.data.commits().lacks_replicas())
     {
         return Err(Refusal::TooFewReplicas);

@@ -14,7 +14,7 @@ figures! {
         let (replication, log, history) = (&server.replication, server.data.log(), server.data.history().ids());
         let address = replication.master();
         let connected = Vec::from_iter(replication.replicas().into_iter().filter(|replica| !replica.snapshot_only));
-        let needs_replicas = settings.min_replicas_to_write > 0 && settings.min_replicas_max_lag_seconds > 0;
+        let needs_replicas = settings.required_replicas() > 0;
         let (commits, in_sync) = (server.data.commits(), InSyncReport::read(settings, replication, server.cluster.as_deref()));
         let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
         let is_shown = |watched: &Watched<'_>| source.reader == Reader::Sentinel || watched.is_watched();
