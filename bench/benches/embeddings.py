@@ -18,8 +18,8 @@ BATCH = 64
 
 
 def descriptions() -> list[str]:
-    lines = subprocess.check_output(["apt-cache", "search", "."], text=True).splitlines()
-    return sorted({line.partition(" - ")[2] for line in lines})
+    lines = subprocess.check_output(["apt-cache", "dumpavail"], text=True).splitlines()
+    return sorted({line.partition(": ")[2] for line in lines if line.startswith(("Description:", "Description-en:"))})
 
 
 def embed(texts: list[str]) -> list[bytes]:
