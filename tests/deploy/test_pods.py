@@ -44,7 +44,7 @@ class Pods(unittest.TestCase):
     def test_shards_and_masters_are_spread_over_zones(self) -> None:
         namespace = Namespace("abcdef", dict(zip("abcdef", "xxyyzz", strict=True)))
         self.addCleanup(namespace.close)
-        namespace.apply(Release(config=CONFIG))
+        namespace.apply(Release(config=CONFIG, spreadOverZones=True))
         namespace.run_job()
         shards = namespace.shards()
         self.assertEqual([len({pod.zone for pod in shard}) for shard in shards], [2, 2, 2])

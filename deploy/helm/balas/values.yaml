@@ -151,6 +151,8 @@ tolerations: []
 affinity: {}
 # A constraint without a labelSelector selects the pods of the nodes.
 topologySpreadConstraints: []
+# Puts a master and its replicas in different zones. It needs Kubernetes 1.35, and adds the zone to the readable names of the nodes.
+spreadOverZones: false
 
 # For the pods of the nodes, for example with an ACL file. Leave the user `default` out of that file: it has the password of `auth`.
 extraVolumes: []

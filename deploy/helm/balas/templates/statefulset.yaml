@@ -58,7 +58,7 @@ spec:
             {{- end }}
             # From this name, the job learns which pods share a zone or a machine.
             - --cluster-announce-human-nodename
-            - $(POD_NAME)/$(MACHINE_ZONE)/$(MACHINE_NAME)
+            - $(POD_NAME)/{{ if .Values.spreadOverZones }}$(MACHINE_ZONE)/{{ end }}$(MACHINE_NAME)
             {{- if eq (include "balas.endpointType" .) "hostname" }}
             - --cluster-announce-hostname
             - $(POD_NAME).{{ include "balas.nodeDomain" . }}
@@ -74,9 +74,11 @@ spec:
             {{- end }}
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: MACHINE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            {{- if .Values.spreadOverZones }}
             # Kubernetes 1.35 and later copy this label from the machine. Without the label, the variable is empty.
             - name: MACHINE_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
