@@ -1,4 +1,4 @@
-"""Measures how long `balas backup` and `balas restore` take for a cluster of six nodes, which packages/python starts."""
+"""Measures how long `balas backup` and `balas restore` take for a local cluster of six nodes."""
 
 import argparse
 import os
