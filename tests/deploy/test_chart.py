@@ -191,7 +191,7 @@ class Upgrades(unittest.TestCase):
         passed = {
             "The nodes work as before": """allowFewerPods confirmUpgrade metrics.annotations metrics.serviceMonitor
                 backup job service.labels service.annotations commonLabels commonAnnotations podLabels
-                podAnnotations""",
+                podAnnotations spreadOverZones""",
             "A wrong value stops the update at its first pod": """image.repository image.tag image.pullPolicy
                 image.pullSecrets tls.certKey tls.keyKey resources priorityClassName serviceAccountName nodeSelector
                 tolerations affinity topologySpreadConstraints extraVolumes extraEnv podSecurityContext""",
