@@ -89,6 +89,17 @@ pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
     (counter as u32).saturating_sub(fallen) as u8
 }
 
+/// Returns a number that is higher for keys that LFU evicts earlier.
+///
+/// With equal counters, the key that is idle for longer goes first, so that keys which were once popular make room for new
+/// ones. But a key that has decayed to the counter of new keys has been used more often than they, and gets the same chance.
+#[inline]
+pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuKnobs) -> u64 {
+    let counter = lfu_counter(access, now_ms, knobs);
+    let idle_minutes = if counter > LFU_INITIAL { lfu_idle_minutes(access, now_ms) } else { 0 };
+    u64::from(u8::MAX - counter) << 32 | u64::from(idle_minutes)
+}
+
 /// Returns the access bits after one more access, for an LFU policy.
 #[inline]
 pub fn lfu_touch(access: u32, now_ms: i64, knobs: LfuKnobs, rng: &mut fastrand::Rng) -> u32 {

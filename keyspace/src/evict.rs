@@ -16,7 +16,7 @@ use std::str::FromStr;
 
 use protocol::slot::Slot;
 
-use crate::access::{LfuKnobs, lfu_counter, lru_idle_ms};
+use crate::access::{LfuKnobs, lfu_score, lru_idle_ms};
 use crate::db::{Keyspace, SlotGuard};
 use crate::entry::Entry;
 use crate::hash::hash;
@@ -102,9 +102,7 @@ impl Policy {
             Policy::VolatileTtl => {
                 u64::MAX - entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64)
             }
-            Policy::VolatileLfu | Policy::AllkeysLfu => {
-                (u8::MAX - lfu_counter(entry.access(), now_ms, lfu)) as u64
-            }
+            Policy::VolatileLfu | Policy::AllkeysLfu => lfu_score(entry.access(), now_ms, lfu),
             Policy::VolatileRandom | Policy::AllkeysRandom => 0,
             _ => lru_idle_ms(entry.access(), now_ms),
         }
@@ -150,8 +148,9 @@ impl Default for Knobs {
 
 impl Knobs {
     /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that.
+    /// LFU does not get it: the more it samples, the more new keys it evicts before their second use.
     fn keys_per_victim(self) -> usize {
-        if self.policy.is_random() { STEP_KEYS } else { self.samples + 1 }
+        if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(!self.policy.is_lfu()) }
     }
 }
 

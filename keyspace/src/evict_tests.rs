@@ -87,6 +87,16 @@ fn idle_and_rarely_used_keys_are_evicted_first() {
 }
 
 #[test]
+fn of_popular_keys_with_one_counter_the_idle_ones_are_evicted_first() {
+    let score = |counter, idle_min: i64| {
+        lfu_score(lfu_with(counter, NOW_MS - 60_000 * idle_min), NOW_MS, LfuKnobs::default())
+    };
+    let in_order = [score(5, 1), score(5, 0), score(9, 3), score(7, 1), score(6, 0), score(207, 200)];
+    assert!(in_order.is_sorted_by(|earlier, later| earlier > later), "{in_order:?}");
+    assert_eq!(score(6, 1), score(5, 0));
+}
+
+#[test]
 fn allkeys_random_ignores_the_idle_time() {
     let order = order(Policy::AllkeysRandom, 5);
     let high = order[..500].iter().filter(|&&n| n >= KEYS / 2).count();
