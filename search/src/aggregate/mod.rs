@@ -49,9 +49,8 @@ pub struct Aggregation {
     pub cursor: Option<CursorOptions>,
     /// The round that this is.
     round: Option<Round>,
-    /// How to split it for one reply, and for the pages of a cursor.
+    /// How to split it for one reply.
     pub rounds: Option<Rounds>,
-    pub pages: Option<Rounds>,
     /// For shards without rounds, if a cursor can read its keys with INKEYS: the arguments that find these keys.
     pub args_for_keys: Option<ArgVec>,
 }

@@ -60,8 +60,9 @@ impl Aggregation {
 
     /// Returns the rounds for a cursor, if it can repeat the second one for each page. A cursor that sorts or limits its rows
     /// keeps them instead, so that later writes change neither the order of their values nor their number.
-    pub(super) fn plan_pages(&self) -> Option<Rounds> {
-        self.args_for_keys.is_some().then_some(Rounds { selecting: 0, loading: self.stages.len() })
+    pub fn plan_pages(&self) -> Option<Rounds> {
+        (self.round.is_none() && self.args_for_keys.is_some())
+            .then_some(Rounds { selecting: 0, loading: self.stages.len() })
     }
 
     /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.

@@ -114,7 +114,7 @@ fn a_late_page_is_loaded_in_a_second_round_unless_it_has_changed() {
 #[test]
 fn a_page_of_a_cursor_does_not_run_the_query_for_unchanged_fields() {
     let (mut fixture, whole) = (Fixture::new(), args("dog LOAD 1 id WITHCURSOR"));
-    let rounds = fixture.parse(&whole).pages.unwrap();
+    let rounds = fixture.parse(&whole).plan_pages().unwrap();
     let references = fixture.run(&rounds.select_args(&whole)).take_keys(3, &|| false).unwrap();
     fixture.write(0, "dog", 500);
     fixture.write(1, "dogs", 1);

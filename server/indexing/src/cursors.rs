@@ -135,7 +135,7 @@ impl Searches {
             let unread = Unread { documents, rounds, args: query.args.clone(), batch: KEYS_MIN };
             Ok(Cursor { unread: Some(unread), ..cursor })
         };
-        let Some(rounds) = query.request.pages else { return with_rows() };
+        let Some(rounds) = query.request.plan_pages() else { return with_rows() };
         match with_documents(rounds.select_args(&query.args), Some(rounds)) {
             // A node of an earlier release knows no rounds.
             Err(SearchError::Refused { .. }) => {

@@ -82,12 +82,11 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
         cursor: syntax.cursor,
         round: None,
         rounds: None,
-        pages: None,
         args_for_keys,
     };
     match round {
         Some((stages, round)) => whole.narrow(stages, round),
-        None => (whole.rounds, whole.pages) = (whole.plan_rounds(), whole.plan_pages()),
+        None => whole.rounds = whole.plan_rounds(),
     }
     Ok(whole)
 }
