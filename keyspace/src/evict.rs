@@ -147,10 +147,15 @@ impl Default for Knobs {
 }
 
 impl Knobs {
+    /// Whether to sample more keys than the setting asks for, where that helps or costs little. LFU must not: the more it
+    /// samples, the more new keys it evicts before their second use.
+    fn may_sample_more(self) -> bool {
+        !self.policy.is_lfu()
+    }
+
     /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that.
-    /// LFU does not get it: the more it samples, the more new keys it evicts before their second use.
     fn keys_per_victim(self) -> usize {
-        if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(!self.policy.is_lfu()) }
+        if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(self.may_sample_more()) }
     }
 }
 
@@ -213,7 +218,7 @@ impl Candidate {
 const POOL: usize = 144;
 /// The size of the first samples of a round together, unless there are few keys or many databases.
 const ROUND_KEYS: usize = 256;
-/// A round evicts at most this fraction of the keys, because better victims may have been written since it began.
+/// Of many keys, a round evicts at most this fraction, because better victims may have been written since it began.
 const ROUND_FRACTION: usize = 128;
 
 impl Evictor {
@@ -280,7 +285,9 @@ impl Evictor {
             self.pool.clear();
         }
         let keys_per_victim = self.knobs.keys_per_victim();
-        let victims = (ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
+        // The smallest sample pays for STEP_KEYS victims.
+        let fewest = if self.knobs.may_sample_more() { 1 } else { STEP_KEYS };
+        let victims = (ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(fewest);
         self.sample_keys = (victims / populations.len()).max(STEP_KEYS) * keys_per_victim;
         self.victims_left = victims.min(self.sample(&populations, now_ms, rng, gives_up)?);
         Ok(())

@@ -97,6 +97,29 @@ fn of_popular_keys_with_one_counter_the_idle_ones_are_evicted_first() {
 }
 
 #[test]
+fn lfu_leaves_room_for_new_keys_in_a_cache_of_any_size() {
+    for keys in [100, 200, 500, 2_000] {
+        let keyspace = Keyspace::new(1);
+        let write = |n: i64| {
+            let (key, counter) = (format!("key:{n}").into_bytes(), if n < keys { 6 } else { 5 });
+            let mut guard = keyspace.dbs()[0].lock_write(Slot::of(&key));
+            guard.upsert(&key, NewValue::Int(n), None).0.set_access(lfu_with(counter, NOW_MS));
+        };
+        (0..keys).for_each(write);
+        let knobs = Knobs { policy: Policy::AllkeysLfu, ..Knobs::default() };
+        let (mut evictor, mut rng, mut new_keys) = (Evictor::default(), fastrand::Rng::with_seed(1), 0);
+        for n in keys..4 * keys {
+            write(n);
+            let mut victim = evictor.pick(&keyspace, knobs, NOW_MS, &mut rng, &|| false).unwrap();
+            victim.slot.remove(&victim.key);
+            new_keys += i64::from(number(&victim) < keys);
+        }
+        // Popular keys are lost until each sample of five finds a new key.
+        assert!((17..=40).contains(&(100 * new_keys / keys)), "{new_keys} of {keys}");
+    }
+}
+
+#[test]
 fn allkeys_random_ignores_the_idle_time() {
     let order = order(Policy::AllkeysRandom, 5);
     let high = order[..500].iter().filter(|&&n| n >= KEYS / 2).count();
