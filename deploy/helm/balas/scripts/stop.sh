@@ -17,9 +17,9 @@ ask_own() {
     ask 127.0.0.1 "$own_port" "$@"
 }
 
-# The output of a hook is not kept, so this writes to the log of the node.
+# The output of a hook is not kept, so this writes to the log of the node. EVAL would wait while the node holds its writes.
 log() {
-    ask_own eval 'redis.log(redis.LOG_WARNING, ARGV[1])' 0 "$1" >/dev/null
+    ask_own eval_ro 'redis.log(redis.LOG_WARNING, ARGV[1])' 0 "$1" >/dev/null
 }
 
 # Prints the number of other nodes in this shard that have its data. Requires: $own describes this node.
