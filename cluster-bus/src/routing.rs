@@ -2,6 +2,7 @@
 
 use crate::for_clients::ForClients;
 use crate::id::{Address, Epoch, NodeId};
+use protocol::restart_wait::RestartWait;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use std::fmt;
@@ -50,6 +51,8 @@ pub struct RoutingTable {
     pub(crate) is_settled: bool,
     /// The cluster state is ok.
     pub state_ok: bool,
+    /// Why the state has not been ok since the start of this node.
+    pub restart_wait: Option<RestartWait>,
     /// This node may accept writes only until [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
     pub needs_lease: bool,
     pub current_epoch: Epoch,

@@ -6,6 +6,7 @@
 mod absent;
 pub mod glob;
 pub mod lineage;
+pub mod restart_wait;
 pub mod link;
 pub mod module;
 pub mod number;

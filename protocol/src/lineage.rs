@@ -47,7 +47,9 @@ const STARTS: [(Start, &str); 4] = [
     (Start::Restored, "restored"),
 ];
 
-/// Where a dataset comes from. Its text is `START KEYS REPLID:END,REPLID:END?`, with `?` after provisional terms.
+const BLANK: &str = "blank";
+
+/// Where a dataset comes from. Its text is `START KEYS REPLID:END,REPLID:END? [blank]`, with `?` after provisional terms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
     /// The oldest first.
@@ -55,6 +57,8 @@ pub struct Lineage {
     /// Whether the dataset has keys or functions, apart from those of provisional terms.
     pub has_keys: bool,
     pub start: Start,
+    /// The dataset has never had any data, on any node.
+    pub is_blank: bool,
 }
 
 /// How one dataset relates to another.
@@ -114,18 +118,25 @@ impl Lineage {
 
     /// Whether a replica with this dataset should replace its master, instead of copying it. `was_linked`: it has not
     /// restarted since it had a link to this master, so it was not stopped for a restore.
+    ///
+    /// That takes an operator's word, or proof that the master has lost writes of its own history. Unrelated data proves
+    /// nothing, because an operator may have put it there.
     pub fn outranks(&self, master: &Lineage, was_linked: bool) -> bool {
         if self.start == Start::Restored {
             return master.start != Start::Restored;
         }
-        if !master.is_provisional() || !self.has_keys && !master.has_keys {
+        if master.is_blank && !was_linked {
+            return self.has_keys;
+        }
+        if self.is_blank || !master.is_provisional() || !self.has_keys && !master.has_keys {
             return false;
         }
-        match (self.compare(master), master.start) {
-            (Relation::Ahead | Relation::Unrelated, Start::Unknown) => was_linked,
-            (Relation::Ahead, _) => true,
-            (Relation::Unrelated, _) => !master.has_keys,
-            (Relation::Equal | Relation::Behind | Relation::Diverged, _) => false,
+        match self.fork(master) {
+            Some(_) => {
+                self.compare(master) == Relation::Ahead && (was_linked || master.start != Start::Unknown)
+            }
+            // Every history begins without keys.
+            None => counts(&self.terms) && !master.has_keys,
         }
     }
 
@@ -133,6 +144,7 @@ impl Lineage {
     /// had not sent before it was replaced.
     pub fn succeeds(&self, master: &Lineage) -> bool {
         master.is_provisional()
+            && !(self.is_blank && master.has_keys)
             && master.start == Start::Own
             && self
                 .fork(master)
@@ -188,7 +200,7 @@ impl Lineage {
             "-" => Vec::new(),
             list => list.split(',').map(Term::parse).collect::<Option<_>>()?,
         };
-        Some(Lineage { terms, has_keys, start })
+        Some(Lineage { terms, has_keys, start, is_blank: words.any(|word| word == BLANK) })
     }
 }
 
@@ -203,7 +215,8 @@ impl fmt::Display for Lineage {
         let start = STARTS.iter().find(|(start, _)| *start == self.start).map_or("", |(_, name)| name);
         let terms: Vec<String> = self.terms.iter().map(Term::to_string).collect();
         let terms = if terms.is_empty() { "-".to_owned() } else { terms.join(",") };
-        write!(f, "{start} {} {terms}", u8::from(self.has_keys))
+        write!(f, "{start} {} {terms}", u8::from(self.has_keys))?;
+        if self.is_blank { write!(f, " {BLANK}") } else { Ok(()) }
     }
 }
 
@@ -255,7 +268,12 @@ mod tests {
             // The replica is too old to be compared.
             ("own 1 a:9", "own 1 y:7,z:7?", false, false),
             ("own 1 a:9", "own 0 y:7,z:7?", true, true),
-            ("own 1 a:9", "unknown 1 b:7?", true, false),
+            // An operator has put a dump in place.
+            ("own 1 a:9", "unknown 1 b:7?", false, false),
+            ("own 0 a:9 blank", "own 1 a:0,b:0?", false, false),
+            ("own 1 x:9", "own 0 a:5,b:9 blank", false, true),
+            ("own 0 a:9 blank", "own 0 b:0? blank", false, false),
+            ("own 1 a:9", "own 0 b:0? blank", true, true),
             ("own 1 a:9", "unknown 1 a:5,b:5?", true, false),
             ("own 1 a:9", "replaced 1 a:5,b:5", false, false),
             ("restored 1 a:5", "own 1 a:9,b:20", true, true),

@@ -343,6 +343,7 @@ impl Machine {
             }
         }
         self.blacklist.clear();
+        self.is_duplicate = false;
         self.reset_in_sync();
         if hard {
             self.take_new_identity(cx);

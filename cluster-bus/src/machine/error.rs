@@ -35,6 +35,7 @@ pub enum CommandError {
     FailoverOnMaster,
     MasterUnknown,
     MasterDown,
+    DuplicateId,
     OthersKnown,
     EpochAlreadySet,
     ResetWithKeys,
@@ -90,6 +91,7 @@ impl fmt::Display for CommandError {
             ),
             CommandError::FailoverOnMaster => f.write_str("You should send CLUSTER FAILOVER to a replica"),
             CommandError::MasterUnknown => f.write_str("I'm a replica but my master is unknown to me"),
+            CommandError::DuplicateId => f.write_str("Another running process has the ID of this node"),
             CommandError::MasterDown => {
                 f.write_str("Master is down or failed, please use CLUSTER FAILOVER FORCE")
             }

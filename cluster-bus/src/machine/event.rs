@@ -185,6 +185,8 @@ pub enum Action {
     },
     /// Stop replicating and accept writes.
     BecomeMaster,
+    /// Like [`Action::BecomeMaster`], but the dataset is as old as nodes.conf: a replica with more data may take over.
+    ResumeAsMaster,
     /// Delete all keys, because CLUSTER RESET was called on a replica.
     FlushData,
     /// Pause writes for a manual failover until [`Action::ResumeWrites`], or until the given time of the steady clock.
@@ -241,7 +243,10 @@ impl Action {
     pub(crate) fn phase(&self) -> u8 {
         match self {
             Action::SaveConfig { .. } => 0,
-            Action::ReplicateFrom { .. } | Action::BecomeMaster | Action::FlushData => 1,
+            Action::ReplicateFrom { .. }
+            | Action::BecomeMaster
+            | Action::ResumeAsMaster
+            | Action::FlushData => 1,
             Action::RoutingChanged => 2,
             // The sort is stable, so the last of these two stays the last.
             Action::PauseWrites { .. } | Action::ResumeWrites => 3,

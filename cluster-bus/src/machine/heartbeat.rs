@@ -47,7 +47,9 @@ impl Machine {
         if kind == Heartbeat::Pong && !link.is_incoming() {
             self.process_pong(cx, sender);
         }
-        if !self.is_from_before_election(sender, header) {
+        if self.is_from_before_election(sender, header) {
+            self.remind_of_election(cx, sender, header);
+        } else {
             self.process_role(sender, header);
             self.process_shard(sender, extensions);
             self.process_slots(cx, sender, header);

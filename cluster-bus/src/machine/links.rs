@@ -34,6 +34,8 @@ pub(crate) struct Link {
     pub is_retired: bool,
     /// The number of pings without a reply.
     pings_pending: u32,
+    /// The number of PONGs so far. It wraps around.
+    pongs: u32,
     /// The number of replies that are missing to show that all published messages have arrived.
     pongs_until_drained: u32,
     /// The run ID of the process on the other side, if it sends one.
@@ -62,7 +64,17 @@ impl Link {
         }
     }
 
+    /// Returns the number of PONGs that will have arrived when all pings so far are answered.
+    pub(super) fn pongs_after_replies(&self) -> u32 {
+        self.pongs.wrapping_add(self.pings_pending)
+    }
+
+    pub(super) fn has_pongs(&self, count: u32) -> bool {
+        self.pongs.wrapping_sub(count).cast_signed() >= 0
+    }
+
     pub(super) fn note_pong(&mut self) {
+        self.pongs = self.pongs.wrapping_add(1);
         self.pings_pending = self.pings_pending.saturating_sub(1);
         self.pongs_until_drained = self.pongs_until_drained.saturating_sub(1);
     }
@@ -89,6 +101,13 @@ impl Links {
 
     pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Link> {
         self.by_id.get_mut(&link)
+    }
+
+    /// Returns all links, in a fixed order.
+    pub(super) fn ids(&self) -> Vec<LinkId> {
+        let mut ids = Vec::from_iter(self.by_id.keys().copied());
+        ids.sort();
+        ids
     }
 
     pub(super) fn is_up(&self, link: LinkId) -> bool {

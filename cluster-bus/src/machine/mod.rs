@@ -27,6 +27,7 @@ mod closed_links;
 mod commands;
 mod config;
 mod discovery;
+mod duplicates;
 mod election;
 mod epochs;
 mod error;
@@ -50,6 +51,7 @@ mod receive;
 mod reelection;
 mod restore;
 mod role;
+mod rollback;
 mod send;
 mod slot_table;
 mod slots;
@@ -108,6 +110,9 @@ pub struct Machine {
     manual: ManualFailover,
     handover: Handover,
     discovery: Discovery,
+    challenges: Vec<duplicates::Challenge>,
+    /// Another process has the ID of this node, so this one takes no part in the cluster.
+    is_duplicate: bool,
     master_open_slots: MasterOpenSlots,
     transfers: Transfers,
     announcements: Announcements,
@@ -175,6 +180,8 @@ impl Machine {
     pub fn step(&mut self, cx: &mut Cx<'_>, event: Event<'_>) {
         let start = cx.out.len();
         match event {
+            Event::Tick | Event::Resolved { .. } if self.is_duplicate => {}
+            Event::IncomingOpened { link, .. } if self.is_duplicate => cx.out.push(Action::Close { link }),
             Event::Tick => self.tick(cx),
             Event::LinkUp { link, endpoints } => self.link_up(cx, link, endpoints),
             Event::LinkDown { link } => {

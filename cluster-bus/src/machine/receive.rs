@@ -35,7 +35,7 @@ impl Machine {
         };
         self.stats.count_received(message.body.message_type());
         let header = &message.header;
-        if !self.accepts_epochs(cx, header, &message.body) {
+        if self.may_be_from_copy(cx, link, header) || !self.accepts_epochs(cx, header, &message.body) {
             return;
         }
         if self.links.is_probe(link) {
@@ -46,6 +46,9 @@ impl Machine {
         }
         let sender = self.find_sender(cx, link, header);
         if let Some(sender) = sender {
+            if header.master == Some(self.me().id) {
+                self.resume_forgotten_role(cx, header.config_epoch, header.slots);
+            }
             self.process_header(cx, sender, header);
             self.watch_epochs(cx, header, message.body == Body::AuthRequest);
         }
@@ -106,6 +109,7 @@ impl Machine {
                 self.process_echo(cx, link, sender, beat_ms, [is_intact, is_leaving, is_applying]);
             }
             ShortMessage::Beat { sent_ms, log_end } => self.process_beat(cx, link, sender, sent_ms, log_end),
+            ShortMessage::Duplicate => self.process_duplicate(cx, sender),
         }
     }
 
@@ -186,6 +190,9 @@ impl Machine {
         let Some(idx) = self.nodes.find(node) else { return };
         if self.nodes[idx].config_epoch >= config_epoch {
             return;
+        }
+        if idx == self.me && self.me().is_replica() {
+            return self.resume_forgotten_role(cx, config_epoch, slots);
         }
         if idx == self.me {
             return notice(cx, "Discarding UPDATE message about myself.".to_owned());

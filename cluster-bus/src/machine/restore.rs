@@ -57,6 +57,7 @@ impl Machine {
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
         machine.restore_transfers(cx, &conf.transfers);
+        machine.state.was_restored = true;
         machine.state.is_restarted_master = machine.me().is_voter();
         machine.state.size = machine.count_masters().0;
         machine.pfail_nodes = machine.nodes.iter().filter(|(_, node)| node.is_pfail()).count();
@@ -82,6 +83,8 @@ impl Machine {
             manual: ManualFailover::default(),
             handover: Default::default(),
             discovery: Default::default(),
+            challenges: Vec::new(),
+            is_duplicate: false,
             master_open_slots: Default::default(),
             transfers: Default::default(),
             announcements: Default::default(),

@@ -4,7 +4,7 @@ use super::node::NodeIdx;
 use super::process_end::{MasterProcess, SyncEvidence};
 use super::{Action, Cx, Machine, ReplicationFacts, notice};
 use crate::flags::NodeFlags;
-use crate::id::ShardId;
+use crate::id::{Address, ShardId};
 
 impl Machine {
     /// Changes a replica to a master.
@@ -105,8 +105,10 @@ impl Machine {
     /// Tells the server from where to replicate, if the master or its address has changed.
     pub(super) fn follow_master(&mut self, cx: &mut Cx<'_>) {
         let Some(master) = self.me().master.filter(|_| self.me().is_replica()) else { return };
-        let node = &self.nodes[master];
-        let (ip, port) = (node.address.ip, node.address.client_port(self.config.tls_replication));
+        // The master would take the acknowledgements of a copy for those of the original. So a copy follows no address.
+        let node = &self.nodes[if self.is_duplicate { self.me } else { master }];
+        let address = if self.is_duplicate { Address::default() } else { node.address };
+        let (ip, port) = (address.ip, address.client_port(self.config.tls_replication));
         let is_same_node = self.replicates_from.is_some_and(|(id, ..)| id == node.id);
         // The last address stays while there is no other. A new master needs none, so that the old one is left.
         if (ip.is_empty() && is_same_node) || self.replicates_from == Some((node.id, ip, port)) {
@@ -153,10 +155,15 @@ impl Machine {
 
     /// Makes this node a master and stops its replication.
     pub(super) fn become_master(&mut self, cx: &mut Cx<'_>) {
+        self.take_master_role();
+        cx.out.push(Action::BecomeMaster);
+    }
+
+    /// Like [`Machine::become_master`], but the caller tells the server.
+    pub(super) fn take_master_role(&mut self) {
         self.set_node_as_master(self.me);
         self.replicates_from = None;
         self.forget_leases();
-        cx.out.push(Action::BecomeMaster);
     }
 
     pub(super) fn add_replica(&mut self, master: NodeIdx, replica: NodeIdx) {

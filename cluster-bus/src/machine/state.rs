@@ -3,9 +3,12 @@
 use super::node::{Node, NodeIdx};
 use super::{Cx, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
+use protocol::restart_wait::RestartWait;
 
 /// A master does not serve clients for this time after its start, because a replica may have replaced it.
 const WRITABLE_DELAY_MS: i64 = 2000;
+/// A master that does not serve this long after its start names the cause.
+const EXPLAIN_AFTER_MS: i64 = WRITABLE_DELAY_MS + 1000;
 const MIN_REJOIN_DELAY_MS: i64 = 500;
 const MAX_REJOIN_DELAY_MS: i64 = 5000;
 
@@ -16,6 +19,12 @@ pub(super) struct ClusterState {
     pub size: usize,
     /// When the server had loaded its data.
     ready_ms: Option<i64>,
+    /// When this node was first ready after its start as a master, until it has had a lease.
+    restarted_ms: Option<i64>,
+    /// Why it does not serve yet.
+    pub restart_wait: Option<RestartWait>,
+    /// This process has started with a nodes.conf.
+    pub was_restored: bool,
     /// This node was a master with slots in nodes.conf, and has not served since.
     pub is_restarted_master: bool,
     /// This process has restarted as a master that may lack data. Its later writes do not change that.
@@ -36,11 +45,44 @@ impl ClusterState {
         self.is_founder = true;
         self.in_minority_ms = None;
     }
+
+    /// Begins the waits of a master that has just started.
+    pub(super) fn restart_as_master(&mut self) {
+        (self.ok, self.is_restarted_master, self.ready_ms) = (false, true, None);
+    }
+
+    /// Ends the waits for nodes that may have more data.
+    pub(super) fn end_waits(&mut self, now_ms: i64) {
+        (self.is_restarted_master, self.has_lacked_data) = (false, false);
+        self.ready_ms = Some(now_ms - WRITABLE_DELAY_MS);
+    }
 }
 
 impl Machine {
     pub(super) fn update_state(&mut self, cx: &mut Cx<'_>) {
         self.todo.update_state = false;
+        if self.state.is_restarted_master && !self.replication.is_starting {
+            self.state.restarted_ms.get_or_insert(cx.now_ms);
+        }
+        self.decide_state(cx);
+        let wait = self.restart_wait(cx);
+        self.todo.routing |= std::mem::replace(&mut self.state.restart_wait, wait) != wait;
+    }
+
+    /// Returns why this node has not served since its start, once that takes longer than usual.
+    fn restart_wait(&self, cx: &Cx<'_>) -> Option<RestartWait> {
+        let is_late = self.state.restarted_ms.is_some_and(|at_ms| cx.now_ms - at_ms >= EXPLAIN_AFTER_MS);
+        match () {
+            () if self.is_duplicate => Some(RestartWait::DuplicateId),
+            () if !is_late || self.state.ok || !self.me().is_master() => None,
+            () if self.awaits_predecessor() => Some(RestartWait::FormerMaster),
+            () if self.awaits_loading_copy() => Some(RestartWait::LoadingNode),
+            () if self.waits_after_start(cx) => Some(RestartWait::Replicas),
+            () => self.state.without_lease_since_ms.map(|_| RestartWait::Masters),
+        }
+    }
+
+    fn decide_state(&mut self, cx: &mut Cx<'_>) {
         self.log_missing_masters(cx);
         if self.awaits_predecessor() || self.awaits_loading_copy() {
             // The wait for the other nodes begins afterwards.
@@ -62,7 +104,7 @@ impl Machine {
                 self.state.in_minority_ms = Some(cx.now_ms);
             }
         }
-        if self.ms_without_lease(cx) > self.config.node_timeout_ms {
+        if self.has_waited_too_long(cx) || self.is_duplicate {
             ok = false;
         }
         if ok == self.state.ok {
@@ -159,19 +201,24 @@ impl Machine {
             && self.awaits_predecessor()
     }
 
-    /// Considers the cluster as down if this master has had no lease for a node timeout, so that writes do not wait for
-    /// ever.
+    /// Considers the cluster as down if this master has had no lease for too long, so that writes do not wait for ever.
     pub(super) fn check_lease(&mut self, cx: &Cx<'_>) {
         let lacks_voters = self.needs_lease() && self.writes_until_ms() <= cx.steady_ms;
         let lacks_members = self.me().is_master() && self.serves_until_ms() <= cx.steady_ms;
         let lacks_lease = (lacks_voters || lacks_members) && !self.replication.is_starting;
         let since_ms = self.state.without_lease_since_ms.unwrap_or(cx.steady_ms);
         self.state.without_lease_since_ms = lacks_lease.then_some(since_ms);
-        self.todo.update_state |= self.ms_without_lease(cx) > self.config.node_timeout_ms;
+        if self.state.ok && !lacks_lease {
+            self.state.restarted_ms = None;
+        }
+        self.todo.update_state |= self.has_waited_too_long(cx);
     }
 
-    fn ms_without_lease(&self, cx: &Cx<'_>) -> i64 {
-        self.state.without_lease_since_ms.map_or(0, |since_ms| cx.steady_ms - since_ms)
+    /// A master that has not had a lease since its start gives up sooner than after the node timeout.
+    fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
+        let patience_ms = if self.state.restarted_ms.is_some() { RestartWait::PATIENCE_MS } else { i64::MAX };
+        let limit_ms = self.config.node_timeout_ms.min(patience_ms);
+        self.state.without_lease_since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms > limit_ms)
     }
 
     /// Returns the number of masters with slots, and how many of them this node reaches.

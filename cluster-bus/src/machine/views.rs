@@ -319,6 +319,7 @@ impl Machine {
             migrating,
             importing,
             state_ok: self.state.ok,
+            restart_wait: self.state.restart_wait,
             needs_lease: self.needs_lease(),
             current_epoch: self.current_epoch,
         }

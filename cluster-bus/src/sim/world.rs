@@ -721,7 +721,7 @@ impl World {
                     self.end_role(host);
                     self.nodes[host].server.follow(node, ip, is_successor)
                 }
-                Action::BecomeMaster => {
+                Action::BecomeMaster | Action::ResumeAsMaster => {
                     self.end_role(host);
                     let replid = self.next_serial().to_string();
                     self.nodes[host].server.promote(replid);

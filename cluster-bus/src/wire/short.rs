@@ -17,6 +17,7 @@ const OFFSET: u16 = 0xba42;
 const HAND_OVER: u16 = 0xba43;
 const ECHO: u16 = 0xba44;
 const BEAT: u16 = 0xba45;
+const DUPLICATE: u16 = 0xba46;
 
 // The bits in the value of an echo.
 const HAS_BEAT: u64 = 1;
@@ -46,6 +47,8 @@ pub enum ShortMessage {
     Echo { beat_ms: Option<u32>, is_intact: bool, is_leaving: bool, is_applying: bool },
     /// The answer to an echo: the lower half of the master's time, and its offset if it has all acknowledged writes.
     Beat { sent_ms: u32, log_end: Option<u64> },
+    /// The sender reaches another process with the node ID of the receiver.
+    Duplicate,
 }
 
 impl ShortMessage {
@@ -72,6 +75,7 @@ impl ShortMessage {
                 sent_ms: duration_ms,
                 log_end: (value != u64::MAX).then_some(value),
             }),
+            DUPLICATE => Some(ShortMessage::Duplicate),
             _ => None,
         }
     }
@@ -94,6 +98,7 @@ impl ShortMessage {
                 (ECHO, bits, beat_ms.unwrap_or(0))
             }
             ShortMessage::Beat { sent_ms, log_end } => (BEAT, log_end.unwrap_or(u64::MAX), sent_ms),
+            ShortMessage::Duplicate => (DUPLICATE, 0, 0),
         };
         let duration = duration_ms.to_be_bytes();
         let mut frame = [0; SHORT_LEN];

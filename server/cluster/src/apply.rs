@@ -17,6 +17,8 @@ pub(crate) enum Apply {
     Action(Action),
     /// Tells the state machine that writes are paused, and at which offset.
     TellPaused,
+    /// Sets the files that this node has loaded aside, if it has keys in these slots.
+    KeepFiles(Vec<Slot>),
     /// Tells the clients of this replica who follow keys in these slots that another shard has them.
     TellLeaving(Vec<Slot>),
 }
@@ -116,8 +118,8 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     cluster.decisions.will_be_settled.store(false, Relaxed);
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
-        let is_deferred =
-            in_transaction && (matches!(decision, Apply::TellPaused) || decision.is_in_background());
+        let is_deferred = in_transaction
+            && (matches!(decision, Apply::TellPaused | Apply::KeepFiles(_)) || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
     deferred.into_iter().for_each(|decision| cluster.decisions.add(decision));
@@ -138,7 +140,16 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         return execute_in_background(cluster, decision);
     }
     let proof = ExclusiveProof::of(&exclusive);
-    let Apply::Action(action) = decision else { return tell_paused(proof, cluster) };
+    let action = match decision {
+        Apply::Action(action) => action,
+        Apply::KeepFiles(slots) => {
+            if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
+                cluster.replication.keep_files_of_lost_slots(proof);
+            }
+            return;
+        }
+        _ => return tell_paused(proof, cluster),
+    };
     match action {
         Action::RoutingChanged => {
             let before = cluster.routing();
@@ -167,8 +178,11 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             // Blocked clients are redirected at once, because the new master's stream must not serve one that writes.
             execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
         }
-        Action::BecomeMaster => {
-            cluster.replication.promote(proof);
+        Action::BecomeMaster | Action::ResumeAsMaster => {
+            match action {
+                Action::BecomeMaster => cluster.replication.promote(proof),
+                _ => cluster.replication.resume_as_master(proof),
+            }
             finish_valkey_imports(cluster);
             let slots = cluster.abandon_imports();
             if !slots.is_empty() {

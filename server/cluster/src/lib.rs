@@ -352,6 +352,10 @@ impl Cluster {
             | Action::SaveConfig { .. } => {
                 let _ = self.to_bus.send(Task::Other(Box::new(action)));
             }
+            Action::DeleteSlotKeys { ref slots } => {
+                self.decisions.add(Apply::KeepFiles(slots.clone()));
+                self.decisions.add(Apply::Action(action));
+            }
             // `DeliverPublish` does not get here, because the bus thread has taken it out of the actions.
             other => self.decisions.add(Apply::Action(other)),
         }

@@ -29,6 +29,8 @@ pub enum LoadError {
     AofFolder { name: String, source: io::Error },
     #[error("Can't open the append only file: {0}")]
     AofStart(io::Error),
+    #[error("Can't bring back the data files that were set aside: {0}")]
+    OldFiles(io::Error),
     #[error("there is no append only file")]
     NoAof,
     #[error(transparent)]

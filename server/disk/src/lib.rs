@@ -4,14 +4,16 @@
 mod write_back;
 mod dialect;
 mod error;
-mod old_files;
 mod saves;
 mod snapshot;
 mod aof;
+mod old_files;
 
 pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
+pub use old_files::{BACKUP_MARK, Worth, bring_back_old_files};
+pub use saves::has_keys;
 pub use snapshot::{
     DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
 };
@@ -22,6 +24,7 @@ use error::EntryError;
 use scripting::Scripts;
 use session::{Shared, reader};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use store::Dataset;
 
 /// Persistence: writes the dataset to disk.
@@ -32,6 +35,8 @@ pub struct Disk {
     aof: aof::Aof,
     snapshots: Arc<snapshot::Snapshots>,
     saves: Arc<saves::Saves>,
+    /// False once the directory is known to have no files that were set aside.
+    may_have_old_files: AtomicBool,
 }
 
 impl Disk {
@@ -45,6 +50,7 @@ impl Disk {
         let snapshots =
             Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
-        Disk { data, config: shared.config.clone(), scripts, aof, snapshots, saves }
+        let may_have_old_files = AtomicBool::new(true);
+        Disk { data, config: shared.config.clone(), scripts, aof, snapshots, saves, may_have_old_files }
     }
 }

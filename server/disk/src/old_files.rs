@@ -1,21 +1,47 @@
-//! The data files of a node that gives up writes. It keeps one generation of them, while the disk has room.
+//! The data files that a node sets aside before it gives up their data, and how they come back.
+//!
+//! The newest set is the directory `replaced-data-PORT`. An older one has a number after that name. The files are hard
+//! links, so they need no space until the node replaces its own.
 
-use crate::Disk;
+use crate::{Disk, aof_names};
 use config::Settings;
-use os::log;
+use os::{clock, log};
 use persistence::storage::sync_folder;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use threads::ExclusiveProof;
 
+/// With a file of this name, an operator says that the data files beside it are right.
+pub const BACKUP_MARK: &str = "this-backup-is-right";
+/// A set with a file of this name is [`Worth::Superseded`]. The file has the Unix time at which it was set aside.
+const SUPERSEDED_MARK: &str = "superseded";
+const SETS_MAX: usize = 3;
+const SUPERSEDED_SECONDS: i64 = 7 * 24 * 3600;
 const SAVE_POLL: Duration = Duration::from_millis(10);
 
+/// What a set of files is worth. The least valuable set is removed first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Worth {
+    /// The master has a later state of the same dataset. Most restarts leave such a set, but so does a rollback.
+    Superseded,
+    /// No other node may have this data.
+    Unique,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OldSet {
+    worth: Worth,
+    /// The number in its name. The newest set has none, and gets the greatest.
+    number: u64,
+    path: PathBuf,
+}
+
 impl Disk {
-    /// Puts the data files into a directory, and returns it; `None` if there are no files. With save points and without
-    /// an AOF, the dataset is saved first.
-    pub fn keep_old_files(&self) -> io::Result<Option<PathBuf>> {
+    /// Saves the dataset if it has changes that only the next save point would save.
+    pub fn save_before_keeping(&self) {
         let settings = self.config.settings_shared();
         let is_saved = self.data.changes() == self.saves.changes_at_save.load(Ordering::Relaxed);
         if !is_saved && !settings.appendonly && !settings.save.is_empty() {
@@ -23,26 +49,6 @@ impl Disk {
             self.snapshots.start_save();
             self.wait_for_save();
         }
-        let mut names = vec![PathBuf::from(&settings.dbfilename)];
-        if settings.appendonly {
-            let aof = Path::new(&settings.appenddirname);
-            names.extend(fs::read_dir(aof)?.flatten().map(|entry| aof.join(entry.file_name())));
-        }
-        names.retain(|name| name.is_file());
-        if names.is_empty() {
-            return Ok(None);
-        }
-        let folder = folder(&settings);
-        let temporary = folder.with_extension("tmp");
-        remove(&temporary)?;
-        for name in names {
-            let kept = temporary.join(&name);
-            kept.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::hard_link(&name, &kept).or_else(|_| fs::copy(&name, &kept).map(drop))?;
-        }
-        remove(&folder)?;
-        fs::rename(&temporary, &folder)?;
-        sync_folder(&settings.dir).map(|()| Some(folder))
     }
 
     fn wait_for_save(&self) {
@@ -51,23 +57,163 @@ impl Disk {
         }
     }
 
-    /// Removes the old files if the disk has no room for another copy of the present ones. The next save would fail, and
-    /// so would writes.
-    pub fn discard_old_files_if_full(&self) {
+    /// Sets the data files aside. Returns their directory, or `None` if there are no files.
+    pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, worth: Worth) -> io::Result<Option<PathBuf>> {
         let settings = self.config.settings_shared();
-        let folder = folder(&settings);
-        let Ok(disk) = nix::sys::statvfs::statvfs(&folder) else { return };
-        let free_bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
-        let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
-        let needed_bytes = dump_bytes.max(self.aof.base_bytes.load(Ordering::Relaxed));
-        if free_bytes < needed_bytes.saturating_mul(2) && remove(&folder).is_ok() {
-            log::warning(&format!("{} was removed, because the disk is nearly full", folder.display()));
+        self.aof.freeze_files(proof, || set_aside(&settings, worth))
+    }
+
+    /// Removes a set that is too old or one too many. Also removes one if the disk has no room for the next save or rewrite,
+    /// because writes would fail.
+    pub fn expire_old_files(&self) {
+        let settings = self.config.settings_shared();
+        if !newest(&settings).exists() && !self.may_have_old_files.load(Ordering::Relaxed) {
+            return;
         }
+        let mut sets = old_sets(&settings);
+        self.may_have_old_files.store(!sets.is_empty(), Ordering::Relaxed);
+        let count = sets.len();
+        sets.retain(|set| !set.path.join(BACKUP_MARK).exists());
+        let age_seconds = |set: &OldSet| {
+            let since = fs::read_to_string(set.path.join(SUPERSEDED_MARK)).unwrap_or_default();
+            since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
+        };
+        let (set, why) = if let Some(set) = sets.iter().find(|set| age_seconds(set) > SUPERSEDED_SECONDS) {
+            (Some(set), "it is more than a week old")
+        } else if count > SETS_MAX {
+            (sets.iter().find(|set| set.path != newest(&settings)), "there are newer ones")
+        } else {
+            (sets.first().filter(|_| self.lacks_room(&settings)), "the disk is nearly full")
+        };
+        if let Some(OldSet { path, .. }) = set.filter(|set| remove(&set.path).is_ok()) {
+            log::warning(&format!("{} was removed, because {why}", path.display()));
+        }
+    }
+
+    /// An AOF grows to twice the size of its base before it is rewritten.
+    fn lacks_room(&self, settings: &Settings) -> bool {
+        let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return false };
+        let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
+        let aof_bytes = self.aof.base_bytes.load(Ordering::Relaxed).saturating_mul(2);
+        disk.blocks_available().saturating_mul(disk.fragment_size())
+            < aof_bytes.max(dump_bytes + dump_bytes / 4)
     }
 }
 
+/// Makes the set in which an operator has created [`BACKUP_MARK`] the data files, and sets the present ones aside.
+/// The mark moves last, so the next start repeats an attempt that was interrupted.
+///
+/// Requires: no file is loaded yet.
+pub fn bring_back_old_files(settings: &Settings) -> io::Result<()> {
+    let marked = || {
+        let sets = old_sets(settings).into_iter().filter(|set| set.path.join(BACKUP_MARK).exists());
+        Vec::from_iter(sets.map(|set| set.path))
+    };
+    match &marked()[..] {
+        [] => return Ok(()),
+        [set] => log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display())),
+        [one, other, ..] => {
+            let (one, other) = (one.display(), other.display());
+            return Err(io::Error::other(format!(
+                "both {one} and {other} have {BACKUP_MARK}. Remove one of them"
+            )));
+        }
+    }
+    if let Some(path) = set_aside(settings, Worth::Unique)? {
+        log::warning(&format!("The files that they replace are kept in {}", path.display()));
+    }
+    data_files(settings, &settings.dir)?
+        .iter()
+        .try_for_each(|name| fs::remove_file(settings.dir.join(name)))?;
+    // The set may have another name by now.
+    for set in marked() {
+        link_all(&data_files(settings, &set)?, &set, &settings.dir)?;
+        fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
+        sync_folder(&settings.dir)?;
+        remove(&set)?;
+    }
+    Ok(())
+}
+
+fn set_aside(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
+    let names = data_files(settings, &settings.dir)?;
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let (newest, temporary) = (newest(settings), newest(settings).with_extension("tmp"));
+    remove(&temporary)?;
+    link_all(&names, &settings.dir, &temporary).inspect_err(|_| drop(remove(&temporary)))?;
+    if worth == Worth::Superseded {
+        fs::write(temporary.join(SUPERSEDED_MARK), format!("{}\n", clock::now_ms() / 1000))?;
+    }
+    if newest.exists() {
+        let last = old_sets(settings).iter().filter(|set| set.path != newest).map(|set| set.number).max();
+        let older = newest.with_extension(last.map_or(1, |number| number.saturating_add(1)).to_string());
+        fs::rename(&newest, &older)?;
+        log::notice(&format!("The files in {} were moved to {}", newest.display(), older.display()));
+    }
+    fs::rename(&temporary, &newest)?;
+    sync_folder(&settings.dir).map(|()| Some(newest))
+}
+
+/// Returns the paths of the RDB file and of the files of the AOF, relative to `folder`.
+fn data_files(settings: &Settings, folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut names = vec![PathBuf::from(&settings.dbfilename)];
+    let aof = aof_names(settings);
+    if settings.appendonly {
+        // An AOF of Redis 6 is a single file.
+        names.push(PathBuf::from(&aof.file));
+    }
+    if settings.appendonly && folder.join(&aof.folder).exists() {
+        for entry in fs::read_dir(folder.join(&aof.folder))? {
+            let name = entry?.file_name();
+            // Servers can share the directory.
+            if name
+                .as_encoded_bytes()
+                .strip_prefix(aof.file.as_bytes())
+                .is_some_and(|rest| matches!(rest, [] | [b'.', ..]))
+            {
+                names.push(Path::new(&aof.folder).join(name));
+            }
+        }
+    }
+    names.retain(|name| folder.join(name).is_file());
+    Ok(names)
+}
+
+/// Copies the files if the file system has no hard links.
+fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
+    for name in names {
+        let (source, target) = (fs::canonicalize(from.join(name))?, to.join(name));
+        let folder = target.parent().unwrap_or(to);
+        fs::create_dir_all(folder)?;
+        fs::hard_link(&source, &target)
+            .or_else(|_| fs::copy(&source, &target).and_then(|_| File::open(&target)?.sync_all()))?;
+        sync_folder(folder)?;
+    }
+    Ok(())
+}
+
+/// Returns the sets of this node, the least valuable first.
+fn old_sets(settings: &Settings) -> Vec<OldSet> {
+    let newest = newest(settings);
+    let of_path = |path: PathBuf| {
+        let number = match path.extension() {
+            _ if path.with_extension("") != newest => return None,
+            None => u64::MAX,
+            Some(number) => number.to_str()?.parse().ok()?,
+        };
+        let worth = if path.join(SUPERSEDED_MARK).exists() { Worth::Superseded } else { Worth::Unique };
+        Some(OldSet { worth, number, path })
+    };
+    let entries = fs::read_dir(&settings.dir).into_iter().flatten().flatten();
+    let mut sets = Vec::from_iter(entries.filter_map(|entry| of_path(entry.path())));
+    sets.sort();
+    sets
+}
+
 /// The name contains the port, because servers can share a directory.
-fn folder(settings: &Settings) -> PathBuf {
+fn newest(settings: &Settings) -> PathBuf {
     settings.dir.join(format!("replaced-data-{}", settings.own_port()))
 }
 

@@ -145,6 +145,15 @@ impl Saves {
     }
 }
 
+/// Whether an RDB file exists, and has a key.
+pub fn has_keys(path: &str) -> bool {
+    let Ok(file) = File::open(path) else { return false };
+    let mut reader = Reader::new(file, ReadOptions::default());
+    let mut events =
+        std::iter::from_fn(|| reader.next().ok()).take_while(|event| !matches!(event, Event::Eof(_)));
+    events.any(|event| matches!(event, Event::Entry(_)))
+}
+
 /// Returns the replication ID and the offset in the header of an RDB file.
 fn point_in(path: &str) -> Option<Term> {
     let mut reader = Reader::new(File::open(path).ok()?, ReadOptions::default());

@@ -34,6 +34,7 @@ mod master;
 mod target;
 mod failover;
 mod attempt;
+mod own_files;
 mod master_check;
 mod wire;
 mod transfer;
@@ -105,6 +106,8 @@ pub struct Replication {
     /// The end of [`Replication::awaits_balancer`], by [`clock::steady_ms`].
     balancer_due_ms: AtomicI64,
     watched: Option<Mutex<sentinel::Watch>>,
+    /// Since when writes have been held for the Sentinels, by [`clock::steady_ms`].
+    held_since_ms: AtomicI64,
     /// The `roll-call` thread is running.
     is_in_roll_call: AtomicBool,
     /// See [`Watched::note_login`].
@@ -178,6 +181,7 @@ impl Replication {
             catches_up_at: AtomicU64::new(0),
             backlog_used_ms: AtomicI64::new(clock::steady_ms()),
             balancer_due_ms: AtomicI64::new(0),
+            held_since_ms: AtomicI64::new(0),
             shares_password: AtomicBool::new(recorder.last.shares_password),
             is_in_roll_call: AtomicBool::new(false),
             recorder,

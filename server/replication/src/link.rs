@@ -7,6 +7,7 @@ use crate::master_check::{
 use crate::payload::{FileFault, MARK_LEN};
 use crate::target::{Consent, Master};
 use crate::transfer::FullSync;
+use crate::wire::keeping_alive;
 use crate::{LinkState, Replication, Watched};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
@@ -51,7 +52,8 @@ impl Replication {
         let mut target = self.target.lock();
         loop {
             let pause = target.pause_after_failure();
-            match target.master.clone().filter(|_| self.is_link(0)) {
+            // A node of a cluster can have a master without an address.
+            match target.master.clone().filter(|master| self.is_link(0) && !master.host.is_empty()) {
                 Some(master) if pause.is_zero() => return (target.generation, master),
                 Some(_) => target.wait_for(&self.target_changed, pause),
                 None => target.wait(&self.target_changed),
@@ -149,6 +151,7 @@ impl LinkAttempt<'_> {
         replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
             Psync::Continue { replid } => {
+                self.keep_files(verdict.lineage(), false)?;
                 self.continue_history(replid, &verdict)?;
                 return self.hand_over(wire, Vec::new());
             }
@@ -170,6 +173,7 @@ impl LinkAttempt<'_> {
                 None
             }
         };
+        keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
         // A candidate sets `must_keep_data` before it reads the link state. So either its election or this sync gives up.
         std::sync::atomic::fence(Ordering::SeqCst);
@@ -316,7 +320,7 @@ impl LinkAttempt<'_> {
             Verdict::Acceptable(lineage) => history.adopt(lineage),
             Verdict::Unknown => history.settle(),
         }
-        self.replication.recorder.ring();
+        self.replication.note_synchronized(verdict.lineage());
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.

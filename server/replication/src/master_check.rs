@@ -6,18 +6,18 @@
 //!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    a `-` stands for no ID or no offset
 //! ```
 //!
-//! OFFSET is where the master has left the term REPLID. LOSS is for replicas that do not read the lineage. Of other servers,
+//! A master whose shard persists nothing adds the word `balas-no-files`. OFFSET is where the master has left the term REPLID. LOSS is for replicas that do not read the lineage. Of other servers,
 //! INFO shows a part of the lineage. If the link may not use INFO, only a snapshot without keys shows a loss.
 //!
 //! A replica that [outranks](Lineage::outranks) its master refuses it, and waits to be promoted.
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, fault};
-use crate::recorder::{BACKUP_MARK, OBJECTION_MS};
+use crate::recorder::OBJECTION_MS;
 use crate::target::{Consent, Master};
 use os::log;
 use peers::Peer;
-use protocol::lineage::{Lineage, Relation, Start, Term};
+use protocol::lineage::{Lineage, Start, Term};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 
@@ -43,6 +43,18 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
+impl Verdict {
+    /// Returns the lineage of the master, which is empty if it is unknown.
+    pub(crate) fn lineage(&self) -> &Lineage {
+        static UNKNOWN: Lineage =
+            Lineage { terms: Vec::new(), has_keys: false, start: Start::Own, is_blank: false };
+        match self {
+            Verdict::Acceptable(lineage) => lineage,
+            Verdict::Unknown => &UNKNOWN,
+        }
+    }
+}
+
 impl Replication {
     /// Returns the reply to REPLCONF HISTORY.
     pub fn report_lineage(&self, replid: &[u8], node_id: Option<&str>) -> String {
@@ -61,7 +73,9 @@ impl Replication {
         }
         let left_at =
             found.filter(|at| at + 1 < count).map_or("-".to_owned(), |at| lineage.terms[at].end.to_string());
-        format!("{} {loss} {left_at} {lineage}", node_id.unwrap_or("-"))
+        let is_cache = !self.settings().persists() && !self.recorder.knows_persistent_peer();
+        let cache = if is_cache { format!(" {PERSISTS_NOTHING}") } else { String::new() };
+        format!("{} {loss} {left_at} {lineage}{cache}", node_id.unwrap_or("-"))
     }
 
     /// Whether this replica refuses its master, because it has newer data.
@@ -105,6 +119,7 @@ impl LinkAttempt<'_> {
             )));
         };
         self.check_node_id(Some(*node_id).filter(|id| *id != "-"))?;
+        self.replication.recorder.note_peer(!reply.split(' ').any(|word| word == PERSISTS_NOTHING));
         let left_at = left_at.parse().ok();
         left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
         match rest.first().and_then(|text| Lineage::parse(text)) {
@@ -138,9 +153,7 @@ impl LinkAttempt<'_> {
 
     /// Returns the present offset of the master, if it tells it.
     pub(crate) fn master_offset(&self, wire: &mut Peer<'_>, verdict: &Verdict) -> io::Result<Option<u64>> {
-        if let Verdict::Acceptable(Lineage { terms, .. }) = verdict
-            && let Some(term) = terms.last()
-        {
+        if let Some(term) = verdict.lineage().terms.last() {
             return Ok(Some(term.end));
         }
         let info = self.inquire(wire, "INFO")?.unwrap_or_default();
@@ -172,7 +185,7 @@ impl LinkAttempt<'_> {
         } else {
             let terms =
                 previous.map(|(id, end)| Term::new(id, end)).into_iter().chain([Term::new(replid, offset)]);
-            Lineage { terms: terms.collect(), has_keys, start: Start::Own }
+            Lineage { terms: terms.collect(), has_keys, ..Lineage::default() }
         };
         Some((lineage, replid.to_owned()))
     }
@@ -195,15 +208,15 @@ impl LinkAttempt<'_> {
         matches!(&self.replication.target.lock().consent, Consent::Refused { replid: id } if id == replid)
     }
 
-    /// Fails if this node has newer data than the master. Otherwise, keeps its files if it is about to give up writes.
-    /// `replid` is the master's ID if it cannot tell later how it has started.
+    /// Fails if this node has newer data than the master. `replid` is the master's ID if it cannot tell later how it has started.
     fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
         let replication = self.replication;
         let (own, can_take_over) = (replication.lineage(), replication.can_take_over());
         let mut target = self.lock_target()?;
-        let (has_history, is_restored) = (target.has_history(), own.start == Start::Restored);
+        let is_restored = own.start == Start::Restored;
         if target.consent != Consent::Given {
-            let may_refuse = is_restored || has_history && can_take_over;
+            let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
+            let may_refuse = is_restored || has_claim && can_take_over;
             // Outside a cluster, a configuration file can make a master the replica of its predecessor.
             let is_successor = target.was_master && self.master.node_id.is_none() && own.succeeds(master);
             if may_refuse
@@ -218,26 +231,14 @@ impl LinkAttempt<'_> {
             target.consent = Consent::Unasked;
         }
         target.was_master = false;
-        let is_backup = matches!(own.start, Start::Replaced | Start::Restored);
-        let gives_up_writes =
-            has_history && !matches!(own.compare(master), Relation::Equal | Relation::Behind);
-        let is_due = own.has_keys && (is_backup || gives_up_writes) && !target.has_kept_files;
-        target.has_kept_files |= is_due;
-        drop(target);
-        if is_due && (replication.keeps_record() || replication.recorder.last.rules.is_some()) {
-            self.keep_files(is_backup);
-        }
         Ok(())
     }
 
     fn log_refusal(&self, is_restored: bool, master: &Lineage) {
-        let Master { host, port, node_id, .. } = &self.master;
-        let command = match node_id {
-            Some(id) => format!("CLUSTER REPLICATE {id}"),
-            None => format!("REPLICAOF {host} {port}"),
-        };
+        let (Master { host, port, .. }, command) = (&self.master, self.master.command_to_accept());
         let why = match (is_restored, master.has_keys) {
             (true, _) => "does not have the restored backup",
+            (false, _) if master.is_blank && !master.is_provisional() => "has never had a key",
             (false, true) => "has restarted without its last writes",
             (false, false) => "has restarted without its data",
         };
@@ -246,22 +247,6 @@ impl LinkAttempt<'_> {
              with the dataset of the master, send it: {command}",
             self.replication.data.keyspace().len()
         ));
-    }
-
-    fn keep_files(&self, is_backup: bool) {
-        let Master { host, port, .. } = &self.master;
-        let what = match is_backup {
-            true => format!(
-                "The data files of this node were replaced, but {host}:{port} is the master, and its dataset replaces \
-                 them. If they are the right ones, restore them again, with a file named {BACKUP_MARK}."
-            ),
-            false => format!("This node gives up writes that its master {host}:{port} does not have."),
-        };
-        log::warning(&match self.replication.disk.keep_old_files() {
-            Ok(Some(path)) => format!("{what} Its old files are kept in {}", path.display()),
-            Ok(None) => format!("{what} It has no data files to keep."),
-            Err(error) => format!("{what} Its old files can't be kept: {}", config::strerror(&error)),
-        });
     }
 
     /// Fails if the master is a node of a cluster, and the server has another ID or none.
@@ -315,5 +300,5 @@ fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Line
         // The master is still in this term, or the two lineages cannot be compared.
         (_, None) => vec![Term::new(replid, u64::MAX)],
     };
-    Lineage { terms, has_keys: true, start: Start::Unknown }
+    Lineage { terms, has_keys: true, start: Start::Unknown, is_blank: false }
 }

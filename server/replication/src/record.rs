@@ -35,7 +35,7 @@ pub(crate) struct Record {
     pub was_master: bool,
     /// `replicas` are those that were connected when this master was stopped. No other can have replaced it early.
     pub has_final_replicas: bool,
-    /// Neither this master nor one of its replicas persists its data.
+    /// Neither this node nor its master or one of its replicas persists its data.
     pub is_cache: bool,
     /// The size and the time of the RDB file that a full sync has left on a node without persistence.
     pub sync_file: Option<String>,

@@ -4,6 +4,7 @@ use crate::Replication;
 use crate::record::{ADDRESSES_MAX, End, Record};
 use crate::record_file::RecordFile;
 use config::{Config, Settings, strerror};
+use disk::BACKUP_MARK;
 use os::{clock, log, random};
 use parking_lot::Mutex;
 use protocol::lineage::{Lineage, Start, Term};
@@ -17,13 +18,22 @@ use std::time::Duration;
 use store::Files;
 use threads::{Bell, ExclusiveProof};
 
-/// With a file of this name, an operator says that the data files beside it are right.
-pub(crate) const BACKUP_MARK: &str = "this-backup-is-right";
 /// The time that a replica has to object to a provisional term, after its first write.
 pub(crate) const OBJECTION_MS: i64 = 5000;
 const PERIOD: Duration = Duration::from_secs(1);
 /// The period of a server that keeps no record.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
+
+/// What is known of the files that this process has loaded. All is false if they had no data, and after a sync.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LoadedFiles {
+    /// This node has started as a master, or as a former master that had accepted no other.
+    pub as_master: bool,
+    /// They are not of a history that this node has recorded.
+    pub are_foreign: bool,
+    /// Clients have written to this node since.
+    pub have_new_writes: bool,
+}
 
 pub(crate) struct Recorder {
     /// The record of the last process.
@@ -56,8 +66,10 @@ struct Notes {
     saved_rules: Option<RestartRules>,
     /// When the files were loaded, by [`clock::steady_ms`].
     loaded_ms: Option<i64>,
-    /// Whether a replica of this process may persist its data. `None` before the first one.
-    has_persistent_replica: Option<bool>,
+    /// Whether a master or a replica of this process may persist its data. `None` before the first one.
+    has_persistent_peer: Option<bool>,
+    /// The dataset [is blank](Lineage::is_blank) until it has had more changes than this.
+    blank_until: Option<u64>,
     /// [`Record::replicas`].
     replicas: Vec<Address>,
     /// [`Record::sync_file`].
@@ -71,6 +83,7 @@ impl Recorder {
         let notes = Mutex::new(Notes {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),
+            blank_until: (last.lineage.is_blank || last.lineage.terms.is_empty()).then_some(0),
             ..Notes::default()
         });
         let (says_intact, has_intact_files) = (AtomicBool::new(last.is_intact), AtomicBool::new(false));
@@ -93,10 +106,32 @@ impl Recorder {
     }
 
     pub(crate) fn note_replica(&self, address: &str, may_persist: bool) {
-        let Notes { has_persistent_replica, replicas, .. } = &mut *self.notes.lock();
-        *has_persistent_replica.get_or_insert(false) |= may_persist;
+        self.note_peer(may_persist);
+        let replicas = &mut self.notes.lock().replicas;
         replicas.extend(Address::parse(address).filter(|address| !replicas.contains(address)));
         replicas.drain(..replicas.len().saturating_sub(ADDRESSES_MAX));
+    }
+
+    /// Notes whether another node of the shard may persist its data.
+    pub(crate) fn note_peer(&self, may_persist: bool) {
+        *self.notes.lock().has_persistent_peer.get_or_insert(false) |= may_persist;
+    }
+
+    pub(crate) fn knows_persistent_peer(&self) -> bool {
+        self.notes.lock().has_persistent_peer == Some(true)
+    }
+
+    /// The files that this process has loaded are older than its record says.
+    pub(crate) fn note_incomplete(&self) {
+        self.notes.lock().is_complete = false;
+        self.has_intact_files.store(false, Ordering::Relaxed);
+    }
+
+    /// An operator has chosen the dataset after so many changes.
+    pub(crate) fn note_chosen(&self, changes: u64) {
+        let mut notes = self.notes.lock();
+        (notes.changes, notes.is_complete, notes.blank_until) = (changes, true, None);
+        self.ring();
     }
 
     /// Whether fewer replicas have connected to this process than the group had before its start.
@@ -149,6 +184,11 @@ impl Replication {
             && !settings.dir.join(BACKUP_MARK).exists()
     }
 
+    /// Whether this node's shard has never had any data, and the RDB file has keys. Requires: only the AOF is loaded.
+    pub fn is_first_import(&self) -> bool {
+        self.recorder.last.lineage.is_blank && self.is_blank() && disk::has_keys(&self.settings().dbfilename)
+    }
+
     /// Whether this master was stopped in order, and no node of its shard persists data. An absent node then has no data.
     pub fn is_stopped_cache(&self) -> bool {
         self.recorder.last.is_cache && self.recorder.last.end != End::Open
@@ -159,7 +199,8 @@ impl Replication {
     /// Requires: the dataset is loaded, and no command has used it.
     pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files) {
         let (last, settings) = (&self.recorder.last, self.settings());
-        let mut restart = last.restart(files, self.has_data());
+        let has_data = self.has_data();
+        let mut restart = last.restart(files, has_data);
         let is_replaced = restart.lineage.start == Start::Replaced;
         let is_own = restart.lineage.start == Start::Own && !last.was_aof_changed(files);
         let is_intact = last.is_intact && restart.is_complete && is_own;
@@ -186,9 +227,16 @@ impl Replication {
             self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
         let mut target = self.target.lock();
+        target.loaded = LoadedFiles {
+            as_master: has_data && (!self.is_replica() || last.was_master && settings.persists()),
+            are_foreign: has_data && (!is_known || last.lineage.is_blank),
+            have_new_writes: false,
+        };
         if !self.is_replica() {
+            // The predecessor of a cache has ended, so it has no data to wait for.
+            let awaits_predecessor = may_lack_data && settings.cluster_enabled && !last.is_cache;
             (target.source, target.served_ms) =
-                (last.source.clone().filter(|_| may_lack_data && settings.cluster_enabled), last.served_ms);
+                (last.source.clone().filter(|_| awaits_predecessor), last.served_ms);
             target.promoted_at = last.promoted_at;
             // A winner that has crashed before it served stays electable, in case its old master was re-elected.
             let has_only_won = last.source.is_some() && last.served_ms.is_none() && !may_lack_data;
@@ -196,7 +244,7 @@ impl Replication {
             if let Some(id) = &target.source {
                 log::warning(&format!(
                     "This master has lost data shortly after it replaced {id}, so it waits for that node. To serve without \
-                     its data, run: CLUSTER FORGET {id}"
+                     its data, run 'balas cluster recover' with --data-from and the address of this node"
                 ));
             }
         } else if is_known
@@ -211,6 +259,15 @@ impl Replication {
         let mut notes = self.recorder.notes.lock();
         (notes.changes, notes.is_complete) = (changes, restart.is_complete);
         notes.loaded_ms = Some(clock::steady_ms());
+        // Without a record, only the files can show that there has been data.
+        let has_past = match files {
+            Files::Missing => false,
+            Files::Dump { point } => point.is_some() && !last.lineage.is_blank,
+            Files::Aof { .. } => {
+                notes.blank_until.is_some() && !has_data && disk::has_keys(&settings.dbfilename)
+            }
+        };
+        notes.blank_until.take_if(|_| has_data || has_past);
         notes.empty = empty_at.map(|point| (point, changes));
         if let Files::Aof { quiet, .. } = files {
             notes.quiet.clone_from(quiet);
@@ -239,15 +296,26 @@ impl Replication {
     }
 
     pub(crate) fn lineage(&self) -> Lineage {
-        self.data.lineage(if self.awaits_replicas() {
-            !self.data.keyspace().is_empty()
-        } else {
-            self.has_data()
-        })
+        let has_keys =
+            if self.awaits_replicas() { !self.data.keyspace().is_empty() } else { self.has_data() };
+        Lineage { is_blank: self.is_blank(), ..self.data.lineage(has_keys) }
+    }
+
+    /// See [`Lineage::is_blank`].
+    fn is_blank(&self) -> bool {
+        let until = self.recorder.notes.lock().blank_until;
+        until.is_some_and(|changes| self.data.changes() <= changes) && !self.has_data()
+    }
+
+    /// This replica has the dataset of a master with this lineage.
+    pub(crate) fn note_synchronized(&self, master: &Lineage) {
+        let blank_until = (master.is_blank && !self.has_data()).then(|| self.data.changes());
+        self.recorder.notes.lock().blank_until = blank_until;
+        self.recorder.ring();
     }
 
     /// Whether there are keys, search indexes or functions.
-    fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         !self.data.keyspace().is_empty()
             || self.data.indexes().is_any()
             || self.disk.scripts().libraries.current().function_count() > 0
@@ -277,8 +345,11 @@ impl Replication {
     /// Handles FLUSHALL. The keys that replicas have are missing here on purpose.
     ///
     /// Requires: the command is not in the log yet.
-    pub fn all_flushed(&self) {
+    pub fn all_flushed(&self, has_deleted: bool) {
         self.full_syncs.cancel();
+        // The command can count as one change, even if there were no keys.
+        let blank_until = (!has_deleted && self.is_blank()).then(|| self.data.changes() + 1);
+        self.recorder.notes.lock().blank_until = blank_until;
         if !self.is_replica() {
             self.data.history().settle();
             self.note_empty(1);
@@ -326,9 +397,13 @@ impl Replication {
     /// Saves a restored dataset under the ID of its own term. After a crash, the backup itself would look like an old file.
     fn save_restored(&self) {
         let settings = self.settings();
-        let may_save = !settings.save.is_empty() || self.data.history().is_restored();
-        if may_save && !settings.appendonly && self.keeps_record() {
+        if settings.appendonly || !self.keeps_record() {
+            return;
+        }
+        if !settings.save.is_empty() {
             self.disk.saves().schedule();
+        } else if self.data.history().is_restored() {
+            self.replace_dump_soon();
         }
     }
 
@@ -348,7 +423,7 @@ impl Replication {
     pub fn run_recorder(&self) {
         loop {
             self.update_record();
-            self.disk.discard_old_files_if_full();
+            self.disk.expire_old_files();
             let is_idle = !self.keeps_record() && self.data.history().is_settled();
             self.recorder.bell.wait(if is_idle { IDLE_PERIOD } else { PERIOD });
         }
@@ -427,7 +502,7 @@ impl Replication {
         let notes = self.recorder.notes.lock();
         let (empty_at, sync_file) =
             (notes.empty.as_ref().map(|(point, _)| point.clone()), notes.sync_file.clone());
-        let has_persistent_replica = notes.has_persistent_replica.unwrap_or(!self.recorder.last.is_cache);
+        let has_persistent_peer = notes.has_persistent_peer.unwrap_or(!self.recorder.last.is_cache);
         let replicas = if self.watched.is_some() { notes.replicas.clone() } else { Vec::new() };
         drop(notes);
         Record {
@@ -445,7 +520,7 @@ impl Replication {
             empty_at,
             was_master,
             has_final_replicas: false,
-            is_cache: !has_persistent_replica && !self.settings().persists(),
+            is_cache: !has_persistent_peer && !self.settings().persists(),
             sync_file,
             is_unchanged: !self.settings().persists()
                 && self.data.changes() == self.disk.saves().changes_at_save(),

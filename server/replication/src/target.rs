@@ -1,6 +1,7 @@
 //! The master that this node follows, the changes of its role, and what its dataset is worth in an election.
 
 use crate::record::{ADDRESSES_MAX, Record};
+use crate::recorder::LoadedFiles;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
 use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
@@ -37,6 +38,14 @@ impl Master {
     pub fn name(&self) -> String {
         self.node_id.clone().unwrap_or_else(|| format!("{}:{}", self.host, self.port))
     }
+
+    /// Returns the command with which an operator makes a replica accept the dataset of this master.
+    pub(crate) fn command_to_accept(&self) -> String {
+        match &self.node_id {
+            Some(id) => format!("CLUSTER REPLICATE {id}"),
+            None => format!("REPLICAOF {} {}", self.host, self.port),
+        }
+    }
 }
 
 /// The master to replicate from, and how the dataset relates to it.
@@ -55,6 +64,7 @@ pub(crate) struct Target {
     /// `None` after a sync.
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
+    pub loaded: LoadedFiles,
     /// The files have been kept for the sync that is to come.
     pub has_kept_files: bool,
     /// The master has got another address since the link was made.
@@ -124,7 +134,7 @@ impl Target {
     /// Records that a full sync or a partial resync with `master` has succeeded.
     pub(crate) fn synced(&mut self, master: &Master) {
         self.source = self.master.is_some().then(|| master.name());
-        self.was_master = false;
+        (self.was_master, self.loaded) = (false, LoadedFiles::default());
         (self.served_ms, self.linked_ms, self.has_kept_files, self.failure) = (None, None, false, None);
     }
 
@@ -154,6 +164,7 @@ impl Target {
             served_ms,
             linked_ms,
             has_kept_files,
+            loaded: self.loaded,
             ..Target::default()
         };
         *self = Target { generation, master, failure, failures, ..kept };
@@ -246,10 +257,12 @@ impl Replication {
         let is_silent = !self.is_replica() && self.is_monitored();
         self.data.unblock_all(exclusive, redirect.as_ref(), is_silent);
         let proof = exclusive.proof();
-        if !self.is_replica() && self.has_written() {
+        let has_written = !self.is_replica() && self.has_written();
+        if has_written {
             self.data.history().settle();
         }
         let mut target = self.target.lock();
+        target.loaded.have_new_writes |= has_written;
         // A replica of a cluster has no master at first, and only its record says whose data it has.
         let has_history = target.has_history() || target.master.is_none() && target.source.is_some();
         if !self.is_replica() || is_successor && has_history {
@@ -359,6 +372,27 @@ impl Replication {
         self.target_changed.notify_all();
         self.close_link(proof, &target);
         self.close_feeds(proof);
+    }
+
+    /// Makes this node a master that has just restarted and may lack data. It has started as a replica, with files from before
+    /// its promotion.
+    pub fn resume_as_master(&self, proof: ExclusiveProof<'_>) {
+        let has_data = self.has_data();
+        self.promote(proof);
+        self.data.history().mark_provisional(has_data);
+        self.recorder.note_incomplete();
+        let mut target = self.target.lock();
+        (target.source, target.loaded.as_master) = (None, has_data);
+    }
+
+    /// An operator has said that the dataset of this master is right. No other node of its shard refuses it any more.
+    pub fn choose_dataset(&self, _: ExclusiveProof<'_>) {
+        log::warning(
+            "An operator has chosen the dataset of this node. It replaces that of the other nodes of its shard",
+        );
+        self.data.history().mark_restored();
+        self.recorder.note_chosen(self.data.changes());
+        self.target.lock().source = None;
     }
 
     /// Counts a promotion as a failover, unless this process has never been in sync with its master.

@@ -7,6 +7,7 @@ use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::LinkEnd;
+use protocol::restart_wait::RestartWait;
 use sentinel::{Address, Hello, Notice, RestartRules, StartRole, Watch, WatchState};
 use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
 use std::sync::Arc;
@@ -191,6 +192,11 @@ impl Watched<'_> {
         self.replication.data.holds().has(HoldOwner::Sentinels)
     }
 
+    /// Returns what writes wait for, if they do.
+    pub fn restart_wait(&self) -> Option<RestartWait> {
+        self.watch.lock().restart_wait(clock::steady_ms())
+    }
+
     /// See [`Watch::may_be_replaced`].
     pub fn may_be_replaced(&self) -> bool {
         self.watch.lock().may_be_replaced(clock::steady_ms())
@@ -274,7 +280,13 @@ impl Watched<'_> {
         let is_holding = now_ms < until_ms;
         let was_holding = self.is_holding();
         let awaited = watch.awaited_replicas(now_ms);
-        self.replication.data.holds().set_writes_held(HoldOwner::Sentinels, is_holding);
+        let (holds, held_since_ms) = (self.replication.data.holds(), &self.replication.held_since_ms);
+        if !was_holding {
+            held_since_ms.store(now_ms, Relaxed);
+        }
+        let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWait::PATIENCE_MS;
+        holds.set_overdue(watch.restart_wait(now_ms).filter(|_| is_overdue));
+        holds.set_writes_held(HoldOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {
             (false, true) => {
                 log::notice("Writes wait until the Sentinels have confirmed that this server is the master");
@@ -283,7 +295,7 @@ impl Watched<'_> {
                         Address::list(&self.replication.recorder.last.replicas).unwrap_or("all".to_owned());
                     log::notice(&format!(
                         "Another server may have replaced this one. If the wait lasts, start its replicas ({names}), or give \
-                         up their data with REPLICAOF NO ONE"
+                         up their data with 'balas sentinel recover' or REPLICAOF NO ONE"
                     ));
                 }
             }

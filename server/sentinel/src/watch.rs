@@ -17,6 +17,7 @@ use crate::address::Address;
 use crate::notice::{Fields, Notice, RoleState, Verdict, WatchState};
 use crate::settings::SentinelId;
 use protocol::link::{Endpoints, LinkEnd, is_evidence};
+use protocol::restart_wait::RestartWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -461,6 +462,13 @@ impl Watch {
             Phase::Unconfirmed(hold) => hold.until_ms(),
             Phase::Loading | Phase::Settled => 0,
         }
+    }
+
+    /// Returns what this server holds writes for, if it does.
+    pub fn restart_wait(&self, now_ms: i64) -> Option<RestartWait> {
+        let wait =
+            if self.awaited_replicas(now_ms) > 0 { RestartWait::Successor } else { RestartWait::Sentinels };
+        (now_ms < self.holds_until_ms()).then_some(wait)
     }
 
     /// Returns whether this replica has waited in vain for the replacement of a master that has lost its data.

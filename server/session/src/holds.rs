@@ -3,6 +3,7 @@
 use crate::Mailboxes;
 use crossbeam_utils::atomic::AtomicCell;
 use os::clock;
+use protocol::restart_wait::RestartWait;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed};
 use strum::EnumCount;
@@ -45,6 +46,8 @@ pub struct Holds {
     by_owner: [Hold; HoldOwner::COUNT],
     /// The number of changes of the slots that are held for migrations. The routing table has these slots.
     slot_changes: AtomicU64,
+    /// The cause of a hold that has lasted too long. Writes then fail instead of waiting.
+    overdue: AtomicCell<Option<RestartWait>>,
     mailboxes: Arc<Mailboxes>,
 }
 
@@ -83,8 +86,17 @@ impl Holds {
             owners: AtomicU8::new(0),
             by_owner: Default::default(),
             slot_changes: AtomicU64::new(0),
+            overdue: AtomicCell::new(None),
             mailboxes,
         }
+    }
+
+    pub fn overdue(&self) -> Option<RestartWait> {
+        self.overdue.load()
+    }
+
+    pub fn set_overdue(&self, wait: Option<RestartWait>) {
+        self.overdue.store(wait);
     }
 
     pub fn slot_changes(&self) -> u64 {

@@ -121,6 +121,18 @@ impl History {
         self.is_provisional.store(false, Relaxed);
     }
 
+    /// Makes all terms count, and the dataset outrank all others until it [settles](History::settle).
+    pub fn mark_restored(&self) {
+        self.settle();
+        self.past.lock().start = Start::Restored;
+    }
+
+    /// Makes the present term provisional, as if this master had just started. `has_keys` is that of now.
+    pub fn mark_provisional(&self, has_keys: bool) {
+        self.past.lock().has_keys = has_keys;
+        self.is_provisional.store(true, Relaxed);
+    }
+
     /// Takes the earlier terms from the master that this node has synchronized with, if it has told them.
     pub fn adopt(&self, master: &Lineage) {
         if !master.terms.is_empty() {

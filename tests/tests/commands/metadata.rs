@@ -36,8 +36,8 @@ fn only_here<'n>() -> BTreeSet<&'n str> {
 }
 
 /// Commands whose documented tokens differ. CLIENT LIST names all types that it accepts, and CLUSTER SYNCSLOTS documents
-/// none, because only nodes send it.
-const OTHER_WORDS: [&str; 2] = ["client|list", "cluster|syncslots"];
+/// none, because only nodes send it. Both kinds of FAILOVER have the option RECOVER.
+const OTHER_WORDS: [&str; 4] = ["client|list", "cluster|syncslots", "cluster|failover", "failover"];
 
 const FIELDS: [&str; 9] = ["name", "arity", "flags", "first", "last", "step", "acl", "tips", "key specs"];
 

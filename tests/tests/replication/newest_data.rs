@@ -1,88 +1,11 @@
 //! Two faults in a row, and restores: the newest data survives, in a cluster and under Sentinel.
 
-use balas_tests::cluster::Cluster;
+use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
 use balas_tests::missing::takes_long;
-use balas_tests::sentinel::Group;
-use balas_tests::server::{Kind, Server};
+use balas_tests::server::Server;
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::time::Duration;
-
-const SAVES: &str = "save 3600 1";
-/// No test waits for so long.
-const NO_TIMEOUT_MS: u32 = 120_000;
-
-/// A master with the key `{b}old` and its replica.
-struct Shard {
-    first: Server,
-    second: Server,
-    /// The other masters, or the Sentinels.
-    others: Vec<Server>,
-}
-
-impl Shard {
-    fn in_cluster(timeout_ms: u32, directive: &str) -> Shard {
-        let timeout = format!("cluster-node-timeout {timeout_ms}");
-        let mut cluster =
-            Cluster::start(&[Kind::Balas; 4], &[&timeout, "cluster-ping-interval 200", directive]);
-        cluster.form(3);
-        let (second, first) = (cluster.nodes.remove(3), cluster.nodes.remove(0));
-        wait_until("the master has recorded that it serves", SOON, || record(&first).contains("served"));
-        Shard { first, second, others: cluster.nodes }.filled()
-    }
-
-    fn under_sentinel(timeout_ms: u32, directive: &str) -> Shard {
-        let timeout = format!("down-after-milliseconds {timeout_ms}");
-        let mut group = Group::start_with(&[Kind::Balas; 2], &[directive], &[Kind::Balas; 3], &[&timeout]);
-        group.wait_for_early_failover();
-        let (second, first) = (group.servers.remove(1), group.servers.remove(0));
-        Shard { first, second, others: group.sentinels }.filled()
-    }
-
-    fn filled(self) -> Shard {
-        self.first.ok(&["SET", "{b}old", "1"]);
-        self.second.wait_until_in_sync(&self.first);
-        self
-    }
-
-    /// Waits until one node follows the other, and both have exactly these keys.
-    fn assert_keys(&self, keys: &[&str]) {
-        wait_until("one node follows the other", SOON, || self.first.is_linked() || self.second.is_linked());
-        let (replica, master) =
-            if self.first.is_linked() { (&self.first, &self.second) } else { (&self.second, &self.first) };
-        replica.wait_until_in_sync(master);
-        assert_eq!([replica, master].map(|node| node.call(&["KEYS", "*"]).texts()), [keys, keys]);
-    }
-}
-
-/// Runs a test in a cluster and under Sentinel.
-fn in_both(timeout_ms: u32, directive: &str, test: impl Fn(Shard) + Sync) {
-    std::thread::scope(|scope| {
-        scope.spawn(|| test(Shard::in_cluster(timeout_ms, directive)));
-        scope.spawn(|| test(Shard::under_sentinel(timeout_ms, directive)));
-    });
-}
-
-fn record(node: &Server) -> String {
-    fs::read_to_string(node.folder.join(format!("replication-{}.state", node.port))).unwrap_or_default()
-}
-
-fn wait_until_writable(node: &Server, key: &str) {
-    wait_until("the node accepts a write", SOON, || {
-        node.try_call(&["SET", key, "1"]).is_ok_and(|reply| !reply.is_error())
-    });
-}
-
-/// Returns the keys in the files that a node has kept.
-fn kept_keys(node: &Server, directive: &str) -> Vec<String> {
-    let kept = node.folder.join(format!("replaced-data-{}", node.port));
-    assert!(node.log().contains(&format!("Its old files are kept in {}", kept.display())), "{}", node.log());
-    let mut reader = Server::new(Kind::Balas, &[directive]);
-    reader.restart_with(&[&format!("dir {}", kept.display())]);
-    let mut keys = reader.call(&["KEYS", "*"]).texts();
-    keys.sort();
-    keys
-}
 
 #[test]
 fn a_successor_that_restarts_empty_waits_for_its_predecessor() {
@@ -258,7 +181,7 @@ fn a_backup_on_a_replaced_master_is_kept_aside_unless_it_is_marked_as_right() {
 }
 
 #[test]
-fn a_master_that_has_lost_its_directory_and_restarts_after_a_write_does_not_wipe_its_replica() {
+fn a_replica_keeps_its_files_when_it_copies_a_master_with_unrelated_keys() {
     let mut shard = Shard::under_sentinel(NO_TIMEOUT_MS, "appendonly yes");
     shard.others.iter().for_each(Server::pause);
     shard.first.kill();
@@ -272,8 +195,9 @@ fn a_master_that_has_lost_its_directory_and_restarts_after_a_write_does_not_wipe
     shard.first.restart();
     shard.second.resume();
     shard.others.iter().for_each(Server::resume);
-    wait_until("the replica takes over", SOON, || shard.second.is_master());
-    shard.assert_keys(&["{b}old"]);
+    wait_until("the replica has the new key", SOON, || shard.second.ask_line("GET {b}new") == "1");
+    shard.assert_keys(&["{b}new"]);
+    assert_eq!(kept_keys(&shard.second, "appendonly yes"), ["{b}old"]);
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn a_restarted_master_waits_for_its_sentinels_but_not_for_ever() {
     group.sentinels.iter_mut().for_each(Server::kill);
     group.servers[0].restart();
     assert_eq!(group.servers[0].ask(&["GET", "key"]), "value", "reads do not wait");
-    group.servers[0].ok(&["SET", "key", "later"]);
+    wait_until("a write succeeds", SOON, || group.servers[0].ask_line("SET key later") == "OK");
     let log = || group.servers[0].log();
     wait_until("the log says why the write has waited", SOON, || {
         log().contains("have not confirmed the role")

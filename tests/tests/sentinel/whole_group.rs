@@ -55,9 +55,8 @@ fn the_last_master_wins_although_it_starts_last() {
                 group.sentinels.iter_mut().for_each(launch);
                 group.sentinels.iter_mut().for_each(Server::wait_until_ready);
                 group.servers[0].restart();
-                let mut client = group.servers[0].client();
-                client.send_all(&[["SET", "key", "diverged"]]);
                 wait_until("the timeouts have passed", SOON, || {
+                    assert_ne!(group.servers[0].ask_line("SET key diverged"), "OK");
                     group.servers[0].info_number("uptime_in_seconds") > 6
                 });
                 assert_eq!(group.servers[0].ask_line("GET key"), "old");

@@ -41,6 +41,8 @@ pub(crate) struct InSync {
     has_started: bool,
     /// This node has lost nothing that it has acknowledged, or has caught up since.
     is_intact: bool,
+    /// The files are older than they say.
+    is_rolled_back: bool,
     /// An intact member has accepted the data with which this master has restarted.
     pub is_confirmed: bool,
     /// Replicas that the last process was dropping. The voters may still take them for members.
@@ -52,6 +54,17 @@ pub(crate) struct InSync {
     /// `None` for no limit.
     serves_until_ms: Option<i64>,
     logged_warning: Option<String>,
+}
+
+impl InSync {
+    pub(super) fn distrust_files(&mut self) {
+        (self.is_intact, self.is_rolled_back) = (false, true);
+    }
+
+    /// An operator accepts the loss of any writes that this node lacks.
+    pub(super) fn trust_dataset(&mut self) {
+        self.is_intact = true;
+    }
 }
 
 /// What a node knows about the part of another one. Times are from the steady clock.
@@ -128,7 +141,7 @@ impl Machine {
     /// Takes over what the server knows about its dataset.
     pub(crate) fn note_dataset(&mut self) {
         if !self.replication.is_starting && !std::mem::replace(&mut self.in_sync.has_started, true) {
-            self.in_sync.is_intact |= self.replication.has_intact_files;
+            self.in_sync.is_intact |= self.replication.has_intact_files && !self.in_sync.is_rolled_back;
         }
         self.check_caught_up();
     }

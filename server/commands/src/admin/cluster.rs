@@ -189,7 +189,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .since("3.0.0")
         .summary("Makes this replica take its master's place.")
         .complexity("O(1)")
-        .syntax("[options(FORCE|TAKEOVER)]"),
+        .syntax("[options(FORCE|TAKEOVER|RECOVER)]"),
     row::cluster("bumpepoch", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::bumpepoch)
         .since("3.0.0")
         .summary("Raises this node's configuration epoch.")

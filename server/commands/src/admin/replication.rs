@@ -186,7 +186,7 @@ fn promote_for_failover(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// FAILOVER: hands the master role over to a replica, or aborts this.
+/// FAILOVER: hands the master role over to a replica, or aborts this. With RECOVER, this server becomes the master.
 fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.cluster_enabled {
         return Err(ReplyError::fixed(
@@ -198,6 +198,15 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if !server.replication.abort_failover(cx.proof(), "Failover manually aborted") {
             return Err(ReplyError::fixed("ERR No failover in progress."));
         }
+        cx.reply.ok();
+        return Ok(());
+    }
+    if args.left() == 1 && args.flag("RECOVER") {
+        server.replication.abort_failover(cx.proof(), "This server's dataset was chosen");
+        server.replication.promote(cx.proof());
+        server.replication.choose_dataset(cx.proof());
+        server.replication.watched().inspect(|watched| watched.role_was_set());
+        cx.keys.effects().follow_log(server.data.log());
         cx.reply.ok();
         return Ok(());
     }
@@ -534,7 +543,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("6.2.0")
         .summary("Hands the master's role to a replica.")
         .complexity("O(1)")
-        .syntax("[TO=target{host port:integer [FORCE]}] [ABORT] [TIMEOUT=milliseconds:integer]"),
+        .syntax("[TO=target{host port:integer [FORCE]}] [ABORT] [TIMEOUT=milliseconds:integer] [RECOVER]"),
     row::server("psync", -3, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), psync)
         .since("2.8.0")
         .summary("Begins or resumes replication.")

@@ -120,11 +120,28 @@ fn check_quorum(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = text_of(args.bytes()?);
+    if args.left() == 3 && args.flag("TO") {
+        return appoint(cx, &name, args);
+    }
     let is_coordinated = args.flag("COORDINATED");
     args.finish().map_err(|_| ReplyError::fixed("ERR Unknown failover option specified"))?;
     sentinel(cx).call(|machine, cx| machine.failover(cx, &name, is_coordinated)).map_err(refused)?;
     cx.reply.ok();
     Ok(())
+}
+
+/// SENTINEL FAILOVER … TO.
+fn appoint(cx: &mut Cx<'_>, name: &str, args: &mut Args<'_>) -> HandlerResult {
+    let host = text_of(args.bytes()?);
+    let port = parse_i64(args.bytes()?).and_then(|port| u16::try_from(port).ok());
+    let address = Address::new(host, port.ok_or(ReplyError::fixed("ERR Invalid port number"))?);
+    let sentinel = sentinel(cx);
+    if !sentinel.accepts_host(&address) {
+        return Err(ReplyError::fixed("ERR Invalid IP address or hostname specified"));
+    }
+    let (result, saved) = sentinel.change(|machine, cx| machine.appoint(cx, name, &address));
+    result.map_err(refused)?;
+    reply_saved(cx, saved)
 }
 
 fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -401,6 +418,8 @@ fn sentinel_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "FAILOVER <master-name> [COORDINATED]",
             "    Replaces a master without the agreement of other Sentinels. With COORDINATED, they",
             "    must agree, and the master hands over its role without losing writes.",
+            "FAILOVER <master-name> TO <ip> <port>",
+            "    Makes this server the master, without a vote. All other servers copy its data.",
             "FLUSHCONFIG",
             "    Writes the configuration file.",
             "INFO-CACHE [<master-name> ...]",
@@ -456,7 +475,7 @@ const SENTINEL: &[CommandSpec] = &[
     subcommand("failover", -3, failover)
         .since("2.8.4")
         .summary("Replaces a master by a replica. With COORDINATED, the master hands over its role.")
-        .syntax("master-name [COORDINATED]"),
+        .syntax("master-name [mode(COORDINATED|TO=target{ip port:integer})]"),
     subcommand("flushconfig", 2, flush_config)
         .since("2.8.4")
         .summary("Writes the present state to sentinel.conf."),

@@ -6,6 +6,7 @@ use super::refusal::{close_http, is_http};
 use super::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
 use command_table::{Command, Flags, Target, table};
 use node::{Server, Service};
+use protocol::restart_wait::RestartWait;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use scripting::Scripts;
 use session::{Gate, PauseScope, Session, SessionFlags};
@@ -115,7 +116,10 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        return Break(outcome);
+        return Break(match server.data.holds().overdue().filter(|_| can_grow_log(session, &found)) {
+            Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
+            None => outcome,
+        });
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
         if session.thread() != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
@@ -244,6 +248,15 @@ pub(super) fn pause(batch: &Batch, session: &Session, found: &Found) -> Option<O
         PauseScope::Keys if shows_data(found.command) => Some(Outcome::Stalled),
         PauseScope::Keys | PauseScope::Writes => None,
     }
+}
+
+#[cold]
+fn held_too_long(wait: RestartWait) -> ReplyError {
+    ReplyError::new(format!(
+        "TRYAGAIN This server {}. To end the wait, run 'balas sentinel recover', or REPLICAOF NO ONE if it has left its \
+         Sentinels",
+        wait.cause()
+    ))
 }
 
 /// Whether a command can append to the write log.

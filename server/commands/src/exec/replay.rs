@@ -78,6 +78,24 @@ impl<'a> Loader<'a> {
         })
     }
 
+    /// Begins a new AOF with the RDB file. Requires: the AOF is open, and has no data.
+    pub fn replace_blank_aof(&self) -> Result<Files, LoadError> {
+        let (data, exclusive) = (&self.server.data, self.server.gate.enter_exclusive());
+        self.server.disk.aof().switch_off(exclusive.proof());
+        data.history().begin(os::random::hex(40));
+        data.history().set_unknown(data.is_replica());
+        drop(exclusive);
+        log::warning(&format!(
+            "The AOF has never had a key, but {} has keys: it replaces the AOF.",
+            self.settings.dbfilename
+        ));
+        let files = plan(&self.storage, &self.names)?.files.into_iter().map(|file| file.name);
+        for name in [self.names.manifest()].into_iter().chain(files) {
+            self.storage.remove(&self.names.path(&name)).map_err(LoadError::AofStart)?;
+        }
+        self.open_aof()
+    }
+
     /// Loads the RDB file because there is no AOF. Redis starts with an empty dataset in this case, and its next
     /// save overwrites the RDB file.
     fn load_dump_instead(&self) -> Result<Files, LoadError> {

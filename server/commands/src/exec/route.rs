@@ -154,10 +154,17 @@ fn served_when_down(c: &Checked<'_>) -> Result<(), ReplyError> {
         false => (settings.cluster_allow_reads_when_down, !c.does(Flags::WRITE)),
     };
     match () {
-        () if !is_allowed => Err(ReplyError::CLUSTER_DOWN),
-        () if !reads_only => Err(ReplyError::CLUSTER_DOWN_READ_ONLY),
+        () if !is_allowed => Err(with_cause(c, ReplyError::CLUSTER_DOWN)),
+        () if !reads_only => Err(with_cause(c, ReplyError::CLUSTER_DOWN_READ_ONLY)),
         () => Ok(()),
     }
+}
+
+/// Adds to an error what this node waits for, if it has not served since its start.
+fn with_cause(c: &Checked<'_>, error: ReplyError) -> ReplyError {
+    let Some(wait) = c.batch.routing.as_ref().and_then(|routing| routing.restart_wait) else { return error };
+    let cause = format!(": this node {}. 'balas cluster check' shows what to do", wait.cause());
+    ReplyError::new([error.as_bytes(), cause.as_bytes()].concat())
 }
 
 /// The number of keys of a command that exist on this node, and that do not. `are_several`: there are at

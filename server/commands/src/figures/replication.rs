@@ -5,6 +5,7 @@ use super::{Reader, Source};
 use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;
+use protocol::restart_wait::RestartWait;
 use replication::{LinkState, Replica as ConnectedReplica, Watched};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -54,6 +55,10 @@ figures! {
             => plain().named(::sentinel::WatchState::FIELD);
         waiting_replicas: Option<String> = replication.watched().filter(is_shown).and_then(|watched| watched.waiting_replicas());
         may_lack_data: Option<bool> = (has_old_keys && !replication.has_written()).then_some(true);
+        restart_wait: Option<&'static str> = match &server.cluster {
+            Some(cluster) => cluster.routing().restart_wait,
+            None => replication.watched().and_then(|watched| watched.restart_wait()),
+        }.map(RestartWait::name);
         replication_mode: &'static str = if settings.replication_mode == ReplicationMode::Sync { "sync" } else { "async" };
         in_sync_status: &'static str = in_sync.status;
         /// Whether the shard of this node replicates synchronously.

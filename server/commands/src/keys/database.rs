@@ -42,7 +42,7 @@ fn flushdb(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     flush(cx, args, 0..cx.settings.databases)?;
     cx.server.disk.snapshots().cancel_save();
-    cx.server.replication.all_flushed();
+    cx.server.replication.all_flushed(cx.keys.changes() > 0);
     let has_saved = !cx.settings.save.is_empty() && !cx.session.must_obey() && {
         // Without this, a restart would load the old data again.
         cx.keys.unlock();

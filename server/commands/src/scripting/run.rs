@@ -377,9 +377,10 @@ impl<'r, 'c> Run<'r, 'c> {
             is_out_of_memory: Default::default(),
         };
         route::check_within(routing, &checked, &mut |key| keys.exists(key)).map_err(|error| {
-            CallResult::Refused(if error == ReplyError::CLUSTER_DOWN_READ_ONLY {
+            let is = |other: ReplyError| error.as_bytes().starts_with(other.as_bytes());
+            CallResult::Refused(if is(ReplyError::CLUSTER_DOWN_READ_ONLY) {
                 "Script attempted to execute a write command while the cluster is down and readonly"
-            } else if error == ReplyError::CLUSTER_DOWN {
+            } else if is(ReplyError::CLUSTER_DOWN) {
                 "Script attempted to execute a command while the cluster is down"
             } else {
                 "Script attempted to access a non local key in a cluster node"

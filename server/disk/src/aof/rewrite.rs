@@ -262,6 +262,27 @@ impl Aof {
         Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
 
+    /// Calls `link` while the files have all writes and do not change. Later writes go to a new increment, so hard links to
+    /// the files keep their content.
+    pub(crate) fn freeze_files<R>(
+        &self,
+        _: ExclusiveProof<'_>,
+        link: impl FnOnce() -> io::Result<R>,
+    ) -> io::Result<R> {
+        let (_idle, mut locked) = self.lock_idle();
+        let is_appending = |core: &&mut Core| !core.writer.is_waiting() && !core.writer.is_poisoned();
+        let Some(core) = locked.as_mut().filter(is_appending) else { return link() };
+        core.drain(self)?;
+        let linked = link()?;
+        // The base of a running rewrite would replace the increment that ends here.
+        self.rewrite.cancel();
+        self.switch_files(|| core.writer.rotate(None))?;
+        self.data.log().forget_db();
+        (core.pending, core.sealer) = (self.select_of_stream(), Sealer::default());
+        core.all_synced(self);
+        Ok(linked)
+    }
+
     /// Removes the files of a failed rewrite. If the AOF has no other base and was switched off or has failed,
     /// closes it.
     fn discard_base(&self) {

@@ -107,7 +107,7 @@ impl Waits {
     /// Returns the tokens of the polled clients whose wait may be over.
     pub(super) fn to_poll(&self, data: &Dataset) -> Vec<usize> {
         let mut tokens: Vec<usize> = self.polled.iter().copied().collect();
-        if !self.paused.is_empty() && !data.are_writes_paused() {
+        if !self.paused.is_empty() && is_pause_over(data) {
             tokens.extend(&self.paused);
         }
         tokens
@@ -118,6 +118,11 @@ impl Waits {
         self.deadlines.first().filter(|(deadline_ms, _)| *deadline_ms <= now_ms)?;
         self.deadlines.pop_first().map(|(_, client)| client)
     }
+}
+
+/// Whether the commands that wait for the end of a pause can get a reply, if only an error.
+fn is_pause_over(data: &Dataset) -> bool {
+    !data.are_writes_paused() || data.holds().overdue().is_some()
 }
 
 /// Whether its timeout ends the wait of a client. If it was blocked on keys, it cannot be served any more afterwards.
@@ -209,7 +214,7 @@ impl<'s> WaitCheck<'s> {
                 // A save that has failed does not begin.
                 server.disk.snapshots().taken() > *taken || !server.disk.saves().is_saving()
             }
-            Wait::Unpaused => !server.data.are_writes_paused(),
+            Wait::Unpaused => is_pause_over(&server.data),
             Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
             Wait::Stalled => {
                 server.stalls.service() == Service::Normal

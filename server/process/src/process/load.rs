@@ -8,21 +8,27 @@ use replication::Master;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use store::Files;
 
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
+    disk::bring_back_old_files(&settings).map_err(LoadError::OldFiles)?;
     let files = if settings.appendonly {
         make_aof_folder(&settings)?;
-        Loader::new(server, &sole).open_aof()?
+        let loader = Loader::new(server, &sole);
+        match loader.open_aof()? {
+            Files::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
+            files => files,
+        }
     } else if server.replication.has_leftover_dump() {
         os::log::warning(&format!(
             "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, run \
              `touch {0}` before the start.",
             settings.dbfilename
         ));
-        store::Files::Missing
+        Files::Missing
     } else {
         Loader::new(server, &sole).load_dump()?
     };

@@ -195,6 +195,7 @@ impl Master {
         self.lacks_replica = false;
         self.vote.leader = None;
         self.failover = None;
+        self.appointed_ms = None;
         self.failover_started_ms = None;
         self.next_election_ms = None;
         self.sentinels.values_mut().for_each(Watcher::forget_opinion);

@@ -255,8 +255,10 @@ pub(super) struct Master {
     /// The master is down by the rules of Redis. Until then, only an early failover is allowed.
     pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
-    /// The most replicas that have answered at one time. Addresses that replicas had earlier do not count.
+    /// The most replicas that have answered at one time. Those that went down while the master served do not count.
     pub most_replicas: usize,
+    /// When an operator has named this master. The other servers are then pointed to it without the usual waits.
+    pub appointed_ms: Option<i64>,
     /// The log says that the failover waits for the start of the master.
     pub awaits_start: bool,
     pub sentinels: BTreeMap<SentinelId, Watcher>,
@@ -295,6 +297,12 @@ impl Master {
             && !self.server.down.is_down
             && !self.objectively_down.is_down
             && self.server.info_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < 2 * cx.timing.info_ms)
+    }
+
+    /// Returns whether an operator has named this master a moment ago.
+    pub(super) fn is_appointed(&self, now_ms: i64) -> bool {
+        const APPOINTED_MS: i64 = 10_000;
+        self.failover.is_none() && self.appointed_ms.is_some_and(|at_ms| now_ms - at_ms < APPOINTED_MS)
     }
 
     /// Makes the next tick send hello messages to all instances.

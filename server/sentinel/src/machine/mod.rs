@@ -175,6 +175,7 @@ impl Machine {
             sentinels: conf.sentinels.into_keys().map(|id| (id, Watcher::new(now_ms))).collect(),
             is_full: false,
             most_replicas: 0,
+            appointed_ms: None,
             awaits_start: false,
             failover: None,
             failovers: Default::default(),

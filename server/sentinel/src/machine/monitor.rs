@@ -202,7 +202,11 @@ impl Master {
         let can_promote = self.replicas.values().any(|replica| replica.priority != 0);
         let answering = self.replicas.values().filter(|replica| replica.server.is_current());
         let processes: BTreeSet<_> = answering.map(|replica| &replica.server.run_id).collect();
-        self.most_replicas = self.most_replicas.clamp(processes.len(), self.replicas.len());
+        // A replica that the serving master has left behind may be retired, so a restart must not wait for it.
+        let is_serving =
+            self.server.is_current() && !self.server.is_unconfirmed() && !self.server.info.is_loading;
+        let counted = self.replicas.values().filter(|replica| !is_serving || !replica.server.down.is_down);
+        self.most_replicas = self.most_replicas.min(counted.count()).max(processes.len());
         let notice = Notice {
             sentinel: shared.my_id.clone(),
             verdict: Verdict::Replica,

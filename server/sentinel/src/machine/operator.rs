@@ -92,6 +92,29 @@ impl Machine {
         Ok(())
     }
 
+    /// SENTINEL FAILOVER … TO: makes a server the master, whatever its state and that of the others. It needs no votes, because
+    /// the other Sentinels follow the greatest config epoch.
+    pub fn appoint(&mut self, cx: &mut Cx<'_>, name: &str, address: &Address) -> Result<(), CommandError> {
+        let start = cx.out.len();
+        let master = self.masters.get_mut(name).ok_or(CommandError::UnknownMaster)?;
+        let is_same = |known: &&Address| cx.hosts.are_same(known, address);
+        let new =
+            master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
+        let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
+        cx.out.push(Action::Log { level: LogLevel::Notice, text });
+        let epoch = self.shared.current_epoch.saturating_add(1);
+        self.shared.adopt_epoch(cx, &master.profile, epoch);
+        master.config_epoch = self.shared.current_epoch;
+        let old = master.switch_to(cx, &mut self.shared, new.clone());
+        if old != new {
+            master.profile.run_reconfig_script(cx, "leader", &old, &new);
+        }
+        master.appointed_ms = Some(cx.steady_ms);
+        master.announce_soon();
+        self.finish_call(cx, start);
+        Ok(())
+    }
+
     /// SENTINEL RESET: forgets the replicas and the other Sentinels of all masters whose names match the pattern. Returns
     /// the number of these masters.
     pub fn reset(&mut self, cx: &mut Cx<'_>, pattern: &str) -> usize {

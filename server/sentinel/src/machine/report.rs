@@ -119,6 +119,9 @@ impl Master {
         if restarted && self.profile.options.reboot_down_after_ms > 0 {
             self.restarted_ms = Some(cx.steady_ms);
         }
+        if info.role == Some(Role::Replica) && self.is_appointed(cx.steady_ms) {
+            self.server.send_replicaof(cx, &self.profile, None);
+        }
         self.note_run(cx);
         self.add_replicas(cx, shared);
     }
@@ -192,7 +195,7 @@ impl Master {
         let now_ms = cx.steady_ms;
         // Within this time, a hello message can say that another Sentinel has promoted it.
         let wrong_role_ms = 4 * cx.timing.hello_ms;
-        let sane = self.looks_sane(cx);
+        let (sane, is_appointed) = (self.looks_sane(cx), self.is_appointed(now_ms));
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let server = &mut replica.server;
@@ -200,7 +203,7 @@ impl Master {
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
         // A majority of the Sentinels names another master, and it has not been promoted since.
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
-        if !is_promoted && sane && (long_enough || is_replaced) {
+        if !is_promoted && sane && (long_enough || is_replaced || is_appointed) {
             let to = self.profile.address.clone();
             if server.send_replicaof(cx, &self.profile, Some(&to)) {
                 self.profile.notice(cx, "+convert-to-slave", Subject::Replica(address));
@@ -212,11 +215,8 @@ impl Master {
     fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let wait_ms = if self.has_started_with_old_master(cx, address) {
-            0
-        } else {
-            self.profile.options.failover_timeout_ms
-        };
+        let is_urgent = self.is_appointed(now_ms) || self.is_orphan(cx, address);
+        let wait_ms = if is_urgent { -1 } else { self.profile.options.failover_timeout_ms };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let wrong = !replica.follows(cx, &self.profile.address);
         let long_enough = now_ms - replica.reported_master_since_ms > wait_ms;
@@ -228,22 +228,17 @@ impl Master {
         }
     }
 
-    /// Returns whether a replica has started with another master, and is pointed to this one without the usual wait.
-    fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
+    /// Returns whether a replica has started with a master that does not return. It may have the writes of that one, so it
+    /// must compare them with this master's.
+    fn is_orphan(&self, cx: &Cx<'_>, address: &Address) -> bool {
         let Some(replica) = self.replicas.get(address) else { return false };
-        let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
-        // It gets the master's writes already, so it needs no full sync.
-        let is_chained = replica.master_link_up
-            && followed.is_some_and(|old| old.master_link_up && old.follows(cx, &self.profile.address));
-        // It may have the writes of a master that does not return, and must compare them.
-        let is_orphan = !replica.master_link_up
+        self.failover.is_none()
+            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
+            && !replica.master_link_up
             && replica.server.info.watch_state.is_some()
             && self.server.is_unconfirmed()
             && self.has_forgotten_failover(cx)
-            && followed.is_none_or(|old| old.server.down.is_down);
-        self.failover.is_none()
-            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
-            && (is_chained || is_orphan)
+            && self.followed_by(cx, &replica.server).is_none_or(|(_, old)| old.down.is_down)
     }
 
     /// Notes the progress of a replica that is being pointed to the new master.

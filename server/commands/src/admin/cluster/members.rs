@@ -78,6 +78,13 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let cluster = settled_for_change(cx)?;
     at_most(cx, args, 1)?;
+    if args.flag("RECOVER") {
+        let result = step(cx, cluster, |machine, bus| machine.recover(bus));
+        if result.is_ok() {
+            cx.server.replication.choose_dataset(cx.proof());
+        }
+        return reply_ok(cx, result);
+    }
     let mode = if args.is_empty() {
         FailoverMode::Graceful
     } else if args.flag("FORCE") {

@@ -1,0 +1,118 @@
+//! Two processes with one node ID, because a directory was copied with its nodes.conf. The one that already answers keeps the ID.
+//!
+//! ```text
+//!  copy                        this node                       original
+//!    │── PING, another run ID ──▶│─────────── PING ──────────────▶│
+//!    │◀────────── close ─────────│◀────────── PONG ───────────────│ so both are running
+//!    │── PING ──────────────────▶│
+//!    │◀──────── Duplicate ───────│
+//!    │ leaves the bus
+//! ```
+//!
+//! If the original does not answer in time, the node has moved, and the new process is accepted.
+
+use super::discovery::MISSING_AFTER_MS;
+use super::node::NodeIdx;
+use super::{Cx, LinkId, LogLevel, Machine, log};
+use crate::wire::{Header, Heartbeat, ShortMessage};
+
+/// The original has a quarter of the node timeout to answer, but at most this time.
+const ANSWER_MAX_MS: i64 = 2000;
+const CHALLENGES_MAX: usize = 64;
+
+/// A question to the known process of a node, because another process has used its ID.
+pub(super) struct Challenge {
+    /// The run ID of the other process.
+    run: u64,
+    /// The link to the known process, and the number of its PONGs with the answer.
+    link: LinkId,
+    pongs: u32,
+    sent_ms: i64,
+    is_logged: bool,
+}
+
+impl Machine {
+    /// Whether a message on a new link must be ignored, because another process may still have the ID of its sender.
+    pub(super) fn may_be_from_copy(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) -> bool {
+        let is_new = |idx: &NodeIdx| {
+            *idx != self.me && self.links.get(link).is_some_and(|link| link.node != Some(*idx))
+        };
+        let sender =
+            self.nodes.find(&header.sender).filter(|idx| is_new(idx) && !self.config.speaks_like_redis);
+        let Some((idx, run)) = sender.zip(header.balas.map(|fields| fields.run_id)) else { return false };
+        let must_wait = match self.answered_link_to(idx) {
+            Some(known) if self.links.get(known).is_some_and(|known| known.peer_run == Some(run)) => false,
+            Some(known) => {
+                let at = self.challenge(cx, idx, known, run);
+                let Challenge { pongs, sent_ms, .. } = self.challenges[at];
+                if self.links.get(known).is_some_and(|known| known.has_pongs(pongs)) {
+                    self.reject_copy(cx, link, idx, at);
+                    return true;
+                }
+                cx.now_ms - sent_ms < (self.config.node_timeout_ms / 4).min(ANSWER_MAX_MS)
+            }
+            // This process has just started, and has not tried the known address yet.
+            None => {
+                let known = self.nodes[idx].address;
+                let has_moved = self
+                    .announced_address(link, header)
+                    .is_some_and(|new| (new.ip, new.bus_port) != (known.ip, known.bus_port));
+                has_moved && self.state.was_restored && cx.now_ms - self.me().created_ms < MISSING_AFTER_MS
+            }
+        };
+        if must_wait {
+            // The sender connects again at its next tick.
+            self.close_link(cx, link);
+        }
+        must_wait
+    }
+
+    /// Pings the known process of a node, unless that was done for this run. Returns the index of the challenge.
+    fn challenge(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, link: LinkId, run: u64) -> usize {
+        self.challenges.retain(|challenge| self.links.get(challenge.link).is_some());
+        if let Some(at) = self.challenges.iter().position(|other| (other.link, other.run) == (link, run)) {
+            return at;
+        }
+        if self.challenges.len() == CHALLENGES_MAX {
+            self.challenges.remove(0);
+        }
+        self.ping_again(cx, link, idx, Heartbeat::Ping);
+        let pongs = self.links.get(link).map_or(0, |link| link.pongs_after_replies());
+        self.challenges.push(Challenge { run, link, pongs, sent_ms: cx.now_ms, is_logged: false });
+        self.challenges.len() - 1
+    }
+
+    fn reject_copy(&mut self, cx: &mut Cx<'_>, link: LinkId, idx: NodeIdx, challenge: usize) {
+        if !std::mem::replace(&mut self.challenges[challenge].is_logged, true) {
+            let (label, ip) =
+                (self.label(idx), self.links.get(link).map(|link| link.peer_ip).unwrap_or_default());
+            log(
+                cx,
+                LogLevel::Warning,
+                format!("Ignoring a second process with the ID of node {label}, at {ip}"),
+            );
+        }
+        self.send_short(cx, link, ShortMessage::Duplicate);
+    }
+
+    /// Leaves the bus because another process has this node's ID. One node's word is not enough if most masters accept this process.
+    pub(super) fn process_duplicate(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
+        let voters = self.nodes.iter().filter(|(idx, node)| *idx != self.me && node.is_voter());
+        let (accepting, others): (Vec<_>, Vec<_>) =
+            voters.partition(|(idx, _)| self.answered_link_to(*idx).is_some());
+        if !accepting.is_empty() && accepting.len() >= others.len() {
+            return;
+        }
+        let text = format!(
+            "Node {} reaches another process with this node's ID, so this is a copy, and does not join the cluster. To use its \
+             data in a new cluster, start it without nodes.conf. To replace the original, stop that, and restart this node.",
+            self.label(sender)
+        );
+        log(cx, LogLevel::Warning, text);
+        self.is_duplicate = true;
+        for link in self.links.ids() {
+            self.close_link(cx, link);
+        }
+        self.todo.update_state = true;
+    }
+}

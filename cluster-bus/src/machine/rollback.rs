@@ -1,0 +1,98 @@
+//! The ways out for a shard whose nodes were started with old files: by itself, and at an operator's command.
+
+use super::node::{Node, NodeIdx};
+use super::send::Audience;
+use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
+use crate::id::Epoch;
+use crate::wire::Header;
+use protocol::Slot;
+use protocol::slot_set::{SlotBitmap, bitmap_slots};
+
+impl Machine {
+    /// Tells a master that takes itself for a replica in which epoch it was elected. If its message is only late, it knows that.
+    pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+        let node = &self.nodes[sender];
+        if header.master.is_some()
+            && node.is_voter()
+            && node.abilities.is_balas
+            && !self.config.speaks_like_redis
+        {
+            self.send_update(cx, sender, sender);
+        }
+    }
+
+    /// Another node says that this one owns `slots` in `epoch`. If this replica knows of no such epoch, its nodes.conf is from
+    /// before its promotion. It then continues as a master that has restarted with old data, so a replica with more takes over.
+    /// Otherwise, it and its former master would replicate each other.
+    pub(super) fn resume_forgotten_role(&mut self, cx: &mut Cx<'_>, epoch: Epoch, slots: &SlotBitmap) {
+        let is_older = |idx: NodeIdx| self.nodes[idx].config_epoch < epoch;
+        let Some(master) = self.me().master.filter(|master| is_older(*master) && is_older(self.me)) else {
+            return;
+        };
+        let is_mine = |slot: &Slot| self.slots.owner(*slot).is_none_or(is_older);
+        let owned: Vec<Slot> = bitmap_slots(slots).filter(is_mine).collect();
+        let was_of_shard = |slot: &Slot| self.slots.owner(*slot) == Some(master);
+        if !owned.iter().any(was_of_shard) {
+            return;
+        }
+        let text = format!(
+            "This node has been a master since epoch {epoch}, but its nodes.conf is from an earlier time. It continues as a \
+             master, and compares its data with its replicas."
+        );
+        log(cx, LogLevel::Warning, text);
+        self.reset_manual_failover(cx);
+        self.election.forget();
+        self.take_master_role();
+        cx.out.push(Action::ResumeAsMaster);
+        self.current_epoch = self.current_epoch.max(epoch);
+        self.me_mut().config_epoch = epoch;
+        // This node may have voted in any of the epochs that it has forgotten.
+        self.obligations.abstain_until(self.current_epoch);
+        for slot in owned {
+            self.unassign(slot);
+            self.assign(slot, self.me);
+        }
+        self.state.restart_as_master();
+        self.in_sync.distrust_files();
+        self.todo.save_and_sync();
+        self.broadcast_pong(cx, Audience::Everybody);
+    }
+
+    /// CLUSTER FAILOVER RECOVER: makes this node the master of its shard without votes, whatever its role is, and ends all its
+    /// waits for other nodes.
+    pub fn recover(&mut self, cx: &mut Cx<'_>) -> Result<(), CommandError> {
+        if self.is_duplicate {
+            return Err(CommandError::DuplicateId);
+        }
+        let start = cx.out.len();
+        notice(cx, "Taking over the shard (user request).".to_owned());
+        self.reset_manual_failover(cx);
+        self.election.forget();
+        self.current_epoch = self.max_epoch().next();
+        self.me_mut().config_epoch = self.current_epoch;
+        let lacks_master =
+            self.me().is_replica() && self.me().master.is_none_or(|idx| !self.nodes[idx].is_master());
+        self.replace_master(cx);
+        if self.me().is_replica() {
+            self.become_master(cx);
+        }
+        if self.me().slots.is_empty() {
+            self.take_slots_of_shard(lacks_master);
+        }
+        self.state.end_waits(cx.now_ms);
+        self.in_sync.trust_dataset();
+        self.continue_as_master(cx);
+        self.finish_call(cx, start);
+        Ok(())
+    }
+
+    /// Takes the slots of this shard's master. If it has `lacks_master`, they may have lost their owner.
+    fn take_slots_of_shard(&mut self, lacks_master: bool) {
+        let is_owner = |(_, node): &(NodeIdx, &Node)| node.shard == self.me().shard && node.is_voter();
+        match self.nodes.iter().filter(is_owner).max_by_key(|(_, node)| node.config_epoch) {
+            Some((owner, _)) => self.move_slots(owner, self.me),
+            None if lacks_master => Slot::all().for_each(|slot| _ = self.assign(slot, self.me)),
+            None => {}
+        }
+    }
+}
