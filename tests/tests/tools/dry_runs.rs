@@ -101,6 +101,10 @@ impl Examples {
         self.ports = (port..port + 6).collect();
         self.check("sentinel failover-test --dir balas-sentinel --no-pause --yes", "unreplicated writes");
         self.check("sentinel failover --dir balas-sentinel", "Replace the master");
+        self.check(
+            &format!("sentinel recover --dir balas-sentinel --data-from 127.0.0.1:{}", port + 1),
+            "the master. It waits for no",
+        );
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");
     }

@@ -18,7 +18,9 @@ use std::path::PathBuf;
 
 pub(crate) use common::connection::{self, Login, Place, Seed, SentinelLogin};
 pub(crate) use local::{DEFAULT_DIR, FailoverTest, Folder, Run, Up};
-pub(crate) use sentinel::{SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelSeed};
+pub(crate) use sentinel::{
+    SentinelCommand, SentinelFailover, SentinelFailoverTest, SentinelRecover, SentinelSeed,
+};
 
 #[derive(Parser)]
 #[command(
@@ -128,7 +130,7 @@ pub(crate) enum ClusterCommand {
     Resize(resize::ResizeCommand),
     /// Lets a replica take over from its running master, without losing a write
     Failover(roles::Failover),
-    /// Promotes the replicas with the newest data when masters are lost and no failover happens
+    /// Promotes replicas when masters are lost and no failover happens, or makes the data of one node win
     Recover(roles::Recover),
     /// Restarts or upgrades one node after the other with your command. Masters hand over first
     Restart(roles::Restart),

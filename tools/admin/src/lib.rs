@@ -15,6 +15,7 @@
 mod args;
 mod program;
 mod locate;
+mod chosen_data;
 mod clients;
 mod sentinel;
 mod cluster;

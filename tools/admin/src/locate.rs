@@ -41,6 +41,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, Effect::Reads)?,
         Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, Effect::Confirms)?,
         Command::Sentinel(SentinelCommand::Failover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
+        Command::Sentinel(SentinelCommand::Recover(args)) => sentinel(&mut args.seed, Effect::Writes)?,
         Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
             sentinel(&mut args.failover.seed, Effect::Writes)?
         }

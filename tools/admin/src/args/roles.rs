@@ -22,6 +22,9 @@ pub(crate) struct Recover {
     /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
     #[arg(long, value_name = "NODE")]
     pub promote: Vec<String>,
+    /// Make this node the master of its shard, in any state, and replace the data of the shard's other nodes with its own: its address, or the beginning of its ID
+    #[arg(long, value_name = "NODE", conflicts_with = "promote")]
+    pub data_from: Option<String>,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]

@@ -20,6 +20,8 @@ pub(crate) enum SentinelCommand {
     Failover(SentinelFailover),
     /// Replaces a master by one of its replicas while clients write, and measures the outage
     FailoverTest(SentinelFailoverTest),
+    /// Makes one server the master, in any state, and replaces the data of the other servers with its own
+    Recover(SentinelRecover),
 }
 
 #[derive(Args)]
@@ -50,6 +52,20 @@ pub(crate) struct SentinelInspect {
 #[derive(Args)]
 pub(crate) struct SentinelFailover {
     /// The name of the master [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    pub master: Option<String>,
+    #[command(flatten)]
+    pub consent: Consent,
+    #[command(flatten)]
+    pub seed: SentinelSeed,
+}
+
+#[derive(Args)]
+pub(crate) struct SentinelRecover {
+    /// The server whose data wins, at the address that Sentinels and replicas use for it
+    #[arg(long, value_name = "HOST:PORT")]
+    pub data_from: Address,
+    /// The name of the master [default: the only one, or the one that this server belongs to]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]

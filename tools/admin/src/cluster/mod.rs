@@ -3,6 +3,7 @@
 mod change;
 mod align;
 mod check;
+mod choose;
 mod cleaner;
 mod control;
 mod counter;

@@ -26,12 +26,16 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
     // Ctrl-C ends the process, also at the question. Nothing has to be undone.
     let interrupt = &Interrupt::default();
     let changer = &mut Changer::at(&args.seed, args.consent, interrupt)?;
+    if let Some(name) = &args.data_from {
+        return super::choose::run(changer, name);
+    }
     let named = args.promote.iter().map(|name| changer.require(name).cloned());
     let named: Vec<Node> = named.collect::<Result<_, _>>()?;
     changer.wait(takeover::doubt)?;
     let mut outage = Outage::of(&mut changer.cluster)?;
     if outage.shards.is_empty() {
         print_line!("All {} masters with slots answer, so there is nothing to recover.", outage.masters);
+        print_line!("If a shard does not serve, choose the node whose data wins with --data-from.");
         return changer.approve(&Permit::default()).map(drop);
     }
     check_named(&changer.cluster, &outage, &named)?;

@@ -38,7 +38,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("cluster failover", &["10.0.0.4:6379", "127.0.0.1:7000 --dir balas-cluster"]),
         ("cluster restart", &["10.0.0.1:6379 --command 'ssh $BALAS_HOST sudo systemctl restart balas'"]),
         ("cluster fix", &["10.0.0.1:6379 --dry-run"]),
-        ("cluster recover", &["10.0.0.4:6379 --dry-run"]),
+        ("cluster recover", &["10.0.0.4:6379 --dry-run", "10.0.0.4:6379 --data-from 10.0.0.4:6379"]),
     ]),
     ("Operate Sentinels", &[
         ("sentinel", &["/etc/balas/sentinel.conf", "up --detach"]),
@@ -46,6 +46,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("sentinel status", &["", "10.0.0.1:26379 --json"]),
         ("sentinel check", &["10.0.0.1:26379"]),
         ("sentinel failover", &["10.0.0.1:26379 --master mymaster"]),
+        ("sentinel recover", &["10.0.0.1:26379 --data-from 10.0.0.2:6379 --dry-run"]),
         ("sentinel down", &[""]),
     ]),
     ("Change settings and users", &[

@@ -65,7 +65,7 @@ fn healthy_group(args: &SentinelFailover, logins: &Logins) -> Result<(String, Se
 }
 
 /// Returns the name of the master to replace.
-fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Result<String, Error> {
+pub(super) fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Result<String, Error> {
     let names: Vec<&str> = group.first.views.iter().map(|view| view.name()).collect();
     match (names.as_slice(), wanted) {
         ([only], None) => Ok((*only).to_owned()),

@@ -3,6 +3,7 @@
 mod check;
 mod failover;
 mod handover;
+mod recover;
 mod report;
 mod status;
 pub(crate) mod up;
@@ -27,6 +28,7 @@ pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
         }
         SentinelCommand::Check(args) => check::run(&args.seed.sentinel, &args.seed.login.load()?, args.json),
         SentinelCommand::Failover(args) => failover::run(&args, &Interrupt::catch_signals()?),
+        SentinelCommand::Recover(args) => recover::run(&args, &Interrupt::default()),
         SentinelCommand::FailoverTest(args) => failover::test(&args, &Interrupt::catch_signals()?),
     }
 }

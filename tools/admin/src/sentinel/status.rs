@@ -12,8 +12,9 @@ use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;
     let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
-    let (in_sync, outages) =
+    let (in_sync, mut outages) =
         (rules::in_sync::Findings::of_sentinels(&group), rules::sentinel::outages(&group));
+    outages.extend(rules::restarts::of_sentinels(&group).into_iter().map(|problem| problem.text));
     if is_json {
         let notes = errors.map(ToString::to_string).chain(in_sync.summary().map(|finding| finding.text));
         return report::print(&group, &outages, &[], &Vec::from_iter(notes));

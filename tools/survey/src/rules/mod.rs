@@ -8,6 +8,7 @@ pub mod in_sync;
 mod redirects;
 pub mod cluster;
 mod outages;
+pub mod restarts;
 pub mod node;
 pub(super) mod setup;
 pub mod sentinel;
@@ -33,6 +34,9 @@ pub(super) fn problems(
         problems.extend(cluster::summary(layout, targets, has_lost_shard));
         problems.extend(redirects::problems(layout, targets));
     }
+    let infos =
+        layout.members().map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
+    problems.extend(restarts::problems(&infos.collect(), sentinels.as_ref().map(|group| &group.seed)));
     problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
     // While the cluster is down, all synchronous shards wait.
     if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {

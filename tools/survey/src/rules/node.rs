@@ -80,10 +80,9 @@ pub(super) fn problems<'a>(
 
 /// Returns the problems of the servers that Sentinels monitor.
 pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
-    problems(
-        group.servers.iter().filter_map(|(address, answer)| Some((address, &**answer.as_ref().ok()?))),
-        false,
-    )
+    let samples =
+        group.servers.iter().filter_map(|(address, answer)| Some((address, &**answer.as_ref().ok()?)));
+    [super::restarts::of_sentinels(group), problems(samples, false)].concat()
 }
 
 impl Sample {
@@ -259,7 +258,9 @@ impl Sample {
             .recent
             .errors
             .iter()
-            .filter(move |(code, count)| **count >= least && !EXPLAINED_CODES.contains(&code.as_str()));
+            .filter(move |(code, count)| **count >= least && !EXPLAINED_CODES.contains(&code.as_str()))
+            // Outside a cluster, it is the error of a master that waits after its restart.
+            .filter(|(code, _)| *code != "TRYAGAIN" || self.info.is_in_cluster());
         errors.map(|(code, _)| {
             let cause = match code.as_str() {
                 "NOAUTH" | "WRONGPASS" => "clients have no password, or a wrong one",

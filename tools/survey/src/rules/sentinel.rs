@@ -275,7 +275,7 @@ fn replication_problem(info: &Info, master: &Address) -> Option<String> {
 }
 
 /// Whether two addresses are equal. One can be a host name and the other an IP address.
-fn is_same(a: &Address, b: &Address) -> bool {
+pub fn is_same(a: &Address, b: &Address) -> bool {
     a == b || a.port == b.port && a.ip().is_ok_and(|ip| b.ip().is_ok_and(|other| ip == other))
 }
 

@@ -1,0 +1,209 @@
+//! An operator imports a dump, rolls directories back, clones them, and chooses whose data wins. `tests/simulation` has more variants.
+
+use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
+use balas_tests::folder::TempFolder;
+use balas_tests::output::{assert_output, text};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+fn balas(line: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(Kind::Balas.program());
+    text(command.args(line.split(' ')).env_remove("REDISCLI_AUTH").output().expect("balas runs"))
+}
+
+impl Shard {
+    /// Returns the arguments of a subcommand of `balas cluster` or `balas sentinel`.
+    fn tool(&self, subcommand: &str) -> String {
+        let kind = if self.is_in_cluster() { "cluster" } else { "sentinel" };
+        format!("{kind} {subcommand} {}", self.others[0].address())
+    }
+
+    fn fail_over(&self) {
+        let (node, line) = if self.is_in_cluster() {
+            (&self.second, "CLUSTER FAILOVER")
+        } else {
+            (&self.others[0], "SENTINEL FAILOVER m")
+        };
+        wait_until("the failover begins", SOON, || node.ask_line(line) == "OK");
+        wait_until("the roles have changed", SOON, || self.first.is_linked());
+    }
+}
+
+/// Copies the files that a snapshot of a directory would have, apart from the log.
+fn copy_files(from: &Path, to: &Path) {
+    for file in fs::read_dir(from)
+        .unwrap()
+        .flatten()
+        .filter(|file| file.path().is_file() && file.file_name() != "log")
+    {
+        let _ = fs::remove_file(to.join(file.file_name()));
+        // A temporary file can disappear.
+        let _ = fs::copy(file.path(), to.join(file.file_name()));
+    }
+}
+
+fn snapshot(node: &Server) -> TempFolder {
+    let copy = TempFolder::new();
+    node.ok(&["SAVE"]);
+    copy_files(&node.folder, &copy);
+    copy
+}
+
+fn insert_dump(node: &Server, key: &str) {
+    let source = Server::start(Kind::Balas, &[]);
+    source.ok(&["SET", key, "1"]);
+    source.ok(&["SAVE"]);
+    let _ = fs::remove_file(node.folder.join("dump.rdb"));
+    fs::copy(source.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+}
+
+#[test]
+fn a_shard_that_never_had_a_key_takes_a_dump_even_after_a_failover() {
+    std::thread::scope(|scope| {
+        for start in [Shard::blank_in_cluster, Shard::blank_under_sentinel] {
+            scope.spawn(move || {
+                let mut shard = start(NO_TIMEOUT_MS, "appendonly yes");
+                shard.second.wait_until_in_sync(&shard.first);
+                shard.first.terminate();
+                wait_until("the empty replica takes over", SOON, || shard.second.is_master());
+                insert_dump(&shard.first, "{b}imported");
+                shard.first.restart();
+                wait_until("the replica has the key", SOON, || shard.second.ask_line("DBSIZE") == "1");
+                shard.assert_keys(&["{b}imported"]);
+            });
+        }
+    });
+}
+
+#[test]
+fn a_master_that_was_rolled_back_keeps_its_files_and_logs_how_they_come_back() {
+    in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
+        let copy = snapshot(&shard.first);
+        shard.first.call(&["RENAME", "{b}old", "{b}wrong"]);
+        shard.second.wait_until_in_sync(&shard.first);
+        shard.first.terminate();
+        copy_files(&copy, &shard.first.folder);
+        shard.first.restart();
+        wait_until("the replica wins", SOON, || shard.first.is_linked());
+        shard.assert_keys(&["{b}wrong"]);
+        assert_eq!(kept_keys(&shard.first, SAVES), ["{b}old"]);
+
+        let log = shard.first.log();
+        let command = log.lines().find_map(|line| line.split_once("restart this node: ")).unwrap().1;
+        assert!(Command::new("sh").args(["-c", command]).status().unwrap().success());
+        shard.first.restart();
+        wait_until("the other node copies it", SOON, || shard.second.is_linked());
+        shard.assert_keys(&["{b}old"]);
+        assert_eq!(kept_keys(&shard.second, SAVES), ["{b}wrong"]);
+    });
+}
+
+#[test]
+fn a_shard_that_is_rolled_back_across_a_failover_finds_a_master() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+    let copies = [&shard.first, &shard.second].map(snapshot);
+    shard.fail_over();
+    wait_until_writable(&shard.second, "{b}later");
+    wait_until("the other masters know the successor", SOON, || {
+        shard.others.iter().all(|other| other.ask_line("GET {b}later").ends_with(&shard.second.address()))
+    });
+    for (node, copy) in [&mut shard.first, &mut shard.second].into_iter().zip(&copies) {
+        node.terminate();
+        copy_files(copy, &node.folder);
+    }
+    shard.first.restart();
+    shard.second.restart();
+    wait_until("one node serves", SOON, || {
+        [&shard.first, &shard.second].iter().any(|node| node.ask_line("SET {b}old 2") == "OK")
+            && shard.first.is_linked() != shard.second.is_linked()
+    });
+    shard.assert_keys(&["{b}old"]);
+}
+
+#[test]
+fn a_clone_does_not_take_the_place_of_a_node_that_answers() {
+    let shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+    let mut clone = Server::new(Kind::Balas, &["cluster-enabled yes"]);
+    fs::copy(shard.first.folder.join("nodes.conf"), clone.folder.join("nodes.conf")).unwrap();
+    clone.restart();
+    wait_until("the clone knows what it is", SOON, || clone.info("restart_wait") == "duplicate-id");
+    let reply = clone.ask_line("SET {b}old 2");
+    assert!(reply.starts_with("-CLUSTERDOWN") && reply.contains("a copy of the nodes.conf"), "{reply}");
+    for other in shard.others.iter().chain([&shard.second]) {
+        assert_eq!(other.ask_line("GET {b}old"), format!("-MOVED 3300 {}", shard.first.address()));
+    }
+    shard.first.ok(&["SET", "{b}old", "2"]);
+}
+
+#[test]
+fn a_waiting_master_names_the_cause_and_check_prints_the_command_that_ends_the_wait() {
+    in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
+        shard.first.terminate();
+        wait_until_writable(&shard.second, "{b}lost");
+        shard.second.kill();
+        shard.second.restart();
+        wait_until("a write fails with the cause", SOON, || {
+            let reply = shard.second.ask_line("SET {b}new 1");
+            assert!(reply.starts_with("-CLUSTERDOWN") || reply.starts_with("-TRYAGAIN"), "{reply}");
+            reply.contains("waits for")
+        });
+        let address = shard.second.address();
+        let advice = format!(" --data-from {address}");
+        let [_, output] = ["status", "check"].map(|name| {
+            let output = balas(&shard.tool(name));
+            assert_output(output.clone(), 1, &advice);
+            output.1
+        });
+        let command = output.split_once("run: balas ").unwrap().1.split_once(&advice).unwrap().0;
+        assert_output(balas(&format!("{command}{advice}")), 1, "nothing has changed");
+        assert_output(balas(&format!("{command}{advice} --yes")), 0, &format!("{address} is the master"));
+        shard.second.ok(&["SET", "{b}new", "1"]);
+        shard.first.restart();
+        shard.assert_keys(&["{b}new"]);
+        assert_eq!(kept_keys(&shard.first, SAVES), ["{b}old"]);
+    });
+}
+
+#[test]
+fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
+    in_both(NO_TIMEOUT_MS, "appendonly yes", |shard| {
+        // The replica misses the next write.
+        shard.second.ok(&["CONFIG", "SET", "masteruser", "unknown", "masterauth", "wrong"]);
+        shard.second.call(&["CLIENT", "KILL", "TYPE", "master"]);
+        shard.first.call(&["RENAME", "{b}old", "{b}wrong"]);
+        let recover = format!("{} --data-from {}", shard.tool("recover"), shard.second.address());
+        assert_output(
+            balas(&format!("{recover} --dry-run")),
+            0,
+            &format!("Deletes on {}", shard.first.address()),
+        );
+        assert!(shard.first.is_master());
+        for _ in 0..2 {
+            assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other nodes have copied it");
+            assert_eq!(shard.first.call(&["KEYS", "*"]).texts(), ["{b}old"]);
+        }
+        assert_eq!(kept_keys(&shard.first, "appendonly yes"), ["{b}wrong"]);
+    });
+}
+
+#[test]
+fn a_node_keeps_three_sets_of_files_and_prefers_those_that_no_other_node_has() {
+    let mut shard = Shard::under_sentinel(NO_TIMEOUT_MS, SAVES);
+    let name = |suffix: &str| shard.first.folder.join(format!("replaced-data-{}{suffix}", shard.first.port));
+    let sets = [".1", ".2", ".3", ".4", ""].map(name);
+    sets[..4].iter().for_each(|set| fs::create_dir(set).unwrap());
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    fs::write(sets[2].join("superseded"), now.to_string()).unwrap();
+    fs::write(sets[3].join("superseded"), (now - 8 * 24 * 3600).to_string()).unwrap();
+    wait_until("the master has recorded its replica", SOON, || record(&shard.first).contains("replicas=1"));
+    shard.first.terminate();
+    wait_until("the replica takes over", SOON, || shard.second.is_master());
+    shard.first.restart();
+    shard.assert_keys(&["{b}old"]);
+    wait_until("two sets are removed", SOON, || {
+        sets.each_ref().map(|set| set.exists()) == [true, true, false, false, true]
+    });
+}

@@ -1,0 +1,77 @@
+//! What `cluster recover` and `sentinel recover` have in common if the user says whose data wins.
+
+use client::{Address, Info};
+use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
+use common::print_line;
+use survey::Error;
+use survey::table::{Align, Table};
+
+/// How long the other nodes may take to copy the data.
+pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
+
+/// A node of the shard. It has no INFO if it does not answer.
+pub(crate) type Holder = (Address, Option<Info>);
+
+/// Shows what each node has and gives up, and asks the user. Returns `None` for a dry run.
+pub(crate) fn approve(
+    (address, info): (&Address, &Info),
+    others: &[Holder],
+    consent: Consent,
+) -> Result<Option<Approval>, Error> {
+    if info.is_loading() || info.text("master_sync_in_progress") == "1" {
+        return Err(Error::refused(
+            address,
+            "is loading or receiving data. Run the command again when it has finished",
+        ));
+    }
+    let mut table = Table::new(&[
+        ("node", Align::Left),
+        ("role", Align::Left),
+        ("keys", Align::Right),
+        ("data", Align::Left),
+    ]);
+    let role = |info: &Info| if info.is_master() { "master" } else { "replica" }.to_owned();
+    table.row([address.to_string(), role(info), info.keys().to_string(), "wins".to_owned()]);
+    let mut plan = Plan::of_steps([format!("Make {address} the master. It waits for no other node.")]);
+    for (other, info) in others {
+        table.row(match info {
+            Some(info) => [other.to_string(), role(info), info.keys().to_string(), "is replaced".to_owned()],
+            None => [
+                other.to_string(),
+                "no answer".to_owned(),
+                "-".to_owned(),
+                "is replaced when it returns".to_owned(),
+            ],
+        });
+        plan.losses.push(Loss::deletion(other, Data::Keys(Keys::all()), info.as_ref().map(Info::keys)));
+    }
+    print_line!("{table}");
+    if !others.is_empty() {
+        plan.steps.push(
+            "The others copy it. A Balas node with other writes first sets its data files aside.".to_owned(),
+        );
+    }
+    if others.iter().any(|(_, info)| info.is_none()) {
+        plan.steps.push(
+            "Make sure that the nodes without an answer do not run, or two masters can accept writes."
+                .to_owned(),
+        );
+    }
+    let permit = Permit::of(&plan.losses);
+    plan.approve_asking(Some(&format!("Use the data of {address}?")), &permit, consent)
+}
+
+/// Returns why a node does not have the data of its master yet.
+pub(crate) fn lacks_copy(address: &Address, info: &Info, master: &Info) -> Option<String> {
+    let has_copy = info.is_linked() && info.text("master_replid") == master.text("master_replid");
+    (!has_copy).then(|| format!("{address} has not copied the data"))
+}
+
+pub(crate) fn report(address: &Address, info: &Info, others: &[Holder]) {
+    let copies = others.iter().filter(|(_, info)| info.is_some()).count();
+    print_line!(
+        "{address} is the master, with {} keys. {copies} of {} other nodes have copied it.",
+        info.keys(),
+        others.len()
+    );
+}

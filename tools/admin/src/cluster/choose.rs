@@ -1,0 +1,115 @@
+//! `recover --data-from`: makes one node the master of its shard, whatever state the shard is in, and lets the others copy it.
+
+use super::change::Changer;
+use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
+use client::topology::Node;
+use common::print_line;
+use operations::cluster::{Cluster, Member};
+use operations::steady;
+use operations::takeover::Outage;
+use survey::Error;
+
+pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
+    let Node { id, address, .. } = changer.require(name)?.clone();
+    let cluster = &mut changer.cluster;
+    let silent = || Error::refused(&address, "does not answer, or is loading its data");
+    let winner = cluster.find(&id).ok_or_else(silent)?;
+    let peers = peers_of(cluster, &id);
+    let others = holders(cluster, &peers);
+    let info = cluster.members[winner].client.info()?;
+    let Some(_approval) = chosen_data::approve((&address, &info), &others, changer.consent)? else {
+        return Ok(());
+    };
+    take_over(&mut cluster.members[winner])?;
+    changer.wait_at_most(COPY_TIMEOUT_MS, |cluster| {
+        unsettled(cluster, &id, &peers).unwrap_or_else(|error| Some(error.to_string()))
+    })?;
+    let is_other_shard_lost = !Outage::of(&mut changer.cluster)?.shards.is_empty();
+    if !is_other_shard_lost {
+        changer.wait_at_most(steady::PATIENCE_MS, |cluster| not_serving(cluster, &id))?;
+    }
+    let cluster = &mut changer.cluster;
+    let others = holders(cluster, &peers);
+    let winner =
+        cluster.find_master(&id).ok_or_else(|| Error::refused(&address, "is not the master any more"))?;
+    let member = &mut cluster.members[winner];
+    chosen_data::report(&address, &member.client.info()?, &others);
+    if member.lacks_replicas() {
+        print_line!("It refuses writes until it has enough replicas.");
+    }
+    if is_other_shard_lost || !cluster.uncovered().is_empty() {
+        return Err(Error::Unhealthy(
+            "other slots have no running master. 'balas cluster check' shows what to do".into(),
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the other nodes of a shard. Its replicas may name different masters, or each other.
+fn peers_of(cluster: &Cluster, id: &str) -> Vec<Node> {
+    let mut shard = Vec::from_iter(cluster.nodes().filter(|node| node.id == id).cloned());
+    let follows = |replica: &Node, master: &Node| replica.master.as_ref() == Some(&master.id);
+    let is_new_peer = |shard: &[Node], node: &Node| {
+        shard.iter().all(|known| known.id != node.id)
+            && shard.iter().any(|known| follows(known, node) || follows(node, known))
+    };
+    while let Some(node) = cluster.nodes().find(|node| is_new_peer(&shard, node)) {
+        shard.push(node.clone());
+    }
+    shard.retain(|node| node.id != id);
+    shard
+}
+
+fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<Holder> {
+    let mut info = |node: &Node| cluster.find(&node.id).and_then(|at| cluster.members[at].client.info().ok());
+    nodes.iter().map(|node| (node.address.clone(), info(node))).collect()
+}
+
+/// Redis, Valkey and older releases lack the option RECOVER.
+fn take_over(member: &mut Member) -> Result<(), Error> {
+    match member.client.request(&["CLUSTER", "FAILOVER", "RECOVER"]) {
+        Err(error)
+            if error.cause.code() == "ERR" && member.client.info()?.text("restart_wait").is_empty() =>
+        {
+            member.refresh()?;
+            if !member.node.is_master() {
+                member.request(&["CLUSTER", "FAILOVER", "TAKEOVER"])?;
+            }
+            Ok(())
+        }
+        result => Ok(result.map(drop)?),
+    }
+}
+
+/// Describes a node that does not know the new master, or has not copied it. Tells a replica that refuses it to accept it.
+fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
+    let Some(winner) = cluster.find_master(id) else {
+        return Ok(Some("the chosen node is no master".into()));
+    };
+    let (master, slots) = (cluster.members[winner].client.info()?, cluster.node(winner).slots.clone());
+    let mut obstacle = None;
+    for member in &mut cluster.members {
+        let address = member.node.address.clone();
+        if !member.view.by_id(id).is_some_and(|line| line.is_master() && line.slots == slots) {
+            obstacle = Some(format!("{address} does not know the new master"));
+        } else if peers.iter().any(|peer| peer.id == member.node.id) {
+            let info = member.client.info()?;
+            if info.text("master_lost_data") == "1" {
+                member.request(&["CLUSTER", "REPLICATE", id])?;
+            }
+            obstacle = obstacle.or(chosen_data::lacks_copy(&address, &info, &master));
+        }
+    }
+    let loading = cluster
+        .absent
+        .iter()
+        .find(|absent| absent.is_loading() && peers.iter().any(|peer| peer.id == absent.node.id));
+    Ok(obstacle.or(loading.map(|absent| format!("{} is loading", absent.node.address))))
+}
+
+fn not_serving(cluster: &mut Cluster, id: &str) -> Option<String> {
+    let (winner, has_all_slots) = (cluster.find_master(id)?, cluster.uncovered().is_empty());
+    let member = &mut cluster.members[winner];
+    (has_all_slots && !member.is_state_ok().unwrap_or(false))
+        .then(|| format!("{} says that the cluster is down", member.node.address))
+}

@@ -1,0 +1,138 @@
+//! `recover`: makes one server the master, whatever state its group is in, and lets the others copy it.
+//!
+//! It keeps no state, so running it again continues it.
+
+use super::check;
+use super::failover::select_master;
+use super::writer::master_address;
+use crate::args::SentinelRecover;
+use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
+use client::{Address, Auth, Client};
+use std::collections::BTreeSet;
+use survey::clock::wait_until_solved;
+use survey::rules::sentinel::is_same;
+use survey::sentinel::{View, address_of};
+use survey::{Error, Interrupt, Logins, SentinelGroup};
+
+const POLL_MAX_MS: u64 = 500;
+
+pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), Error> {
+    let logins = &args.seed.login.load()?;
+    let group = check::survey(&args.seed.sentinel, logins)?;
+    let has_winner = |view: &&View| servers_of(view).any(|server| is_same(&server, &args.data_from));
+    let of_winner = group.first.views.iter().find(has_winner).map(View::name);
+    let name = &select_master(&group, args.master.as_deref().or(of_winner))?;
+    if let Some(other) = of_winner.filter(|other| other != name) {
+        return Err(Error::refused(&args.data_from, format!("belongs to {other}, not to {name}")));
+    }
+    let (winner, others) = servers(&group, name, &args.data_from, logins)?;
+    let info = Client::open(&winner, &logins.servers)?.info()?;
+    if info.is_in_cluster() || info.role().is_none() {
+        return Err(Error::refused(&winner, "is no server that Sentinels can monitor"));
+    }
+    let Some(_approval) = chosen_data::approve((&winner, &info), &others, args.consent)? else {
+        return Ok(());
+    };
+    let sentinels =
+        group.answers().filter(|(_, answer)| answer.view(name).is_some()).map(|(address, _)| address.clone());
+    let recovery =
+        Recovery { name, winner: &winner, sentinels: sentinels.collect(), others: &others, logins };
+    recovery.order()?;
+    wait_until_solved("the other servers", COPY_TIMEOUT_MS, POLL_MAX_MS, interrupt, || {
+        recovery.unsettled().map_err(|error| error.to_string())?.map_or(Ok(()), Err)
+    })?;
+    chosen_data::report(&winner, &Client::open(&winner, &logins.servers)?.info()?, &others);
+    Ok(())
+}
+
+fn servers_of(view: &View) -> impl Iterator<Item = Address> {
+    [&view.master].into_iter().chain(&view.replicas).map(address_of)
+}
+
+/// Returns the address under which the Sentinels know the chosen server, and the other servers that any of them knows.
+fn servers(
+    group: &SentinelGroup,
+    name: &str,
+    chosen: &Address,
+    logins: &Logins,
+) -> Result<(Address, Vec<Holder>), Error> {
+    let run_id = Client::open(chosen, &logins.servers)?.info()?.text("run_id").to_owned();
+    let views = group.answers().filter_map(|(_, answer)| answer.view(name));
+    let holder = |address: Address| {
+        let info = Client::open(&address, &logins.servers).and_then(|mut client| client.info()).ok();
+        (address, info)
+    };
+    let is_chosen = |(address, info): &Holder| {
+        is_same(address, chosen) || info.as_ref().is_some_and(|info| info.text("run_id") == run_id)
+    };
+    let (names, others): (Vec<Holder>, _) =
+        BTreeSet::from_iter(views.flat_map(servers_of)).into_iter().map(holder).partition(is_chosen);
+    Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
+}
+
+struct Recovery<'a> {
+    name: &'a str,
+    winner: &'a Address,
+    sentinels: Vec<Address>,
+    others: &'a [Holder],
+    logins: &'a Logins,
+}
+
+impl Recovery<'_> {
+    /// Tells the Sentinels and the servers. One Sentinel is enough, because the others follow its config epoch.
+    fn order(&self) -> Result<(), Error> {
+        let (host, port) = (self.winner.host.as_str(), &self.winner.port.to_string());
+        let appoint = |sentinel: &Address| {
+            Client::open(sentinel, &self.logins.sentinels)?
+                .request(&["SENTINEL", "FAILOVER", self.name, "TO", host, port])
+        };
+        let mut winner = Client::open(self.winner, &self.logins.servers)?;
+        let replies = Vec::from_iter(self.sentinels.iter().map(appoint));
+        if let (Some(Err(error)), false) = (replies.first(), replies.iter().any(Result::is_ok)) {
+            return Err(Error::Unhealthy(format!(
+                "no Sentinel accepts SENTINEL FAILOVER … TO, which needs this release of Balas, so nothing has changed: {error}"
+            )));
+        }
+        // Redis, Valkey and older releases lack the option RECOVER.
+        if winner.request(&["FAILOVER", "RECOVER"]).is_err() {
+            Client::open(self.winner, &self.logins.servers)?.request(&["REPLICAOF", "NO", "ONE"])?;
+        }
+        save_role(self.winner, &self.logins.servers);
+        // Unlike that of a Sentinel, this command also overrules a replica that keeps its data. If it fails, the Sentinels send theirs.
+        for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
+            if Client::open(other, &self.logins.servers)
+                .and_then(|mut client| client.request(&["REPLICAOF", host, port]))
+                .is_ok()
+            {
+                save_role(other, &self.logins.servers);
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes a Sentinel that names another master, or a server that has not copied the data.
+    fn unsettled(&self) -> Result<Option<String>, Error> {
+        let master = Client::open(self.winner, &self.logins.servers)?.info()?;
+        if !master.is_master() || !master.text("restart_wait").is_empty() {
+            return Ok(Some(format!("{} does not serve as the master", self.winner)));
+        }
+        for sentinel in &self.sentinels {
+            let named = master_address(&mut Client::open(sentinel, &self.logins.sentinels)?, self.name)?;
+            if !is_same(&named, self.winner) {
+                return Ok(Some(format!("Sentinel {sentinel} names {named}")));
+            }
+        }
+        for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
+            let info = Client::open(other, &self.logins.servers)?.info()?;
+            if let Some(obstacle) = chosen_data::lacks_copy(other, &info, &master) {
+                return Ok(Some(obstacle));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Saves the role of a server, as a Sentinel would. That fails if it has no configuration file.
+fn save_role(server: &Address, auth: &Auth) {
+    let _ = Client::open(server, auth).and_then(|mut client| client.request(&["CONFIG", "REWRITE"]));
+}

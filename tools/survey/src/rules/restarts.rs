@@ -1,0 +1,122 @@
+//! Shards that wait after a restart, each with the command that ends the wait.
+
+use crate::layout::sentinel::SentinelGroup;
+use crate::overview::{Problem, Severity};
+use client::{Address, Info};
+use protocol::restart_wait::RestartWait;
+use std::collections::BTreeMap;
+
+/// Returns the problems of the servers that Sentinels monitor.
+pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
+    let infos = group.servers.keys().map(|address| (address, group.info(address)));
+    problems(&infos.collect(), Some(&group.seed))
+}
+
+/// A node has no INFO if it does not answer. `sentinel` is one that monitors these nodes.
+pub(super) fn problems(
+    nodes: &BTreeMap<&Address, Option<&Info>>,
+    sentinel: Option<&Address>,
+) -> Vec<Problem> {
+    let problem = |(address, info): (&&Address, &Option<&Info>)| {
+        let info = (*info)?;
+        let command = match sentinel {
+            Some(sentinel) => format!("balas sentinel recover {sentinel} --data-from {address}"),
+            None if info.is_in_cluster() => format!("balas cluster recover {address} --data-from {address}"),
+            None => format!("balas cli -h {} -p {} replicaof no one", address.host, address.port),
+        };
+        let text = match RestartWait::parse(info.text(RestartWait::FIELD)) {
+            // The rules for nodes that are down explain this.
+            Some(RestartWait::Masters) => return None,
+            Some(wait @ RestartWait::DuplicateId) => {
+                format!(
+                    "{address} {}. Start it without nodes.conf, or stop the original and restart it",
+                    wait.cause()
+                )
+            }
+            Some(wait) => format!(
+                "writes are refused on {address}: it {}. To serve with its data now, run: {command}",
+                wait.cause()
+            ),
+            None => format!(
+                "{address} {}. To make its data win, run: {command}",
+                stuck_replica(address, info, nodes)?
+            ),
+        };
+        let is_outage = info.text("master_lost_data") != "1";
+        Some(
+            if is_outage { Severity::Critical } else { Severity::Warning }
+                .problem(text)
+                .on(vec![address.to_string()]),
+        )
+    };
+    nodes.iter().filter_map(problem).collect()
+}
+
+/// Returns why a replica neither gets the data of its master nor takes over.
+fn stuck_replica(
+    address: &Address,
+    info: &Info,
+    nodes: &BTreeMap<&Address, Option<&Info>>,
+) -> Option<String> {
+    let master = info.master().filter(|_| !info.is_linked())?;
+    let master_of = |node: &Address| nodes.get(node).copied().flatten()?.master();
+    if std::iter::successors(Some(master.clone()), master_of).take(nodes.len()).any(|other| other == *address)
+    {
+        return Some(format!(
+            "replicates {master}, which gets its data from {address} in turn, so the shard has no master"
+        ));
+    }
+    if info.text("master_lost_data") == "1" && info.is_in_cluster() {
+        return Some(format!("keeps its data, because its master {master} lacks it"));
+    }
+    let is_absent = |node: &Address| nodes.get(node).is_some_and(Option::is_none);
+    // Under Sentinel, it may not have been pointed to the successor of that master yet.
+    let has_master = !info.is_in_cluster() && nodes.values().flatten().any(|other| other.is_master());
+    (is_absent(&master) && !has_master && info.text("master_link_down_since_seconds") == "-1")
+        .then(|| format!("has restarted, and waits for its master {master}, which may have newer data"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the problems of the nodes `a:1`, `a:2` and so on. One without fields does not answer.
+    fn texts(fields: &[&str], sentinel: Option<&Address>) -> Vec<String> {
+        let addresses = Vec::from_iter((1..=fields.len() as u16).map(|port| Address::new("a", port)));
+        let infos = Vec::from_iter(
+            fields.iter().map(|text| (!text.is_empty()).then(|| Info::parse(&text.replace(' ', "\n")))),
+        );
+        let nodes = addresses.iter().zip(infos.iter().map(Option::as_ref)).collect();
+        problems(&nodes, sentinel).into_iter().map(|problem| problem.text).collect()
+    }
+
+    fn replica_of(port: u16) -> String {
+        format!(
+            "cluster_enabled:1 role:slave master_host:a master_port:{port} master_link_status:down master_link_down_since_seconds:-1"
+        )
+    }
+
+    #[test]
+    fn each_wait_names_the_command_that_ends_it() {
+        let sentinel = Address::new("s", 9);
+        for (fields, sentinel, command) in [
+            (
+                vec!["role:master restart_wait:successor"],
+                Some(&sentinel),
+                "balas sentinel recover s:9 --data-from a:1",
+            ),
+            (vec!["role:master restart_wait:sentinels"], None, "balas cli -h a -p 1 replicaof no one"),
+            (
+                vec!["cluster_enabled:1 restart_wait:former-master"],
+                None,
+                "balas cluster recover a:1 --data-from a:1",
+            ),
+            (vec![&replica_of(2), &replica_of(1)], None, "balas cluster recover a:1 --data-from a:1"),
+            (vec![&replica_of(2), ""], None, "balas cluster recover a:1 --data-from a:1"),
+        ] {
+            let found = texts(&fields, sentinel);
+            assert!(found.first().is_some_and(|text| text.ends_with(command)), "{fields:?}: {found:?}");
+        }
+        assert_eq!(texts(&[&replica_of(2), "role:master"], None), [""; 0]);
+    }
+}
