@@ -17,6 +17,7 @@ mod at_rest;
 mod group;
 mod resharding;
 mod cluster;
+mod operators;
 mod restarts;
 mod synchronous;
 
@@ -56,7 +57,7 @@ struct Options {
     /// Skip the seeds of other kinds
     #[arg(long)]
     only: Option<Kind>,
-    /// Skip the seeds with other promises. With `synchronous`, each seed gives another plan, which has this promise
+    /// Skip the seeds with other promises. With `synchronous` and `survives-operators`, each seed gives another plan, which has this promise
     #[arg(long)]
     promise: Option<Promise>,
     /// Also fail if an acknowledged write is lost, although asynchronous replication allows this
@@ -77,12 +78,12 @@ struct Options {
 }
 
 impl Options {
-    fn is_synchronous(&self) -> bool {
-        self.promise == Some(Promise::Synchronous)
-    }
-
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = if self.is_synchronous() { plan::synchronous::plan(seed) } else { Plan::new(seed) };
+        let mut plan = match self.promise {
+            Some(Promise::Synchronous) => plan::synchronous::plan(seed),
+            Some(Promise::SurvivesOperators) => plan::operators::plan(seed),
+            _ => Plan::new(seed),
+        };
         if self.asynchronous {
             plan.make_asynchronous();
         }
@@ -99,7 +100,11 @@ impl Options {
     fn command(&self) -> String {
         let losses = if self.count_losses { " --count-losses" } else { "" };
         let real: String = self.real.iter().map(|program| format!(" --real {}", program.display())).collect();
-        let promise = if self.is_synchronous() { " --promise synchronous" } else { "" };
+        let promise = match self.promise {
+            Some(Promise::Synchronous) => " --promise synchronous",
+            Some(Promise::SurvivesOperators) => " --promise survives-operators",
+            _ => "",
+        };
         let mode = if self.asynchronous { " --asynchronous" } else { "" };
         format!("simulate{promise}{mode}{losses}{real}")
     }
@@ -126,7 +131,7 @@ fn prepare_environment() {
     personality::set(now | Persona::ADDR_NO_RANDOMIZE).expect("processes may do this");
     let program = std::env::current_exe().expect("the path of this program");
     let mut again = Command::new(program);
-    again.args(std::env::args_os().skip(1)).env(PREPARED, "glibc.rtld.optional_static_tls=140000");
+    again.args(std::env::args_os().skip(1)).env(PREPARED, "glibc.rtld.optional_static_tls=280000");
     panic!("this program cannot start itself again: {}", again.exec());
 }
 
@@ -134,7 +139,11 @@ fn main() -> ExitCode {
     let options = Options::parse();
     if options.real.is_empty() {
         prepare_environment();
-        let starts = if options.is_synchronous() { plan::synchronous::MAX_STARTS } else { plan::MAX_STARTS };
+        let starts = match options.promise {
+            Some(Promise::Synchronous) => plan::synchronous::MAX_STARTS,
+            Some(Promise::SurvivesOperators) => plan::operators::MAX_STARTS,
+            _ => plan::MAX_STARTS,
+        };
         simulated::load_library(starts).expect("the library can be copied and loaded");
     }
     let has_passed = match options.shrink {
@@ -281,7 +290,12 @@ fn run_real_processes(plan: &Plan, detail: Detail, folder: &Path, programs: &[Pa
 /// Starts the servers, runs the plan, and checks all rules.
 fn run(plan: &Plan, folder: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn hosts::Host>) {
     report::note(&plan.to_string());
-    let run = Run::new(plan, Servers::start(plan, folder, new_host));
+    let servers = Servers::new(plan, folder, new_host);
+    if plan.promise == Promise::SurvivesOperators {
+        return operators::run(plan, &servers);
+    }
+    servers.start_all();
+    let run = Run::new(plan, servers);
     let resources = |node| wait_for("a new server has clients", || Resources::read(&run, node));
     let at_start: Vec<Resources> = run.servers.all().map(resources).collect();
     match plan.kind {

@@ -1,6 +1,7 @@
 //! What happens in a run: the servers and their settings, the clients, and the faults. All of it follows from the seed.
 
 mod faults;
+pub(crate) mod operators;
 mod restarts;
 pub(crate) mod synchronous;
 
@@ -30,6 +31,8 @@ pub(crate) enum Promise {
     SurvivesRestarts,
     /// A cluster has `replication-mode sync`. No write is lost that a reply or message has shown.
     Synchronous,
+    /// An operator replaces, empties, rolls back and clones the directories of a shard, in a cluster or under Sentinel.
+    SurvivesOperators,
 }
 
 /// What a client does. `clients/` has the details.

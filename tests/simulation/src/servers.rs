@@ -43,13 +43,13 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Starts all servers, and waits until they reply. `new_host` gets the number and the folder of each.
-    pub(crate) fn start(
+    /// Creates the hosts and the folders. `new_host` gets the number and the folder of each server.
+    pub(crate) fn new(
         plan: &Plan,
         folder: &Path,
         new_host: impl Fn(usize, &Path) -> Box<dyn Host>,
     ) -> Servers {
-        let start = |(node, settings): (usize, &Settings)| {
+        let server = |(node, settings): (usize, &Settings)| {
             let folder = folder.join(node.to_string());
             std::fs::create_dir_all(&folder).expect("a folder for temporary files");
             let mut args = vec!["--dir".to_owned(), folder.display().to_string()];
@@ -57,12 +57,26 @@ impl Servers {
                 args.extend([format!("--{name}"), value.to_owned()]);
             }
             let host = new_host(node, &folder);
-            host.start(&args);
             Server { host, ip: hosts::ip(node).into(), folder, args, restart: Mutex::default() }
         };
-        let servers = Servers { servers: plan.servers.iter().enumerate().map(start).collect() };
-        servers.all().for_each(|node| drop(servers.connect_when_ready(node)));
-        servers
+        Servers { servers: plan.servers.iter().enumerate().map(server).collect() }
+    }
+
+    /// Starts all servers, and waits until they reply.
+    pub(crate) fn start_all(&self) {
+        self.all().for_each(|node| self.start_again(node, &[]));
+        self.all().for_each(|node| drop(self.connect_when_ready(node)));
+    }
+
+    /// Starts a server or a Sentinel with a configuration file, which it can rewrite.
+    pub(crate) fn start_with_file(&self, node: usize, file: &Path, is_sentinel: bool) {
+        let first =
+            [file.display().to_string()].into_iter().chain(is_sentinel.then(|| "--sentinel".to_owned()));
+        self.host(node).start(&Vec::from_iter(first.chain(self.servers[node].args.iter().cloned())));
+    }
+
+    pub(crate) fn folder(&self, node: usize) -> &Path {
+        &self.servers[node].folder
     }
 
     /// The numbers of the servers.
@@ -139,6 +153,7 @@ impl Servers {
             | Fault::HandOver { .. }
             | Fault::Follow { .. }
             | Fault::Return { .. }
+            | Fault::Operate(_)
             | Fault::MoveSlot { .. } => {}
             Fault::Migrate { key, to } => crate::migration::start(self, key, to),
             Fault::Busy { node, ms } => {
@@ -302,7 +317,15 @@ impl Info {
 const LONGEST_WAIT: Duration = Duration::from_secs(90);
 
 /// Waits until `attempt` succeeds. Its last error is the reason of a violation.
-pub(crate) fn wait_for<T, E: Display>(what: &str, mut attempt: impl FnMut() -> Result<T, E>) -> T {
+pub(crate) fn wait_for<T, E: Display>(what: &str, attempt: impl FnMut() -> Result<T, E>) -> T {
+    wait_at_most(LONGEST_WAIT, what, attempt)
+}
+
+pub(crate) fn wait_at_most<T, E: Display>(
+    limit: Duration,
+    what: &str,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> T {
     let began = report::elapsed();
     loop {
         let last = match attempt() {
@@ -310,7 +333,7 @@ pub(crate) fn wait_for<T, E: Display>(what: &str, mut attempt: impl FnMut() -> R
             Err(last) => last,
         };
         let waited = report::elapsed() - began;
-        if waited >= LONGEST_WAIT {
+        if waited >= limit {
             violation(&format!("{what}: {last}"));
         }
         sleep((waited / 2).clamp(Duration::from_millis(20), Duration::from_secs(2)));

@@ -6,6 +6,7 @@ use std::process::{Command, ExitCode};
 const SEEDS: [&str; 4] = ["--seed", "1", "--runs", "300"];
 /// Each takes seconds. With `--asynchronous`, both lose a write.
 const SYNCHRONOUS_SEEDS: [&str; 4] = ["--seed", "4", "--runs", "2"];
+const OPERATOR_SEEDS: [&str; 4] = ["--seed", "1", "--runs", "12"];
 /// Enough for both kinds of runs.
 const REPEATED: u64 = 8;
 
@@ -40,7 +41,9 @@ fn passes(options: &[&str], seeds: [&str; 4]) -> bool {
 }
 
 fn main() -> ExitCode {
-    let have_passed = passes(&[], SEEDS) & passes(&["--promise", "synchronous"], SYNCHRONOUS_SEEDS);
+    let have_passed = passes(&[], SEEDS)
+        & passes(&["--promise", "synchronous"], SYNCHRONOUS_SEEDS)
+        & passes(&["--promise", "survives-operators"], OPERATOR_SEEDS);
     let is_repeatable = (1..=REPEATED).filter(|&seed| !is_repeatable(seed)).count() == 0;
     if have_passed && is_repeatable { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -6,7 +6,7 @@ use command_table::Mode;
 use server::process::{self, cli};
 use std::ffi::{CStr, c_char};
 
-/// Runs a server with these arguments until it shuts down. Returns its exit code.
+/// Runs a server or a Sentinel with these arguments until it shuts down. Returns its exit code.
 ///
 /// # Safety
 ///
@@ -17,9 +17,11 @@ pub unsafe extern "C" fn balas_server(args: *const *const c_char, count: usize) 
     let args = unsafe { std::slice::from_raw_parts(args, count) };
     // SAFETY: as above.
     let text = |&arg: &*const c_char| unsafe { CStr::from_ptr(arg) }.to_string_lossy().into_owned();
-    let args: Vec<String> = args.iter().map(text).collect();
+    let (flags, args): (Vec<String>, Vec<String>) =
+        args.iter().map(text).partition(|arg| arg == "--sentinel");
+    let mode = if flags.is_empty() { Mode::Server } else { Mode::Sentinel };
     commands::register();
-    let served = match cli::parse(&args, Mode::Server) {
+    let served = match cli::parse(&args, mode) {
         Ok(cli::Asked::Serve(start)) => process::serve(*start),
         Ok(_) => return 2,
         Err(error) => {

@@ -1,5 +1,6 @@
 //! What can disturb the servers.
 
+use super::operators::Action;
 use super::{Address, Kind, Lost, Promise, pick};
 use crate::kernel::{Defect, Filter};
 use fastrand::Rng;
@@ -38,6 +39,8 @@ pub(crate) enum Fault {
     Migrate { key: &'static str, to: usize },
     /// Another command of an administrator.
     Command { node: usize, words: &'static [&'static str] },
+    /// What an operator does to a whole shard.
+    Operate(Action),
 }
 
 /// Why a process ends.
@@ -115,12 +118,14 @@ impl Fault {
     /// Whether the promise can be kept in spite of this fault.
     pub(super) fn allows(&self, promise: Promise) -> bool {
         use Promise::{
-            Acknowledged, AllButTwoSeconds, Confirmed, NoDelays, Nothing, SurvivesRestarts, Synchronous,
+            Acknowledged, AllButTwoSeconds, Confirmed, NoDelays, Nothing, SurvivesOperators,
+            SurvivesRestarts, Synchronous,
         };
         match (promise, self) {
             (Nothing, _) => true,
             // That depends on the other faults of its round.
             (Synchronous, _) => false,
+            (SurvivesOperators, _) => matches!(self, Fault::Operate(_)),
             (SurvivesRestarts, _) => matches!(self, Fault::Return { .. } | Fault::Promote { .. }),
             (_, Fault::Evict { all_keys, .. }) => !all_keys,
             // A paused replica does not apply the writes of its master.
@@ -145,7 +150,7 @@ impl Fault {
         /// SHUTDOWN waits for replicas.
         const SHUTDOWN_MS: u64 = 10_000;
         match *self {
-            Fault::Clock { .. } | Fault::Evict { .. } => 0,
+            Fault::Clock { .. } | Fault::Evict { .. } | Fault::Operate(_) => 0,
             Fault::Promote { .. } if kind == Kind::Group || promise == Promise::NoDelays => 10,
             Fault::Promote { .. }
             | Fault::HandOver { .. }

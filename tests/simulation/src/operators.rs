@@ -1,0 +1,413 @@
+//! An operator seeds, empties, rolls back and clones the directories of a shard, and restarts whole deployments.
+//!
+//! These guarantees are checked, in a cluster and under Sentinel:
+//!
+//! 1. A restarted master is overruled only by a node with writes that it has lost, and a shard that never had a key yields to a dump.
+//! 2. A node that starts as a master keeps the files that it has loaded, and the advice in its log brings them back.
+//! 3. No write waits silently, and no shard waits for data that cannot exist.
+//! 4. The operator can make the data of any node win, in any state.
+
+mod files;
+mod shard;
+
+use crate::plan::operators::{Action, Step};
+use crate::plan::{Cause, Fault, Plan};
+use crate::report::{self, note, violation};
+use crate::servers::{Servers, fail, wait_at_most, wait_for};
+use fastrand::Rng;
+use files::Keys;
+use shard::{PROBE, Running, Shard};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// A master that is stopped in order for this time keeps its role.
+const GRACE_MS: u64 = 3000;
+const BACKUP_MARK: &str = "this-backup-is-right";
+
+pub(crate) fn run(plan: &Plan, servers: &Servers) {
+    let running = Running::default();
+    std::thread::scope(|scope| {
+        let shard = Shard::form(plan, servers, &running, scope);
+        let mut operator = Operator { shard, is_blank: true, loaded: BTreeMap::new() };
+        for timed in &plan.faults {
+            let Fault::Operate(action) = &timed.fault else { unreachable!("this plan has no other faults") };
+            note(&format!("{action:?}"));
+            operator.perform(action);
+        }
+        operator.shard.end();
+    });
+    if let Some(line) = ["panicked", "== CRITICAL =="].into_iter().find_map(report::find_in_logs) {
+        violation(&format!("a server has logged: {line}"));
+    }
+}
+
+struct Operator<'s, 'e> {
+    shard: Shard<'s, 'e>,
+    /// The shard has never had a key.
+    is_blank: bool,
+    /// The keys that nodes have loaded as masters during this action.
+    loaded: BTreeMap<usize, Keys>,
+}
+
+fn expect_keys(found: &Keys, allowed: &[&Keys], when: &str) {
+    if !allowed.contains(&found) {
+        violation(&format!("{when}, the shard has {found:?} instead of one of {allowed:?}"));
+    }
+}
+
+impl Operator<'_, '_> {
+    fn perform(&mut self, action: &Action) {
+        match *action {
+            Action::Write => self.write(),
+            Action::FailOver => self.shard.fail_over(),
+            Action::Import { ms, empties_directory, stops_replicas, has_offset } => {
+                self.import(ms, empties_directory, stops_replicas, has_offset);
+            }
+            Action::Empty { node, cause, ms } => self.empty(self.shard.node(node), cause, ms),
+            Action::RollBack { nodes, fails_over, flushes, order } => {
+                self.roll_back(nodes, fails_over, flushes, order)
+            }
+            Action::Clone { node } => self.clone_directory(self.shard.node(node)),
+            Action::Retire => self.retire(),
+            Action::RestartAll { cause, new_server_files, new_sentinel_files, order } => {
+                self.restart_all(cause, [new_server_files, new_sentinel_files], order);
+            }
+            Action::BringBack => self.bring_back(),
+            Action::LoseSuccessor { cause } => self.lose_successor(cause),
+            Action::Wreck { ref steps, winner } => self.wreck(steps, winner),
+        }
+        self.check_kept_files();
+    }
+
+    fn folder(&self, node: usize) -> PathBuf {
+        self.shard.servers.folder(node).to_owned()
+    }
+
+    fn snapshot_folder(&self, node: usize) -> PathBuf {
+        self.folder(node).with_extension("snapshot")
+    }
+
+    /// Starts a node, and notes what it loads as a master. A cache does not load each file.
+    fn start(&mut self, node: usize, has_new_dump: bool) {
+        self.loaded.remove(&node);
+        if self.shard.starts_as_master(node) && (self.shard.persists() || has_new_dump) {
+            self.loaded.insert(node, files::keys_in(&self.folder(node)));
+        }
+        self.shard.start(node);
+    }
+
+    /// Checks that the nodes that have started as masters, and are replicas now, still have their files.
+    fn check_kept_files(&mut self) {
+        for (node, keys) in std::mem::take(&mut self.loaded) {
+            if keys.is_empty() || !self.shard.is_running(node) || self.shard.is_master(node) {
+                continue;
+            }
+            let sets = files::old_sets(&self.folder(node));
+            if !sets.iter().any(|set| files::keys_in(set).is_superset(&keys))
+                || report::find_in_logs(BACKUP_MARK).is_none()
+            {
+                violation(&format!(
+                    "server {node} has loaded {keys:?} as a master, and has not kept them: {sets:?}"
+                ));
+            }
+        }
+    }
+
+    fn write(&mut self) {
+        self.is_blank = false;
+        let written = self.shard.write();
+        if written.is_empty()
+            || !self.shard.heal("the replicas do not get the writes").1.is_superset(&written)
+        {
+            violation("a healthy shard has refused or lost a write");
+        }
+    }
+
+    /// Gives a stopped node the RDB file of another server. Returns its keys.
+    fn insert_dump(&mut self, node: usize, has_offset: bool) -> Keys {
+        let keys = self.shard.new_keys();
+        // As in Redis, an AOF has priority. That of a shard that has never had a key does not count.
+        if !self.is_blank {
+            files::remove_aof(&self.folder(node));
+        }
+        files::write_dump(&self.folder(node), &keys, has_offset);
+        keys
+    }
+
+    fn import(&mut self, ms: u64, empties_directory: bool, stops_replicas: bool, has_offset: bool) {
+        let (master, before) = self.shard.heal("the shard is not ready");
+        let replicas = Vec::from_iter(
+            self.shard.running_nodes().into_iter().filter(|node| stops_replicas && *node != master),
+        );
+        replicas.iter().chain([&master]).for_each(|node| self.shard.stop(*node, Cause::Shutdown));
+        if empties_directory {
+            files::empty(&self.folder(master), &["nodes."]);
+        }
+        let dump = self.insert_dump(master, has_offset);
+        sleep(Duration::from_millis(ms));
+        self.start(master, true);
+        replicas.into_iter().for_each(|node| self.start(node, false));
+        let (_, found) = self.shard.heal("the shard does not serve after an import");
+        // A synchronous shard keeps acknowledged writes, and so does a replica that has taken over.
+        let stays_master = ms <= GRACE_MS && self.shard.setting("replication-mode") != "sync";
+        let allowed: &[&Keys] =
+            if self.is_blank || stays_master { &[&dump] } else { &[&dump, &before, &Keys::new()] };
+        expect_keys(&found, allowed, "after an import");
+        self.is_blank = false;
+    }
+
+    fn empty(&mut self, node: usize, cause: Cause, ms: u64) {
+        let (_, before) = self.shard.heal("the shard is not ready");
+        self.shard.stop(node, cause);
+        files::empty(&self.folder(node), &["nodes."]);
+        sleep(Duration::from_millis(ms));
+        self.start(node, false);
+        let (_, found) = self.shard.heal("the shard does not serve after a directory was emptied");
+        expect_keys(&found, &[&before], "after a directory was emptied");
+    }
+
+    /// Copies the directories of the running nodes, as snapshots of their disks would.
+    fn take_snapshots(&self) {
+        for node in self.shard.running_nodes() {
+            if self.shard.persists() && !self.shard.has_aof() {
+                wait_for("a node does not save", || self.shard.servers.call(node, &["SAVE"]));
+            }
+            files::copy(&self.folder(node), &self.snapshot_folder(node));
+        }
+    }
+
+    fn roll_back(&mut self, bits: u8, fails_over: bool, flushes: bool, order: u64) {
+        let (_, snapshot) = self.shard.heal("the shard is not ready");
+        self.take_snapshots();
+        if fails_over {
+            self.shard.fail_over();
+        }
+        self.write();
+        if flushes {
+            self.shard.servers.tell(self.shard.heal("the shard is not ready").0, &["FLUSHALL"]);
+        }
+        let (master, latest) = self.shard.heal("the shard is not ready");
+        let mut nodes = self.shard.nodes.clone();
+        nodes.sort_by_key(|node| *node == master);
+        nodes.iter().for_each(|node| self.shard.stop(*node, Cause::Shutdown));
+        let rolled_back = Vec::from_iter(nodes.iter().copied().filter(|node| bits & 1 << node != 0));
+        rolled_back.iter().for_each(|node| files::copy(&self.snapshot_folder(*node), &self.folder(*node)));
+        let mut rng = Rng::with_seed(order);
+        rng.shuffle(&mut nodes);
+        for &node in &nodes {
+            self.start(node, false);
+            sleep(Duration::from_millis(rng.choice([0, 0, 300, 1000]).expect("choices")));
+        }
+        let (_, found) = self.shard.heal("the shard does not serve after a rollback");
+        if self.shard.persists() {
+            let allowed: &[&Keys] =
+                if rolled_back.len() == nodes.len() { &[&snapshot] } else { &[&snapshot, &latest] };
+            expect_keys(&found, allowed, "after a rollback");
+        }
+    }
+
+    fn clone_directory(&mut self, original: usize) {
+        let (spare, shard) = (self.shard.voters.end, &mut self.shard);
+        let (master, _) = shard.heal("the shard is not ready");
+        files::copy(shard.servers.folder(original), shard.servers.folder(spare));
+        shard.write_first_configuration(spare);
+        shard.start(spare);
+        let ip = shard.servers.address(spare).ip().to_string();
+        for _ in 0..40 {
+            sleep(Duration::from_millis(200));
+            let is_known =
+                |voter| shard.is_cluster() && shard.known_ips(voter).is_ok_and(|ips| ips.contains(&ip));
+            if shard.voters.clone().any(is_known) || shard.check_health().ok() != Some(master) {
+                violation(&format!(
+                    "a clone of server {original} disturbs the shard: {:?}",
+                    shard.check_health()
+                ));
+            }
+        }
+        if shard.is_cluster() {
+            let info = shard.info(spare);
+            if info.text("restart_wait") != "duplicate-id" || info.text("master_link_status") == "up" {
+                violation("a clone does not know what it is");
+            }
+        } else {
+            shard.servers.tell(spare, &["REPLICAOF", "NO", "ONE"]);
+            shard.servers.connect_when_ready(spare).ok(&["SET", "staging", "1"]);
+        }
+        shard.stop(spare, Cause::Crash);
+    }
+
+    fn retire(&mut self) {
+        let (master, _) = self.shard.heal("the shard is not ready");
+        if let Some(at) = self
+            .shard
+            .nodes
+            .iter()
+            .rposition(|node| *node != master)
+            .filter(|at| *at > 0 && self.shard.nodes.len() > 2)
+        {
+            let retired = self.shard.nodes.remove(at);
+            self.shard.stop(retired, Cause::Shutdown);
+            sleep(self.shard.timeout() + Duration::from_secs(5));
+        }
+    }
+
+    /// Clients write to each node that accepts it, between any two steps. None of their writes may be lost after an orderly stop,
+    /// so no two nodes may accept any.
+    fn restart_all(&mut self, cause: Cause, [new_server_files, new_sentinel_files]: [bool; 2], order: u64) {
+        let (_, mut written) = self.shard.heal("the shard is not ready");
+        let (mut rng, mut all) = (Rng::with_seed(order), self.shard.all());
+        rng.shuffle(&mut all);
+        // A stop can take so long that a replica takes over. No host misses another one for the timeout during the start.
+        let longest_gap_ms =
+            if cause == Cause::Shutdown { rng.choice([0, 500, 4500]).expect("choices") } else { 0 };
+        for &node in &all {
+            self.shard.stop(node, cause);
+            if longest_gap_ms > 0 && rng.bool() {
+                sleep(Duration::from_millis(longest_gap_ms));
+                written.extend(self.shard.write());
+            }
+        }
+        for &node in &all {
+            if if self.shard.voters.contains(&node) { new_sentinel_files } else { new_server_files } {
+                self.shard.write_first_configuration(node);
+            }
+        }
+        rng.shuffle(&mut all);
+        for &node in &all {
+            self.shard.start(node);
+            sleep(Duration::from_millis(rng.u64(0..400)));
+            written.extend(self.shard.write());
+        }
+        let (_, found) = self.shard.heal("the shard does not serve after a restart of all processes");
+        self.is_blank &= written.is_empty();
+        let has_all_files = self.shard.has_aof() || self.shard.persists() && cause == Cause::Shutdown;
+        if has_all_files && !found.is_superset(&written) {
+            violation(&format!("a restart of all processes has lost {:?}", &written - &found));
+        }
+    }
+
+    fn bring_back(&mut self) {
+        let sets = |node: &usize| {
+            files::old_sets(&self.folder(*node)).into_iter().map(|set| (*node, set)).collect::<Vec<_>>()
+        };
+        let sets =
+            self.shard.nodes.iter().flat_map(sets).map(|(node, set)| (node, files::keys_in(&set), set));
+        let Some((node, keys, set)) = sets.filter(|(_, keys, _)| !keys.is_empty()).last() else { return };
+        std::fs::write(set.join(BACKUP_MARK), "").expect("own files");
+        self.shard.stop(node, Cause::Shutdown);
+        self.shard.start(node);
+        let (_, found) = self.shard.heal("the shard does not serve after files were brought back");
+        expect_keys(&found, &[&keys], "after files were brought back");
+    }
+
+    fn lose_successor(&mut self, cause: Cause) {
+        let (master, _) = self.shard.heal("the shard is not ready");
+        self.shard.stop(master, Cause::Shutdown);
+        let successor = wait_for("no replica takes over", || self.shard.check_health());
+        self.shard.stop(successor, cause);
+        self.start(successor, false);
+        if !self.shard.persists() {
+            let limit = self.shard.timeout() + Duration::from_secs(10);
+            wait_at_most(limit, "a cache waits for a node that has no data", || self.shard.check_health());
+        }
+        self.recover(successor);
+    }
+
+    fn wreck(&mut self, steps: &[Step], winner: usize) {
+        self.take_snapshots();
+        if winner % 2 == 0 {
+            self.shard.fail_over();
+        }
+        // The end of this action may have to start all nodes.
+        let reserve = self.shard.nodes.len();
+        for &step in steps {
+            note(&format!("{step:?}"));
+            match step {
+                Step::Stop(node, cause) => self.shard.stop(self.shard.node(node), cause),
+                Step::Start(node)
+                    if !self.shard.is_running(self.shard.node(node))
+                        && self.shard.starts_left() > reserve =>
+                {
+                    self.start(self.shard.node(node), false);
+                }
+                Step::RollBack(node) | Step::Empty(node) | Step::Import(node) => {
+                    let node = self.shard.node(node);
+                    self.shard.stop(node, Cause::Shutdown);
+                    match step {
+                        Step::RollBack(_) => files::copy(&self.snapshot_folder(node), &self.folder(node)),
+                        Step::Empty(_) => files::empty(&self.folder(node), &["nodes."]),
+                        _ => drop(self.insert_dump(node, false)),
+                    }
+                }
+                Step::Write if !self.shard.write().is_empty() => {
+                    // The files that a master has loaded are part of the shard's history now.
+                    self.loaded.clear();
+                    self.is_blank = false;
+                }
+                Step::ResetSentinels
+                    if !self.shard.is_cluster()
+                        && self.shard.starts_left() >= reserve + self.shard.voters.len() =>
+                {
+                    self.shard.voters.clone().for_each(|node| self.shard.stop(node, Cause::Shutdown));
+                    for node in self.shard.voters.clone() {
+                        self.shard.write_first_configuration(node);
+                        self.shard.start(node);
+                    }
+                }
+                Step::Wait { ms } => sleep(Duration::from_millis(ms)),
+                Step::Start(_) | Step::Write | Step::ResetSentinels => {}
+            }
+        }
+        let winner = self.shard.node(winner);
+        if !self.shard.is_running(winner) {
+            self.start(winner, false);
+        }
+        self.recover(winner);
+    }
+
+    /// Checks that a master which does not serve says why. Then makes the data of a node win, and starts the absent nodes.
+    fn recover(&mut self, winner: usize) {
+        sleep(Duration::from_secs(6));
+        for node in self.shard.running_nodes() {
+            wait_at_most(Duration::from_secs(6), "a master refuses writes without naming the cause", || {
+                let (info, reply) = (self.shard.info(node), self.shard.servers.call(node, &PROBE));
+                let is_explained = reply.as_ref().is_err_and(|error| error.to_string().contains("'balas "));
+                match info.text("role") != "master"
+                    || reply.is_ok()
+                    || is_explained && !info.text("restart_wait").is_empty()
+                {
+                    true => Ok(()),
+                    false => fail(format!("server {node}: {reply:?}")),
+                }
+            });
+        }
+        note(&format!("the data of server {winner} is to win"));
+        // A sync may be replacing the keys.
+        let keys = wait_for("a node does not answer", || {
+            match self.shard.info(winner).text("master_sync_in_progress") {
+                "1" => fail("a full sync"),
+                _ => self.shard.keys_of(winner),
+            }
+        });
+        self.shard.recover(winner);
+        let expect_winner = |shard: &Shard, when: &str| {
+            let (master, found) = shard.heal(&format!("the shard does not serve {when}"));
+            expect_keys(&found, &[&keys], when);
+            if master != winner {
+                violation(&format!("{when}, server {master} is the master instead of server {winner}"));
+            }
+        };
+        wait_at_most(Duration::from_secs(8), "the chosen node does not serve", || {
+            self.shard.servers.call(winner, &PROBE)
+        });
+        expect_winner(&self.shard, "after the recovery");
+        for node in self.shard.nodes.clone() {
+            if !self.shard.is_running(node) {
+                self.start(node, false);
+            }
+        }
+        expect_winner(&self.shard, "after the return of the absent nodes");
+    }
+}

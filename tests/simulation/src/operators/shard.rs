@@ -1,0 +1,325 @@
+//! One shard with its voters, in a cluster or under Sentinel: starting and stopping its processes, and what they show.
+
+use super::files::{self, CONFIGURATION, Keys};
+use crate::plan::operators::{MAX_STARTS, voters};
+use crate::plan::{Cause, Kind, Plan};
+use crate::report::{self, lock, note, violation};
+use crate::servers::{Info, Servers, call, fail, wait_at_most, wait_for};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Mutex;
+use std::thread::{Scope, sleep};
+use std::time::Duration;
+use std::{fs, io};
+
+pub(super) const MASTER_NAME: &str = "m";
+/// A write that changes nothing.
+pub(super) const PROBE: [&str; 2] = ["DEL", "{b}absent"];
+/// No write to a node that has restarted waits longer for its reply.
+const LONGEST_WRITE: Duration = Duration::from_millis(7500);
+const FAILOVER_TIMEOUT_MS: u64 = 10_000;
+
+/// The processes that run, each with the number of its start.
+pub(super) type Running = Mutex<BTreeMap<usize, usize>>;
+
+pub(super) struct Shard<'s, 'e> {
+    pub plan: &'e Plan,
+    pub servers: &'e Servers,
+    running: &'e Running,
+    scope: &'s Scope<'s, 'e>,
+    /// The nodes that are not retired.
+    pub nodes: Vec<usize>,
+    pub voters: Range<usize>,
+    starts: usize,
+    keys_made: usize,
+}
+
+impl<'s, 'e> Shard<'s, 'e> {
+    /// Starts all processes, and makes node 0 the master.
+    pub(super) fn form(
+        plan: &'e Plan,
+        servers: &'e Servers,
+        running: &'e Running,
+        scope: &'s Scope<'s, 'e>,
+    ) -> Self {
+        let spare = servers.all().end - 1;
+        let voters = spare - voters(plan.kind)..spare;
+        let nodes = Vec::from_iter(0..voters.start);
+        let mut shard = Shard { plan, servers, running, scope, nodes, voters, starts: 0, keys_made: 0 };
+        for node in shard.all() {
+            shard.write_first_configuration(node);
+            shard.start(node);
+        }
+        if shard.is_cluster() {
+            shard.form_cluster();
+        }
+        shard.heal("the shard does not form");
+        shard
+    }
+
+    fn form_cluster(&self) {
+        let (first, mut ranges) =
+            (self.servers.address(0), [["0", "5460"], ["5461", "10922"], ["10923", "16383"]].into_iter());
+        for node in self.all() {
+            let mut client = self.servers.connect_when_ready(node);
+            client.ok(&["CLUSTER", "SET-CONFIG-EPOCH", &(node + 1).to_string()]);
+            if let Some([from, to]) =
+                (node == 0 || self.voters.contains(&node)).then(|| ranges.next()).flatten()
+            {
+                client.ok(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
+            }
+            client.ok(&["CLUSTER", "MEET", &first.ip().to_string(), &first.port().to_string()]);
+        }
+        let id = self.servers.connect_when_ready(0).ask(&["CLUSTER", "MYID"]);
+        for &replica in &self.nodes[1..] {
+            wait_for("a node does not become a replica", || {
+                self.servers.call(replica, &["CLUSTER", "REPLICATE", &id])
+            });
+        }
+    }
+
+    pub(super) fn is_cluster(&self) -> bool {
+        self.plan.kind == Kind::Cluster
+    }
+
+    pub(super) fn setting(&self, name: &str) -> &str {
+        self.plan.servers[0].get(name).copied().unwrap_or_default()
+    }
+
+    pub(super) fn has_aof(&self) -> bool {
+        self.setting("appendonly") == "yes"
+    }
+
+    pub(super) fn persists(&self) -> bool {
+        self.has_aof() || !self.setting("save").is_empty()
+    }
+
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_millis(self.setting("cluster-node-timeout").parse().expect("a number"))
+    }
+
+    /// Returns the nodes and the voters.
+    pub(super) fn all(&self) -> Vec<usize> {
+        self.nodes.iter().copied().chain(self.voters.clone()).collect()
+    }
+
+    pub(super) fn node(&self, number: usize) -> usize {
+        self.nodes[number % self.nodes.len()]
+    }
+
+    pub(super) fn is_running(&self, node: usize) -> bool {
+        lock(self.running).contains_key(&node)
+    }
+
+    pub(super) fn running_nodes(&self) -> Vec<usize> {
+        self.nodes.iter().copied().filter(|node| self.is_running(*node)).collect()
+    }
+
+    pub(super) fn starts_left(&self) -> usize {
+        MAX_STARTS - self.starts
+    }
+
+    pub(super) fn new_keys(&mut self) -> Keys {
+        self.keys_made += 2;
+        (self.keys_made - 2..self.keys_made).map(files::key).collect()
+    }
+
+    /// Writes the file that a template would give this process. It names node 0 as the master.
+    pub(super) fn write_first_configuration(&self, node: usize) {
+        let (ip, port) = (*self.servers.address(0).ip(), self.servers.address(0).port());
+        let text = match () {
+            () if self.is_cluster() || node == 0 || node >= self.voters.end => String::new(),
+            () if node < self.voters.start => format!("replicaof {ip} {port}\n"),
+            () => format!(
+                "port {port}\nsentinel monitor {MASTER_NAME} {ip} {port} 2\nsentinel down-after-milliseconds {MASTER_NAME} {}\n\
+                 sentinel failover-timeout {MASTER_NAME} {FAILOVER_TIMEOUT_MS}\n",
+                self.timeout().as_millis()
+            ),
+        };
+        fs::write(self.servers.folder(node).join(CONFIGURATION), text).expect("own files");
+    }
+
+    /// Whether the files of a node make it a master at its next start.
+    pub(super) fn starts_as_master(&self, node: usize) -> bool {
+        let read = |name| fs::read_to_string(self.servers.folder(node).join(name)).unwrap_or_default();
+        if self.is_cluster() {
+            read("nodes.conf").contains("myself,master")
+        } else {
+            !read(CONFIGURATION).contains("replicaof")
+        }
+    }
+
+    pub(super) fn start(&mut self, node: usize) {
+        let is_sentinel = !self.is_cluster() && self.voters.contains(&node);
+        note(&format!("server {node} starts"));
+        self.servers.start_with_file(node, &self.servers.folder(node).join(CONFIGURATION), is_sentinel);
+        self.starts += 1;
+        let (servers, running, start) = (self.servers, self.running, self.starts);
+        lock(running).insert(node, start);
+        servers.connect_when_ready(node);
+        if !self.voters.contains(&node) {
+            self.scope
+                .spawn(move || expect_replies(servers, node, || lock(running).get(&node) == Some(&start)));
+        }
+    }
+
+    pub(super) fn stop(&self, node: usize, cause: Cause) {
+        if lock(self.running).remove(&node).is_some() {
+            if cause == Cause::Shutdown {
+                // The reply is the end of the connection.
+                let _ = self.servers.call(node, &["SHUTDOWN"]);
+            }
+            note(&format!("server {node} ends: {cause:?}"));
+            self.servers.host(node).kill();
+        }
+    }
+
+    /// Ends all processes, and so the threads that watch them.
+    pub(super) fn end(&self) {
+        self.servers.all().for_each(|node| self.stop(node, Cause::Crash));
+    }
+
+    pub(super) fn keys_of(&self, node: usize) -> io::Result<Keys> {
+        Ok(self.servers.call(node, &["KEYS", "*"])?.texts().into_iter().collect())
+    }
+
+    pub(super) fn is_master(&self, node: usize) -> bool {
+        self.servers.info(node, "replication").is_ok_and(|info| info.text("role") == "master")
+    }
+
+    /// Writes new keys to each node that accepts them at once. Returns those that were acknowledged.
+    pub(super) fn write(&mut self) -> Keys {
+        let mut written = Keys::new();
+        for node in self.running_nodes() {
+            let is_held = self
+                .servers
+                .info(node, "replication")
+                .is_ok_and(|info| !info.text("restart_wait").is_empty());
+            let keys = self.new_keys().into_iter().filter(|_| !is_held);
+            written.extend(keys.filter(|key| self.servers.call(node, &["SET", key, "1"]).is_ok()));
+        }
+        written
+    }
+
+    /// Returns the master if it serves, all running nodes have its keys, and the voters agree.
+    pub(super) fn check_health(&self) -> io::Result<usize> {
+        let nodes = self.running_nodes();
+        let masters = Vec::from_iter(nodes.iter().copied().filter(|node| self.is_master(*node)));
+        let [master] = masters[..] else { return fail(format!("the masters are {masters:?}")) };
+        self.servers.call(master, &PROBE)?;
+        let (ip, keys) = (self.servers.address(master).ip().to_string(), self.keys_of(master)?);
+        for &replica in nodes.iter().filter(|node| **node != master) {
+            let info = self.servers.info(replica, "replication")?;
+            let is_member =
+                self.setting("replication-mode") != "sync" || info.text("in_sync_status") == "member";
+            if info.text("master_link_status") != "up"
+                || info.text("master_host") != ip
+                || !is_member
+                || self.keys_of(replica)? != keys
+            {
+                return fail(format!("server {replica} is not in sync with server {master}"));
+            }
+        }
+        for voter in self.voters.clone() {
+            let view = match self.is_cluster() {
+                true => self
+                    .servers
+                    .call(voter, &["GET", PROBE[1]])
+                    .map_or_else(|error| error.to_string(), |reply| reply.to_string()),
+                false => self.servers.info(voter, "sentinel")?.text("master0").to_owned(),
+            };
+            let knows_all = self.is_cluster() || view.contains("status=ok") && view.contains("sentinels=3");
+            if !view.contains(&self.servers.address(master).to_string()) || !knows_all {
+                return fail(format!("server {master} is the master, but server {voter} says {view}"));
+            }
+        }
+        Ok(master)
+    }
+
+    /// Waits until the shard is healthy and stays so. Returns its master and its keys.
+    pub(super) fn heal(&self, what: &str) -> (usize, Keys) {
+        // A failover, and a replica that follows the wrong master.
+        let limit = self.timeout() + Duration::from_millis(15_000 + FAILOVER_TIMEOUT_MS);
+        wait_at_most(limit, what, || {
+            let master = self.check_health()?;
+            // By then, the voters know all nodes, and the nodes have recorded that.
+            sleep(Duration::from_secs(3));
+            if self.check_health()? != master {
+                return fail("the master has changed");
+            }
+            Ok((master, self.keys_of(master)?))
+        })
+    }
+
+    /// Hands the master's role to a replica.
+    pub(super) fn fail_over(&self) {
+        let old = self.heal("the shard is not ready for a failover").0;
+        let Some(replica) = self.running_nodes().into_iter().find(|node| *node != old) else { return };
+        wait_for("the failover does not begin", || match self.is_cluster() {
+            true => self.servers.call(replica, &["CLUSTER", "FAILOVER"]),
+            false => {
+                self.servers.call(self.voters.start, &["SENTINEL", "FAILOVER", MASTER_NAME, "COORDINATED"])
+            }
+        });
+        wait_for(
+            "the failover does not end",
+            || if self.is_master(old) { fail("no change") } else { Ok(()) },
+        );
+        self.heal("the shard does not serve after a failover");
+    }
+
+    /// Sends the commands of `balas cluster recover` or `balas sentinel recover` with `--data-from`.
+    pub(super) fn recover(&self, winner: usize) {
+        let address = self.servers.address(winner);
+        let (ip, port) = (address.ip().to_string(), address.port().to_string());
+        if self.is_cluster() {
+            return self.servers.connect_when_ready(winner).ok(&["CLUSTER", "FAILOVER", "RECOVER"]);
+        }
+        for sentinel in self.voters.clone() {
+            self.servers.connect_when_ready(sentinel).ok(&[
+                "SENTINEL",
+                "FAILOVER",
+                MASTER_NAME,
+                "TO",
+                &ip,
+                &port,
+            ]);
+        }
+        self.servers.connect_when_ready(winner).ok(&["FAILOVER", "RECOVER"]);
+        self.servers.tell(winner, &["CONFIG", "REWRITE"]);
+        for node in self.running_nodes().into_iter().filter(|node| *node != winner) {
+            // No Sentinel may know this server.
+            let mut client = self.servers.connect_when_ready(node);
+            client.call(&["REPLICAOF", &ip, &port]);
+            client.call(&["CONFIG", "REWRITE"]);
+        }
+    }
+
+    /// Returns the IP addresses of the nodes that a voter of a cluster knows.
+    pub(super) fn known_ips(&self, voter: usize) -> io::Result<BTreeSet<String>> {
+        let view = self.servers.call(voter, &["CLUSTER", "NODES"])?.to_string();
+        Ok(view.lines().filter_map(|line| Some(line.split([' ', ':']).nth(1)?.to_owned())).collect())
+    }
+
+    pub(super) fn info(&self, node: usize) -> Info {
+        wait_for("a node does not answer", || self.servers.info(node, "replication"))
+    }
+}
+
+/// Writes to a node that has started until it serves or redirects. No write may go without a reply for long.
+fn expect_replies(servers: &Servers, node: usize, is_running: impl Fn() -> bool) {
+    while is_running() {
+        let began = report::elapsed();
+        let reply = servers.connect(node).and_then(|mut client| call(&mut client, &PROBE));
+        let took = report::elapsed() - began;
+        if took > LONGEST_WRITE && is_running() {
+            violation(&format!("a write to server {node} has waited for {took:?}: {reply:?}"));
+        }
+        if !reply.is_err_and(|error| {
+            !["-READONLY", "-MOVED"].iter().any(|code| error.to_string().starts_with(code))
+        }) {
+            return;
+        }
+        sleep(Duration::from_millis(500));
+    }
+}
