@@ -40,6 +40,12 @@ class Cluster(GroupRecipe):
         self.assertEqual(len({node["host"] for node in self.wait_for_cluster(survivor) if node["role"] == "master"}), 3)
         self.assert_keys(survivor)
 
+    def test_choosing_whose_data_wins(self) -> None:
+        nodes = self.cluster()
+        self.follow(*section(PAGE, "Choose whose data wins"), typed="yes\n")
+        self.assertEqual(self.info(nodes["10.0.0.3:6380"])["role"], "master")
+        self.assert_keys(nodes["10.0.0.2:6379"])
+
     def test_a_lost_shard(self) -> None:
         nodes = self.cluster()
         survivor = nodes["10.0.0.2:6379"]
