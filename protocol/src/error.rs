@@ -89,7 +89,7 @@ errors! {
     CLUSTER_DISABLED = "ERR This instance has cluster support disabled";
     WATCH_INSIDE_MULTI = "ERR WATCH inside MULTI is not allowed";
     NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";
-    NO_PERM_DEBUG = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
+    NO_PERM_DEBUG = "ERR DEBUG command not allowed. Start the server with enable-debug-command yes, or with enable-debug-command local and connect from its host.";
 }
 
 impl ReplyError {
@@ -213,17 +213,11 @@ impl ReplyError {
     /// The error for clients from other hosts if protected mode is on and no password is set.
     pub fn protected_mode() -> ReplyError {
         ReplyError::fixed(
-            "DENIED Redis is running in protected mode because protected mode is enabled and no password is set \
-             for the default user. In this mode connections are only accepted from the loopback interface. If you \
-             want to connect from external computers to Redis you may adopt one of the following solutions: 1) \
-             Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback \
-             interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is \
-             not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. \
-             2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and \
-             setting the protected mode option to 'no', and then restarting the server. 3) If you started the \
-             server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an \
-             authentication password for the default user. NOTE: You only need to do one of the above things in \
-             order for the server to start accepting connections from the outside.",
+            "DENIED Redis is running in protected mode because protected mode is enabled and no password is \
+             set for the default user. Only local clients can connect. To accept others, set a password: \
+             add 'requirepass PASSWORD' to the configuration, or run 'CONFIG SET requirepass PASSWORD' on \
+             the server's host. If only trusted clients can reach this port, you can set 'protected-mode \
+             no' instead.",
         )
     }
 

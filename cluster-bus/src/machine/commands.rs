@@ -382,8 +382,8 @@ impl Machine {
                     notice(
                         cx,
                         format!(
-                            "I have keys for slot {slot}, but the slot is assigned to another node. Setting it to \
-                             importing state."
+                            "I have keys for slot {slot}, which another node owns. They are kept, and the \
+                             slot is marked as importing."
                         ),
                     );
                     self.slots.importing.insert(slot, owner);

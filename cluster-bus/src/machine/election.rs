@@ -169,8 +169,8 @@ impl Obstacle {
     const fn text(self) -> &'static str {
         match self {
             Obstacle::DataAge => {
-                "Disconnected from master for longer than allowed. Please check the \
-                 'cluster-replica-validity-factor' configuration option."
+                "Disconnected from master for longer than allowed. Its data is too old for \
+                 cluster-replica-validity-factor."
             }
             Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
             Obstacle::Expired => "Failover attempt expired.",

@@ -114,8 +114,8 @@ impl Machine {
             format!("Clear FAIL state for node {label}:{what} is reachable again.")
         } else if node.is_master() && old_enough {
             format!(
-                "Clear FAIL state for node {label}: is reachable again and nobody is serving its slots after \
-                 some time."
+                "Clear FAIL state for node {label}: is reachable again, and no replica has taken over its \
+                 slots."
             )
         } else {
             return;

@@ -161,7 +161,7 @@ impl Machine {
         let (label, shard) = (self.label(owner), self.nodes[owner].shard);
         notice(
             cx,
-            format!("My last slot was migrated to node {label} in shard {shard}. I am now an empty primary."),
+            format!("Node {label} of shard {shard} has taken my last slot. I am now an empty primary."),
         );
     }
 

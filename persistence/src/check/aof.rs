@@ -254,9 +254,8 @@ impl Check<'_> {
             writeln!(
                 self.out,
                 "Failed to truncate AOF {path} to timestamp {at_s} to offset {offset} because it is not the \
-                 last file.\nIf you insist, please delete all files after this file according to the manifest \
-                 file and delete the corresponding records in manifest file manually. Then re-run \
-                 redis-check-aof."
+                 last file.\nTo discard all later writes, copy the directory, remove the later files and \
+                 their lines in the manifest, and run this command again."
             )?;
             return Err(Stop::Failed);
         }
@@ -291,7 +290,7 @@ impl Check<'_> {
             return Ok(Outcome::Valid);
         }
         if self.mode != AofMode::Fix {
-            writeln!(self.out, "AOF {name} is not valid. Use the --fix option to try fixing it.")?;
+            writeln!(self.out, "AOF {name} is not valid. --fix truncates it at the first error.")?;
             return Err(Stop::Failed);
         }
         if !is_last {
@@ -470,7 +469,7 @@ impl<R: BufRead> Scanner<R> {
         let at = self.offset;
         self.last_at = at;
         let Some(with_end) = (0..=i64::MAX - 2).contains(&len).then(|| len as u64 + 2) else {
-            let text = format!("Expected to read string of {len} bytes, which is not in the suitable range");
+            let text = format!("The string length {len} is out of range");
             return Ok(Err(Some(ScanError::At { at: length_at, text })));
         };
         let mut start = Vec::new();

@@ -78,7 +78,7 @@ pub fn no_longer_permitted(denied: DenialReason) -> ReplyError {
         DenialReason::Channel(_) => "no permission to access one of the channels used as arguments",
     };
     ReplyError::new(format!(
-        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command \
-         is no longer allowed for the following reason: {reason}"
+        "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. A \
+         queued command is now denied: {reason}"
     ))
 }

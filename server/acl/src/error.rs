@@ -7,13 +7,13 @@ pub enum RuleError {
     #[error("Unknown command or category name in ACL")]
     UnknownCommand,
     #[error(
-        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any \
-         effect. Try 'resetkeys' to start with an empty list of patterns"
+        "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid. To restrict the keys, \
+         put 'resetkeys' before the pattern"
     )]
     AllKeysAlready,
     #[error(
-        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any \
-         effect. Try 'resetchannels' to start with an empty list of channels"
+        "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid. Put 'resetchannels' \
+         first, to start with an empty list of channels"
     )]
     AllChannelsAlready,
     #[error("The password you are trying to remove from the user does not exist")]

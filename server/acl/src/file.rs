@@ -14,10 +14,11 @@ impl Acl {
     /// The server cannot start if there is an error.
     pub fn load_at_start(&self, settings: &Settings, lines: &[Vec<String>]) -> Result<(), String> {
         if !settings.aclfile.is_empty() && !lines.is_empty() {
-            return Err("Configuring Redis with users defined in redis.conf and at the same setting an ACL file path is \
-                        invalid. This setup is very likely to lead to configuration errors and security holes, please \
-                        define either an ACL file or declare users directly in your redis.conf, but not both."
-                .into());
+            return Err(
+                "The configuration has both 'aclfile' and 'user' directives. Users must come from one \
+                place: move them into the ACL file, or remove 'aclfile'."
+                    .into(),
+            );
         }
         let mut lines: Vec<_> = lines.iter().map(|line| split_declaration(line)).collect();
         lines.sort_by_key(|&(subject, ..)| subject);
@@ -82,8 +83,7 @@ impl Acl {
         let (user, _) = self.set(&bytes_of(name), &words, settings.acl_all_channels()).map_err(fault)?;
         if !user.rules().is_on {
             log::notice(&format!(
-                "The user '{name}' is disabled (there is no 'on' modifier in the user description). Make sure this is \
-                 not a configuration error."
+                "The user '{name}' is disabled and cannot authenticate. To enable it, add the rule 'on'."
             ));
         }
         Ok(())
@@ -124,7 +124,7 @@ impl Acl {
             *self.saved.write() = self.snapshot();
             return Ok(replaced);
         }
-        errors += "WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
+        errors += "WARNING: ACL errors detected, so the file was not applied and all users keep their rules";
         Err(errors)
     }
 

@@ -185,8 +185,8 @@ impl Selector {
         let rule = String::from_utf8_lossy(name).into_owned();
         if command.subcommands.is_empty() {
             os::log::warning(&format!(
-                "Deprecation warning: Allowing a first arg of an otherwise blocked command is a misuse of ACL and may \
-                 get disabled in the future (offender: +{rule})"
+                "Deprecation warning: the ACL rule +{rule} allows a command only with one first argument. \
+                 Prefer key patterns or rules for subcommands."
             ));
             self.change_first_arg(command, second, true);
         } else {

@@ -177,8 +177,8 @@ fn open_locked(path: &Path, name: &str) -> io::Result<Flock<File>> {
 fn lock(file: File, name: &str) -> io::Result<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| match errno {
         Errno::EWOULDBLOCK => io::Error::other(format!(
-            "Sorry, the cluster configuration file {name} is already used by a different Redis Cluster node. Please make \
-             sure that different nodes use different cluster configuration files."
+            "Sorry, the cluster configuration file {name} is already used by a different Redis Cluster node. \
+             Each node needs its own dir or cluster-config-file."
         )),
         errno => io::Error::other(format!("Impossible to lock {name}: {}", errno.desc())),
     })

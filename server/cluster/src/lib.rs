@@ -375,12 +375,12 @@ fn level_of(level: LogLevel) -> log::Level {
 fn check_ports(settings: &Settings) -> Result<(), &'static str> {
     if settings.cluster_port == 0 && client_port(settings) > u16::MAX - BUS_PORT_OFFSET {
         return Err(
-            "Redis port number too high. Cluster communication port is 10,000 port numbers higher than your \
-             Redis port. Your Redis port number must be 55535 or less.",
+            "Redis port number too high. The cluster bus would listen on port plus 10000, which exceeds \
+             65535. Choose a lower port, or set cluster-port.",
         );
     }
     if settings.bind.is_empty() {
-        return Err("No bind address is configured, but it is required for the Cluster bus.");
+        return Err("No bind address is configured. The cluster bus needs one: add it to bind.");
     }
     Ok(())
 }

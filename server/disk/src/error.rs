@@ -9,7 +9,7 @@ use std::io;
 /// Why an entry of an RDB file cannot be added to the dataset.
 #[derive(Debug, thiserror::Error)]
 pub enum EntryError {
-    #[error("FATAL: Data file was created with a Redis server configured to handle more than {0} databases.")]
+    #[error("FATAL: Data file was created with more than {0} databases. Raise 'databases' to load it.")]
     Database(u64),
     #[error("Duplicated key '{}' found in RDB file", String::from_utf8_lossy(.0))]
     DuplicateKey(Vec<u8>),
@@ -44,14 +44,14 @@ pub enum LoadError {
     #[error("Error reading the RDB preamble of the AOF file {file}, AOF loading aborted: {source}")]
     Preamble { file: String, source: rdb::LoadError<EntryError> },
     #[error(
-        "Unexpected end of file reading the append only file {file} (whole up to offset {valid_up_to}). You can: 1) Make \
-         a backup of your AOF file, then use ./redis-check-aof --fix <filename.manifest>. 2) Alternatively you can set \
-         the 'aof-load-truncated' configuration option to yes and restart the server."
+        "Unexpected end of file reading the append only file {file} (whole up to offset {valid_up_to}). To \
+         drop the incomplete command, copy the AOF directory, then start with 'aof-load-truncated yes' or \
+         run 'balas check-aof --fix' on the manifest."
     )]
     Truncated { file: String, valid_up_to: u64 },
     #[error(
-        "Bad file format reading the append only file {file}: {source}: make a backup of your AOF file, then use \
-         ./redis-check-aof --fix <filename.manifest>"
+        "Bad file format reading the append only file {file}: {source}. Copy the AOF directory before you \
+         run 'balas check-aof --fix' on the manifest, which discards everything after the error."
     )]
     AofFormat { file: String, source: AofError },
     #[error("Unknown command '{name}' reading the append only file {file}")]

@@ -133,10 +133,9 @@ impl Saves {
     pub fn write_refusal(&self, settings: &Settings) -> ReplyError {
         if !settings.appendonly || self.aof_write_ok.load(Ordering::Relaxed) {
             os::identity::naming_server(ReplyError::fixed(
-                "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. \
-                 Commands that may modify the data set are disabled, because this instance is configured to report \
-                 errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check \
-                 the Redis logs for details about the RDB error.",
+                "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to \
+                 disk. Writes are refused until a save succeeds, or until you set \
+                 stop-writes-on-bgsave-error no. The server log has the cause.",
             ))
         } else {
             let error = std::io::Error::from_raw_os_error(self.aof_errno.load(Ordering::Relaxed));

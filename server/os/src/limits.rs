@@ -79,8 +79,8 @@ pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
             Ok(maxclients)
         }
         Err(0) => Err(format!(
-            "Your current 'ulimit -n' of {before} is not enough for the server to start. Please increase your open file \
-             limit to at least {wanted}. Exiting."
+            "The limit of {before} open files leaves none for clients. Raise it to {wanted} with 'ulimit \
+             -n', or with LimitNOFILE under systemd."
         )),
         Err(possible) => {
             log::warning(&format!(
@@ -88,8 +88,8 @@ pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
             ));
             log::warning(&format!("Current maximum open files is {}.", possible as u64 + RESERVED_FILES));
             log::warning(&format!(
-                "maxclients has been reduced to {possible} to compensate for low ulimit. If you need higher \
-                 maxclients increase 'ulimit -n'."
+                "maxclients has been reduced to {possible}. To allow more clients, raise 'ulimit -n', or \
+                 LimitNOFILE under systemd."
             ));
             Ok(possible)
         }
@@ -103,8 +103,8 @@ pub fn check_backlog(backlog: i64) {
         && (1..backlog).contains(&most)
     {
         log::warning(&format!(
-            "WARNING: The TCP backlog setting of {backlog} cannot be enforced because /proc/sys/net/core/somaxconn is set \
-             to the lower value of {most}."
+            "WARNING: The TCP backlog setting of {backlog} cannot be enforced: the sysctl net.core.somaxconn \
+             limits it to {most}."
         ));
     }
 }

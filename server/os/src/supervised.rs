@@ -46,8 +46,8 @@ pub fn begin() {
     if manager() == Manager::Systemd {
         notify("STATUS=Redis is loading...\n");
         log::notice(
-            "Supervised by systemd. Please make sure you set appropriate values for TimeoutStartSec and TimeoutStopSec \
-             in your service unit.",
+            "Supervised by systemd. TimeoutStartSec must cover loading the data, and TimeoutStopSec must \
+             cover saving it.",
         );
     }
 }

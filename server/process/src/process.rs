@@ -106,7 +106,7 @@ fn announce(configured: bool) {
     } else {
         let program = std::env::args().next().unwrap_or_default();
         log::warning(&format!(
-            "Warning: no config file specified, using the default config. In order to specify a config file use {program} \
+            "Warning: no config file specified, using the default config. To load a file, run {program} \
              /path/to/{}.conf",
             identity::own().name()
         ));
@@ -133,9 +133,7 @@ fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
     let row = row_of("databases").expect("in the table");
     let databases = values.get(row).to_text(&PARAMS[row]);
     if settings.is_redis_cluster() && databases != "1" {
-        log::warning(&format!(
-            "WARNING: Changing databases number from {databases} to 1 since we are in cluster mode"
-        ));
+        log::warning(&format!("WARNING: Changing databases number from {databases} to 1 for cluster mode"));
         set(values, "databases", "1");
     }
 }
@@ -305,8 +303,8 @@ fn ready(settings: &config::Settings) {
     supervised::notify("READY=1\n");
     if (1..1 << 20).contains(&settings.maxmemory_bytes) {
         log::warning(&format!(
-            "WARNING: You specified a maxmemory value that is less than 1MB (current value is {} bytes). Are you \
-             sure this is what you really want?",
+            "WARNING: maxmemory is only {} bytes, which leaves almost no room for keys. Check its unit, as \
+             in 'maxmemory 100mb'.",
             settings.maxmemory_bytes
         ));
     }

@@ -481,8 +481,8 @@ impl Fanout<'_> {
                 self.replication.set_replica_state(replica.client, ReplicaState::Online);
             }
             log::notice(&format!(
-                "Streamed RDB transfer with replica {} succeeded (socket). Waiting for REPLCONF ACK from replica to enable \
-                 streaming",
+                "Streamed RDB transfer with replica {} succeeded (socket). New writes follow when the \
+                 replica acknowledges the snapshot.",
                 replica.label
             ));
             let replica = &replica.label;

@@ -119,8 +119,7 @@ impl LinkAttempt<'_> {
     fn log_error(&self, error: &io::Error, in_snapshot: bool) {
         let text = match error.kind() {
             io::ErrorKind::TimedOut if in_snapshot => {
-                "Timeout receiving bulk data from MASTER... If the problem persists try to set the 'repl-timeout' \
-                 parameter in redis.conf to a larger value."
+                "Timeout receiving bulk data from MASTER... If the master is only slow, raise repl-timeout."
                     .to_owned()
             }
             io::ErrorKind::TimedOut => "Timeout connecting to the MASTER...".to_owned(),

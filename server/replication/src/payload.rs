@@ -14,7 +14,7 @@ pub(crate) enum FileFault {
     #[error("Opening the temp file needed for MASTER <-> REPLICA synchronization: {}", strerror(.0))]
     Open(io::Error),
     #[error(
-        "Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: {}",
+        "Cannot write the snapshot to disk in MASTER <-> REPLICA synchronization: {}",
         strerror(.0)
     )]
     Write(io::Error),

@@ -274,8 +274,8 @@ impl Replication {
             log::event!(
                 Notice,
                 "demoted",
-                "Before turning into a replica, using my own master parameters to synthesize a cached master: I may be able \
-                 to synchronize with the new master with just a partial transfer.",
+                "Before turning into a replica, this node keeps its replication ID and offset to request a \
+                 partial resynchronization.",
                 master = master.name(),
                 offset = self.data.log().end()
             );

@@ -51,9 +51,7 @@ impl Replication {
         let _claim = self.disk.snapshots().claim_files()?;
         file.rename(Path::new(&settings.dbfilename))?;
         if settings.rdb_del_sync_files && !settings.persists() {
-            log::notice(
-                "Removing the RDB file obtained from the master. This replica has persistence disabled",
-            );
+            log::notice("Removing the RDB file obtained from the master, because of rdb-del-sync-files");
             std::fs::remove_file(&settings.dbfilename)?;
         }
         self.disk.saves().note_own_dump(&self.settings(), self.data.history());

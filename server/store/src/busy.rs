@@ -124,6 +124,6 @@ const FROM_MASTER: ReplyError = ReplyError::fixed(
     "UNKILLABLE The busy script was sent by a master instance in the context of replication and cannot be killed.",
 );
 const HAS_WRITTEN: ReplyError = ReplyError::fixed(
-    "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either wait the \
-     script termination or kill the server in a hard way using the SHUTDOWN NOSAVE command.",
+    "UNKILLABLE Sorry the script already executed write commands against the dataset. Stopping it would \
+     leave its changes half done. Let it finish, or run SHUTDOWN NOSAVE to exit without saving.",
 );

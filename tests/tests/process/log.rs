@@ -35,12 +35,12 @@ fn the_log_names_the_file_that_could_not_be_saved_and_warns_of_a_tiny_maxmemory(
         for line in [
             format!("Failed opening the temp RDB file {in_the_way} (in server root dir "),
             " for saving: Is a directory\n".to_owned(),
-            "WARNING: You specified a maxmemory value that is less than 1MB (current value is 1000 bytes). Are you \
-             sure this is what you really want?"
-                .to_owned(),
         ] {
             assert!(log.contains(&line), "{kind:?}: no {line:?} in\n{log}");
         }
+        let warns =
+            |line: &str| ["WARNING", "maxmemory", "1000 bytes"].iter().all(|part| line.contains(part));
+        assert!(log.lines().any(warns), "{kind:?}: {log}");
     }
 }
 

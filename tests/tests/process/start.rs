@@ -57,19 +57,9 @@ const HEADER: &str = "*** FATAL CONFIG FILE ERROR (Redis ";
 
 #[test]
 fn an_impossible_configuration_of_a_cluster_node_is_refused() {
-    both_refuse(
-        &["--cluster-enabled", "yes", "--port", "60001"],
-        &[
-            "Redis port number too high. Cluster communication port is 10,000 port numbers higher than your Redis port. \
-           Your Redis port number must be 55535 or less.",
-        ],
-    );
+    both_refuse(&["--cluster-enabled", "yes", "--port", "60001"], &["Redis port number too high."]);
     // Stock 7.0 has another text than 7.2.
-    refuse(
-        &[Kind::Balas],
-        &["--cluster-enabled", "yes", "--bind", ""],
-        &["No bind address is configured, but it is required for the Cluster bus."],
-    );
+    refuse(&[Kind::Balas], &["--cluster-enabled", "yes", "--bind", ""], &["No bind address is configured"]);
     both_refuse(
         &["--cluster-enabled", "yes", "--replicaof", "127.0.0.1 1"],
         &[HEADER, "replicaof directive not allowed in cluster mode"],
@@ -97,8 +87,8 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
         for round in 0..rounds {
             let args = ["--port", &port, "--dir", &dir, "--cluster-enabled", "yes"];
             let end = run(second, &folder, &args);
-            let text = "Sorry, the cluster configuration file nodes.conf is already used by a different Redis Cluster \
-                        node. Please make sure that different nodes use different cluster configuration files.";
+            let text = "Sorry, the cluster configuration file nodes.conf is already used by a different \
+                Redis Cluster node.";
             assert_eq!(end.code, Some(1), "round {round}: {}", end.output());
             assert!(end.output().contains(text), "{}", end.output());
             node.ok(&["CLUSTER", "SAVECONFIG"]);
@@ -120,7 +110,7 @@ fn two_nodes_cannot_use_the_same_nodes_conf() {
 fn a_cluster_has_one_database() {
     let node = Server::start(Kind::Balas, &["cluster-enabled yes"]);
     assert_eq!(node.client().config("databases"), "1");
-    let text = "WARNING: Changing databases number from 16 to 1 since we are in cluster mode";
+    let text = "WARNING: Changing databases number from 16 to 1";
     assert!(node.log().contains(text), "{}", node.log());
 }
 
@@ -150,10 +140,9 @@ fn a_too_low_limit_of_open_files_is_reported() {
         let folder = TempFolder::new();
         let line = format!("ulimit -n 20; exec '{}' --port {port}", kind.program().display());
         let end = run_command(Command::new("sh").args(["-c", &line]), &folder);
-        let text = "Your current 'ulimit -n' of 20 is not enough for the server to start. Please increase your open \
-                    file limit to at least 10032. Exiting.";
         assert_eq!(end.code, Some(1), "{}", end.output());
-        assert!(end.output().contains(text), "{kind:?}: {}", end.output());
+        let advises = |line: &str| line.contains("'ulimit -n'") && line.contains(" 10032");
+        assert!(end.output().lines().any(advises), "{kind:?}: {}", end.output());
     }
 }
 
@@ -298,7 +287,7 @@ fn options_that_start_no_server_work_as_in_stock() {
 
         let end = run(kind, &folder, &["--test-memory"]);
         assert_eq!(end.code, Some(1));
-        assert!(end.err.contains("Please specify the amount of memory to test in megabytes."), "{}", end.err);
+        assert!(end.err.contains("in megabytes"), "{}", end.err);
 
         let end = run(kind, &folder, &["--test-memory", "1"]);
         assert_eq!(end.code, Some(0), "{}", end.err);

@@ -303,7 +303,6 @@ fn a_replica_that_cannot_save_the_snapshot_waits_before_it_retries() {
     small.ok(&of_master);
     wait_for(&master, "sync_full", "3");
     assert!(begun.elapsed() > Duration::from_secs(4), "retried after {:?}", begun.elapsed());
-    let line = "Write error or short write writing to the DB dump file needed for MASTER <-> REPLICA synchronization: \
-                File too large";
+    let line = "Cannot write the snapshot to disk in MASTER <-> REPLICA synchronization: File too large";
     assert!(small.log().contains(line), "{}", small.log());
 }

@@ -53,7 +53,10 @@ fn reports_and_plans_are_those_of_redis_cli() {
     compare(format!("rebalance {seed} --cluster-weight {}=2.5 --cluster-simulate", &id[..8]));
     compare(format!("del-node {seed} {id}"));
     compare(format!("add-node {seed} {seed}"));
-    compare("check nowhere".into());
+    for (kind, start) in [(Kind::Stock, ""), (Kind::Balas, "cli ")] {
+        let refusal = text(command(kind, &format!("{start}--cluster check nowhere")).output().unwrap());
+        assert_output(refusal, 1, "[ERR] Invalid arguments:");
+    }
     start_migration(0, &cluster.nodes[0], &cluster.nodes[1]);
     compare(format!("check {seed}"));
     compare(format!("rebalance {seed}"));

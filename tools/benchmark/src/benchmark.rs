@@ -15,9 +15,8 @@ use fastrand::Rng;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-const NO_KEEP_ALIVE: &str = "Keepalive disabled. You probably need 'echo 1 > /proc/sys/net/ipv4/tcp_tw_reuse' for \
-                             Linux and 'sudo sysctl -w net.inet.tcp.msl=1000' for Mac OS X in order to use a lot of \
-                             clients/requests";
+const NO_KEEP_ALIVE: &str = "Keepalive disabled: each request opens a connection, so a long run can use up \
+    the local ports. The sysctl net.ipv4.tcp_tw_reuse=1 prevents that.";
 
 pub(crate) fn run(mut options: Options) -> Result<(), Error> {
     // A benchmark in the background continues after its terminal is closed.

@@ -178,9 +178,9 @@ impl Options {
                 let digits = args.number()?.min(MAX_PRECISION.into());
                 self.precision = digits.try_into().unwrap_or(DEFAULT_PRECISION);
             }
-            "-e" => self.warnings.push(
-                "-e option has no effect. We now immediately exit on error to avoid false results.".into(),
-            ),
+            "-e" => self
+                .warnings
+                .push("-e option has no effect: an error reply always ends the benchmark.".into()),
             _ => return Ok(false),
         }
         Ok(true)

@@ -20,10 +20,9 @@ use std::process::ExitCode;
 const CLOSED_OUTPUT: u8 = 141;
 
 const DEBUGGER_INTRODUCTION: &str = "\
-Lua debugging session started, please use:
-quit    -- End the session.
-restart -- Restart the script in debug mode again.
-help    -- Show Lua script debugging commands.
+Lua debugging session started. Besides the commands that 'help' lists:
+restart   runs the script again from its first line
+quit      leaves the debugger
 ";
 
 /// Runs the client. `args` do not contain the name of the program.

@@ -45,7 +45,7 @@ struct Subcommand {
 }
 
 const ANY: usize = usize::MAX;
-const SEED: &str = "<host:port> or <host> <port> - separated by either colon or space";
+const SEED: &str = "<host:port> or <host> <port>";
 
 #[rustfmt::skip]
 const SUBCOMMANDS: &[Subcommand] = &[

@@ -330,17 +330,15 @@ impl Aof {
         self.cancel_single_rewrite();
         // If another snapshot is running, the rewrite opens the files when it starts.
         if !self.is_open() && !self.must_wait() {
-            self.open_waiting().and_then(|writer| self.begin_waiting(proof, writer)).inspect_err(|error| {
-                log::warning(&format!(
-                    "Can't open the append-only file: {error}. Redis needs to enable the AOF but can't trigger a background \
-                     AOF rewrite operation."
-                ));
-            })?;
+            self.open_waiting().and_then(|writer| self.begin_waiting(proof, writer)).inspect_err(
+                |error| {
+                    log::warning(&format!("Can't open the append-only file: {error}. The AOF stays off."));
+                },
+            )?;
         }
         if self.ask_for_rewrite(false) == Rewrite::Scheduled {
             log::notice(
-                "AOF was enabled but there is already another background operation. An AOF background was scheduled to \
-                 start when possible.",
+                "AOF was enabled while a snapshot is running. An AOF background was scheduled to follow it.",
             );
         }
         Ok(())
@@ -352,8 +350,8 @@ impl Aof {
         let _core = self.core.lock();
         if self.rewrite.is_running_wanted() && !self.is_open() {
             log::notice(
-                "AOF was enabled but there is already an AOF rewriting in background. Stopping background AOF and starting a \
-                 rewrite now.",
+                "AOF was enabled during BGREWRITEAOF. The rewrite starts again, so that it includes the \
+                 later writes.",
             );
             self.rewrite.cancel();
         }

@@ -450,8 +450,8 @@ impl Core {
         if self.delayed_since.take_if(|since| now.saturating_duration_since(*since) >= MAX_SLACK).is_some() {
             aof.delayed_syncs.fetch_add(1, Ordering::Relaxed);
             log::notice(
-                "Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF buffer without waiting for \
-                 fsync to complete, this may slow down Redis.",
+                "Asynchronous AOF fsync is taking too long (disk is busy?). Until it completes, a power \
+                 failure can lose the latest writes.",
             );
         }
     }

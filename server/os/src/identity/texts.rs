@@ -7,11 +7,6 @@ pub(super) const LOG: &[(&str, &str)] = &[
     ("Reconnecting to MASTER", "Reconnecting to PRIMARY"),
     ("Unable to connect to MASTER", "Unable to connect to PRIMARY"),
     ("MASTER timeout:", "PRIMARY timeout:"),
-    (
-        "using my own master parameters to synthesize a cached master",
-        "using my own primary parameters to synthesize a cached primary",
-    ),
-    ("synchronize with the new master", "synchronize with the new primary"),
     ("Connection with master lost", "Connection with primary lost"),
     ("previously cached master state", "previously cached primary state"),
     ("the disconnected master state", "the disconnected primary state"),
@@ -47,7 +42,6 @@ pub(super) const LOG: &[(&str, &str)] = &[
     ("All master replication stream", "All primary replication stream"),
     ("Migrating to orphaned master", "Migrating to orphaned primary"),
     ("Redis is starting", "Valkey is starting"),
-    ("this may slow down Redis", "this may slow down the server"),
 ];
 
 pub(crate) const ERRORS: &[(&str, &str)] = &[
@@ -68,6 +62,4 @@ pub(crate) const ERRORS: &[(&str, &str)] = &[
         "SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
     ),
     ("This Redis instance is not configured", "This instance is not configured"),
-    ("you have a Redis configuration file set", "you have a configuration file set"),
-    ("users in the Redis configuration", "users in the configuration"),
 ];

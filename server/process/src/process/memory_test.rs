@@ -13,9 +13,7 @@ const WORDS_PER_MEGABYTE: usize = (1 << 20) / size_of::<u64>();
 /// Tests this many megabytes. The exit code is 1 if there is an error, or if no size is given.
 pub fn run(megabytes: Option<usize>) -> ExitCode {
     let Some(megabytes) = megabytes.filter(|&megabytes| megabytes > 0) else {
-        complain!(
-            "Please specify the amount of memory to test in megabytes.\nExample: ./redis-server --test-memory 4096\n"
-        );
+        complain!("--test-memory needs a size in megabytes, as in: balas --test-memory 4096\n");
         return ExitCode::FAILURE;
     };
     let mut words: Vec<u64> = Vec::new();
@@ -33,9 +31,9 @@ pub fn run(megabytes: Option<usize>) -> ExitCode {
         }
     }
     say!("\nYour memory passed this test.");
-    say!("Please if you are still in doubt use the following two tools:");
-    say!("1) memtest86: http://www.memtest86.com/");
-    say!("2) memtester: http://pyropus.ca/software/memtester/");
+    say!(
+        "It covers only the pages that this process got. To test all RAM, boot a tester such as Memtest86+."
+    );
     ExitCode::SUCCESS
 }
 

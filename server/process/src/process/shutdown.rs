@@ -250,7 +250,7 @@ impl Attempt<'_> {
 
     /// Fails for SHUTDOWN SAFE if this node is a master with slots.
     fn check_safety(&self) -> Result<(), String> {
-        const RISK: &str = "This is a voting primary. Shutting down may cause the cluster to go down.";
+        const RISK: &str = "This is a voting primary. The cluster can become unavailable without it.";
         let Some(cluster) = self.server.cluster.as_ref().filter(|_| self.how.safe) else { return Ok(()) };
         if !cluster
             .view(|machine| machine.slot_ranges().iter().any(|range| range.master.id == machine.my_id()))

@@ -71,36 +71,34 @@ fn clock_is_fast() -> Finding {
     }
     let named = |file: &str| read_kernel_file(&format!("{CLOCKS}/{file}")).unwrap_or_default();
     Finding::Warning(format!(
-        "Slow system clocksource detected. This can result in degraded performance. Consider changing the system's \
-         clocksource. Current clocksource: {}. Available clocksources: {}. For example: run the command 'echo tsc > \
-         {CLOCKS}/current_clocksource' as root. To permanently change the system's clocksource you'll need to set the \
-         'clocksource=' kernel command line parameter.",
+        "Slow system clocksource detected: with '{}', reading the time needs a system call, which slows down \
+         every command. The kernel offers: {}. Write a faster one, usually tsc, to \
+         {CLOCKS}/current_clocksource, and add it to the boot parameter 'clocksource=' to keep it.",
         named("current_clocksource"),
         named("available_clocksource"),
     ))
 }
 
 fn clock_is_not_xen() -> Finding {
-    let warning = "Your system is configured to use the 'xen' clocksource which might lead to degraded performance. Check the \
-        result of the [slow-clocksource] system check: run 'redis-server --check-system' to check if the system's \
-        clocksource isn't degrading performance.";
+    let warning = "The clocksource is 'xen', which often needs a system call to read the time. 'balas \
+        --check-system' measures whether it does here, under [slow-clocksource].";
     check_setting(&format!("{CLOCKS}/current_clocksource"), |clock| clock == "xen", warning)
 }
 
 /// In mode 2, the kernel can refuse memory that is not used yet.
 fn overcommit_is_on() -> Finding {
-    let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory that the machine has. \
-        To fix this issue add 'vm.overcommit_memory = 1' to /etc/sysctl.conf and then reboot or run the command \
-        'sysctl vm.overcommit_memory=1' for this to take effect.";
+    let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory \
+        that the machine has. Set the sysctl vm.overcommit_memory to 0 or 1, and keep the setting in \
+        /etc/sysctl.d.";
     check_setting("/proc/sys/vm/overcommit_memory", |mode| mode == "2", warning)
 }
 
 /// Not all memory of the server may be in huge pages. It prevents that itself, unless `disable-thp` is off.
 fn huge_pages_are_off() -> Finding {
-    let warning = "You have Transparent Huge Pages (THP) support enabled in your kernel. This will create latency and memory \
-        usage issues with Redis, and the server cannot disable it. To fix this issue run the command 'echo madvise > \
-        /sys/kernel/mm/transparent_hugepage/enabled' as root, and add it to your /etc/rc.local in order to retain \
-        the setting after a reboot. Redis must be restarted after THP is disabled (set to 'madvise' or 'never').";
+    let warning = "Transparent Huge Pages (THP) are set to 'always', and this process is not allowed to opt \
+        out. It can therefore hold more memory than its data needs. Write 'madvise' to \
+        /sys/kernel/mm/transparent_hugepage/enabled, or boot with transparent_hugepage=madvise, and restart \
+        the server.";
     let is_bad = |modes: &str| modes.contains("[always]") && set_thp_disable(true).is_err();
     check_setting(super::huge_pages::SYSTEM_SETTING, is_bad, warning)
 }

@@ -29,8 +29,8 @@ impl fmt::Display for SetError {
                 write!(f, "Invalid argument '{argument}' for SENTINEL SET '{option}'")
             }
             SetError::ScriptsDenied => f.write_str(
-                "Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig \
-                 configuration directive in your Sentinel configuration",
+                "Reconfiguration of scripts path is denied for security reasons. To allow it, set \
+                 deny-scripts-reconfig no in sentinel.conf.",
             ),
             SetError::NotificationScript => {
                 f.write_str("Notification script seems non existing or non executable")

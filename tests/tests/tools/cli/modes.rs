@@ -30,17 +30,20 @@ fn keys_are_listed_and_measured_like_stock() {
     let server = Server::start(Kind::Balas, &["maxmemory-policy allkeys-lfu", "lfu-decay-time 0"]);
     let keys = (1..200).map(|n| format!("setrange s{n} {n} x\nrpush l{} x\nhset h{} {n} x\n", n % 7, n % 5));
     cli(server.port, "--pipe", &keys.collect::<String>());
-    for line in ["--scan", "--scan --pattern l* --no-raw", "--hotkeys"] {
+    for line in ["--scan", "--scan --pattern l* --no-raw"] {
         assert_like_stock(server.port, line, "");
     }
-    // The order of the types depends on the version of redis-cli.
+    // The order of the types depends on the version of redis-cli. Lines with `#` are its own introduction.
     let sorted = |kind, option| {
         let (code, output, errors) = finish(program(kind, server.port).arg(option), b"");
-        let mut lines: Vec<String> = output.lines().map(str::to_owned).collect();
-        lines.sort();
+        let mut lines: Vec<String> =
+            output.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect();
+        if option != "--hotkeys" {
+            lines.sort();
+        }
         (code, lines, errors)
     };
-    for option in ["--bigkeys", "--memkeys"] {
+    for option in ["--bigkeys", "--memkeys", "--hotkeys"] {
         assert_eq!(sorted(Kind::Balas, option), sorted(Kind::Stock, option));
     }
 }

@@ -6,16 +6,14 @@ use crate::output::Console;
 use crate::words::{self, is_any};
 use std::path::Path;
 
-const OVERVIEW: &str = r#"To get help about Redis commands type:
-      "help @<group>" to get a list of commands in <group>
-      "help <command>" for help on <command>
-      "help <tab>" to get a list of possible help topics
-      "quit" to exit
+const OVERVIEW: &str = r#"  help COMMAND   shows the syntax of a command, such as "help set"
+  help @GROUP    lists the commands of a group, such as "help @list"
+  help <Tab>     cycles through all topics
+  :set nohints   hides the argument hints while you type
+  :set hints     shows them again
+  quit           exits
 
-To set redis-cli preferences:
-      ":set hints" enable online hints
-      ":set nohints" disable online hints
-Set your preferences in ~/.redisclirc"#;
+The ":set" lines in ~/.redisclirc run at startup."#;
 
 const BOLD: &str = "1";
 const GREY: &str = "90";

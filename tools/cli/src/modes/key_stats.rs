@@ -12,11 +12,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 const INTRODUCTION: &str = "
-# Scanning the entire keyspace to find the biggest keys and distribution information.
-# Use -i 0.1 to sleep 0.1 sec per 100 SCAN commands (not usually needed).
-# Use --cursor <n> to start the scan at the cursor <n> (usually after a Ctrl-C).
-# Use --top <n> to display <n> top key sizes (default is 10).
-# Ctrl-C to stop the scan.
+# Measuring the memory and the length of every key.
+#   --top N      lists the N largest keys instead of 10
+#   -i SECONDS   pauses regularly, to spare a busy server
+#   --cursor N   resumes a scan that Ctrl-C has interrupted
 ";
 
 /// The significant bits of a size in the distribution, for a precision of 0.01 %. They limit its memory.
@@ -62,9 +61,9 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
         [stats.summary(), stats.largest(), stats.by_type(), stats.sizes(), stats.names(), stats.totals()];
     console.println(tables.map(|lines| lines.join("\n")).join("\n\n"))?;
     match scan.cursor() {
-        Some(cursor) => console.println(format!(
-            "\nScan interrupted:\nUse 'redis-cli --keystats --cursor {cursor}' to restart from the last cursor."
-        )),
+        Some(cursor) => {
+            console.println(format!("\nScan interrupted:\nTo resume it, pass --keystats --cursor {cursor}"))
+        }
         None => Ok(()),
     }
 }

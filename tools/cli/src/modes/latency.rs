@@ -33,11 +33,12 @@ const BUCKETS: [(char, u64); 31] = [
 
 const RULE: &str = "---------------------------------------------";
 const LEGEND: &str = "\
-. - * #          .01 .125 .25 .5 milliseconds
-1,2,3,...,9      from 1 to 9     milliseconds
-A,B,C,D,E        10,20,30,40,50  milliseconds
-F,G,H,I,J        .1,.2,.3,.4,.5       seconds
-K,L,M,N,O,P,Q,?  1,2,4,8,16,30,60,>60 seconds
+. - * #   up to 10, 125, 250 and 500 us
+1 to 9    up to that many ms
+A to E    up to 10, 20, 30, 40 and 50 ms
+F to J    up to 100, 200, 300, 400 and 500 ms
+K to Q    up to 1, 2, 4, 8, 16, 30 and 60 s
+?         longer
 From 0 to 100%: ";
 const LINES_PER_LEGEND: usize = 20;
 

@@ -130,9 +130,8 @@ impl KeySearch {
         let scan = Scan::new(options, 100)?;
         let total_keys = prepare_reads(connection)?;
         console.println(format!(
-            "\n# Scanning the entire keyspace to find {subject} keys as well as\n\
-             # average sizes per key type.  You can use -i 0.1 to sleep 0.1 sec\n\
-             # per 100 SCAN commands (not usually needed).\n"
+            "\n# Scanning all keys for the {subject} ones. On a busy server,\n\
+             # pass -i SECONDS to pause regularly.\n"
         ))?;
         Ok(KeySearch { scan, total_keys, sampled_keys: 0, percent: 0.0 })
     }

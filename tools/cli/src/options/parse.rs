@@ -60,8 +60,8 @@ pub(crate) enum UsageError {
     #[error("Option --cluster can be given only once.")]
     TwoClusterCommands,
     #[error(
-        "WARNING: you cannot use --cluster-weight more than once.\nYou can set more weights by adding them as a \
-         space-separated list, ie:\n--cluster-weight n1=w n2=w"
+        "WARNING: --cluster-weight is repeated. Pass it once, followed by all weights: --cluster-weight \
+         ID1=2 ID2=1"
     )]
     TwoWeights,
 }

@@ -27,7 +27,10 @@ pub(super) fn run(session: &Session) -> Outcome {
         console.fail("[ERR] Failed to back cluster!")
     })?;
     if problems > 0 {
-        console.warn("*** Cluster seems to have some problems, please be aware of it if you're going to restore this backup.");
+        console.warn(
+            "*** The check above found problems in the cluster. Review them before you restore this \
+            backup.",
+        );
     }
     console.ok(format_args!("Backup created into: {}", session.arg(1)));
     Ok(())

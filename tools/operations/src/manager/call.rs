@@ -47,7 +47,7 @@ pub(super) fn set_timeout(session: &Session) -> Outcome {
     let (console, seed, timeout) = (session.console, session.address(0)?, session.arg(1));
     if !timeout.parse::<u64>().is_ok_and(|ms| ms >= NODE_TIMEOUT_MIN_MS) {
         return Err(Failure::usage(format!(
-            "Setting a node timeout of less than {NODE_TIMEOUT_MIN_MS} milliseconds is a bad idea."
+            "The node timeout must be a number of milliseconds, and at least {NODE_TIMEOUT_MIN_MS}."
         )));
     }
     let mut cluster = session.load(&seed)?;

@@ -88,7 +88,7 @@ impl Console {
             Error::Node(NodeError { address, cause }) => print_error!("{}", connection_error(address, cause)),
             Error::Conflict { from, to, keys } => {
                 self.error(format_args!(
-                    "*** Found {} key(s) in both source node and target node having different values.\n    Source \
+                    "*** Found {} key(s) with one value on the source and another on the target.\n    Source \
                      node: {}\n    Target node: {}\n    Keys(s):",
                     keys.len(),
                     At(from),
@@ -96,8 +96,8 @@ impl Console {
                 ));
                 keys.iter().for_each(|key| self.error(format_args!("    - {}", printable(key))));
                 self.error(
-                    "Please fix the above key(s) manually and try again or relaunch the command \nwith \
-                     --cluster-replace option to force key overriding.",
+                    "Delete the wrong copy of each key and run the command again, or pass --cluster-replace \
+                     to overwrite the values on the target.",
                 );
             }
             other => self.error(format_args!("[ERR] {other}")),

@@ -49,9 +49,9 @@ fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
     let addresses: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
     let Ok(mut plan) = plan::draft_like_redis_cli(&addresses, replicas) else {
         return Err(console.fail(format_args!(
-            "*** ERROR: Invalid configuration for cluster creation.\n*** Redis Cluster requires at least {MASTERS_MIN} \
-             master nodes.\n*** This is not possible with {} nodes and {replicas} replicas per node.\n*** At least {} \
-             nodes are required.",
+            "*** ERROR: Invalid configuration for cluster creation.\n*** Redis Cluster requires at least \
+             {MASTERS_MIN} master nodes.\n*** You listed {} nodes. With --cluster-replicas {replicas}, list \
+             {} or more.",
             addresses.len(),
             MASTERS_MIN * (replicas + 1)
         )));
@@ -67,7 +67,7 @@ fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
                 console.warn("[WARNING] Some slaves are in the same host as their master")
             }
             Some(SharedHost::Replicas) => {
-                console.warn("[WARNING] Some slaves of the same master are in the same host")
+                console.warn("[WARNING] Some slaves of the same master share a host, and would fail together")
             }
         }
     }
@@ -140,8 +140,8 @@ pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
         console.error(format_args!(" - The port {port} of node {host} may be unreachable from:"));
         observers.iter().for_each(|observer| console.error(format_args!("   {observer}")));
         console.error(
-            "Cluster bus ports must be reachable by every node.\nRemember that cluster bus ports are different from \
-             standard instance ports.",
+            "Nodes talk to each other on the bus port: cluster-port, or else the client port plus 10000. \
+             Check that your firewall allows it.",
         );
     }
 }

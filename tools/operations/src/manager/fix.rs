@@ -51,10 +51,9 @@ fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) 
         return steady::running_absent(cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text).into()));
     }
     session.console.warn(format_args!(
-        "*** Fixing {subject} with {count} unreachable masters is dangerous: redis-cli will assume that slots about \
-         masters that are not reachable are not covered, and will try to reassign them to the reachable nodes. This \
-         can cause data loss and is rarely what you want to do. If you really want to proceed use the \
-         --cluster-fix-with-unreachable-masters option."
+        "*** Fixing {subject} with {count} unreachable masters is dangerous: their slots would be assigned \
+         to other masters, and the keys in those slots would be lost. Start the missing masters first. If \
+         they are gone for good, pass --cluster-fix-with-unreachable-masters."
     ));
     Err(Failure::Printed)
 }
@@ -152,17 +151,23 @@ fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[Hold
 fn print_case(console: Console, cluster: &Cluster, slot: u16, plan: &Repair) {
     let owner = at(cluster, plan.owner);
     if plan.is_new_owner {
-        console.step("No single clear owner for the slot, selecting an owner by # of keys...");
+        console.step(
+            "No single clear owner for the slot. Choosing the master with the best claim and the \
+            most keys.",
+        );
         console.warn(format_args!("*** Configuring {owner} as the slot owner"));
     }
     console.step(match (plan.finish_to.map(|target| at(cluster, target)), plan.gather_from.is_empty()) {
         (Some(target), true) => format!("Case 1: Moving slot {slot} from {owner} to {target}"),
         (Some(target), false) => {
-            format!("Case 3: Moving slot {slot} from {owner} to {target} and closing it on all the other importing nodes.")
+            format!("Case 3: Moving slot {slot} from {owner} to {target}, and ending its other imports")
         }
         (None, false) => format!("Case 2: Moving all the {slot} slot keys to its owner {owner}"),
         (None, true) => {
-            format!("Case 4: Closing slot {slot} on {}", at(cluster, plan.close_on.first().copied().unwrap_or(plan.owner)))
+            format!(
+                "Case 4: Closing slot {slot} on {}",
+                at(cluster, plan.close_on.first().copied().unwrap_or(plan.owner))
+            )
         }
     });
 }

@@ -15,11 +15,8 @@ pub(super) fn run(session: &Session) -> Outcome {
     let from = from.ok_or_else(|| {
         Failure::usage("[ERR] Option '--cluster-from' is required for subcommand 'import'.")
     })?;
-    let from = parse_address(from).ok_or_else(|| {
-        Failure::usage(
-            "[ERR] Invalid --cluster-from host. You need to pass a valid address (ie. 120.0.0.1:7000).",
-        )
-    })?;
+    let from = parse_address(from)
+        .ok_or_else(|| Failure::usage("[ERR] Invalid --cluster-from host. Expected host:port."))?;
     console.step(format_args!("Importing data from {} to cluster {}", At(&from), At(&seed)));
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;

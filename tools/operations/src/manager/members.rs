@@ -68,20 +68,19 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
     console.step("Getting functions from cluster");
     if let Err(error) = membership::dump_functions(from) {
         console.step(format_args!(
-                "Failed retrieving Functions from the cluster, skip this step as Redis version do not support function \
-                 command (error = '{}')",
-                reason(error)
-            ));
+            "No functions are copied, because the cluster refused FUNCTION DUMP (error = '{}')",
+            reason(error)
+        ));
         return Ok(());
     }
     let address = At(&to.node.address).to_string();
-    console.step(format_args!("Send FUNCTION LIST to {address} to verify there is no functions in it"));
+    console.step(format_args!("Send FUNCTION LIST to {address} to check that it has none"));
     let present = membership::list_functions(to).map_err(|error| {
         console.fail(format_args!(">>> Failed on CLUSTER LIST (error = '{}')\r", reason(error)))
     })?;
     if !present.is_empty() {
         return Err(console.fail(
-            ">>> New node already contains functions and can not be added to the cluster. Use FUNCTION FLUSH and try again.\r",
+            ">>> New node already contains functions. Remove them with FUNCTION FLUSH before you add it.\r",
         ));
     }
     console.step(format_args!("Send FUNCTION RESTORE to {address}"));

@@ -68,8 +68,8 @@ impl Options {
             "use-atomic-slot-migration" => self.keys.is_forced = false,
             "weight" if !self.weights.is_empty() => {
                 return Err(Failure::usage(
-                    "WARNING: you cannot use --cluster-weight more than once.\nYou can set more weights by adding \
-                     them as a space-separated list, ie:\n--cluster-weight n1=w n2=w",
+                    "WARNING: --cluster-weight is repeated. Pass it once, followed by all weights: \
+                     --cluster-weight ID1=2 ID2=1",
                 ));
             }
             "weight" => self.weights = values.to_vec(),

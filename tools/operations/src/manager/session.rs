@@ -47,10 +47,7 @@ pub(super) fn parse_address(text: &str) -> Option<Address> {
 }
 
 fn invalid_address() -> Failure {
-    Failure::usage(
-        "[ERR] Invalid arguments: you need to pass either a valid address (ie. 120.0.0.1:7000) or space separated IP \
-         and port (ie. 120.0.0.1 7000)",
-    )
+    Failure::usage("[ERR] Invalid arguments: expected a node as host:port, or as host and port")
 }
 
 impl Session {

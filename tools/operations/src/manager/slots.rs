@@ -101,10 +101,7 @@ fn ask_count() -> Result<usize, Failure> {
 
 fn master(console: Console, cluster: &Cluster, id: &str) -> Result<usize, Failure> {
     cluster.find_master(id).ok_or_else(|| {
-        console.fail(format_args!(
-            "*** The specified node ({}) is not known or not a master, please retry.",
-            printable(id)
-        ))
+        console.fail(format_args!("*** The specified node ({}) is not known or not a master.", printable(id)))
     })
 }
 
@@ -114,7 +111,7 @@ fn sources(session: &Session, cluster: &Cluster, target: usize) -> Result<Vec<us
     let mut given = session.options.from.as_ref().map(|list| list.split_terminator(','));
     if given.is_none() {
         print_line!("Please enter all the source node IDs.");
-        print_line!("  Type 'all' to use all the nodes as source nodes for the hash slots.");
+        print_line!("  Type 'all' to take slots from every other master.");
         print_line!("  Type 'done' once you entered all the source nodes IDs.");
     }
     let mut sources = Vec::new();
@@ -131,7 +128,7 @@ fn sources(session: &Session, cluster: &Cluster, target: usize) -> Result<Vec<us
         }
         let source = master(console, cluster, &word)?;
         if source == target {
-            console.error("*** It is not possible to use the target node as source node.");
+            console.error("*** The target node cannot also be a source.");
         } else if !sources.contains(&source) {
             sources.push(source);
         }
