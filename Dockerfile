@@ -45,7 +45,7 @@ RUN balas --version
 
 LABEL org.opencontainers.image.title="Balas" \
       org.opencontainers.image.description="A memory-safe, drop-in Redis cluster node" \
-      org.opencontainers.image.licenses="MIT OR Apache-2.0"
+      org.opencontainers.image.licenses="(MIT OR Apache-2.0) AND BSD-3-Clause"
 
 # As in the official image, other containers can connect without a password. `protected-mode yes` overrides this.
 ENV BALAS_PROTECTED_MODE=no

@@ -21,7 +21,7 @@ done
 # No unit is enabled.
 [ -z "$(find /etc/systemd -name 'balas*')" ]
 [ -s /usr/share/man/man1/balas.1.gz ]
-for file in changelog.gz CHANGELOG.md licenses/crates.txt docs/alerts.md docs/images/dashboard.png \
+for file in changelog.gz CHANGELOG.md licenses/crates.txt licenses/LICENSE docs/alerts.md docs/images/dashboard.png \
     deploy/monitoring/rules.yml deploy/monitoring/grafana-dashboard.json; do
     [ -s /usr/share/doc/balas/$file ]
 done

@@ -14,6 +14,7 @@ def test_the_program_runs() -> None:
 def test_it_has_man_pages_licenses_and_the_files_for_monitoring() -> None:
     assert ".SH NAME" in (ARCHIVE / "man/man1/balas-cluster-create.1").read_text("utf-8")
     assert "rustls" in (ARCHIVE / "licenses/crates.txt").read_text("utf-8")
+    assert "Valkey contributors" in (ARCHIVE / "licenses/LICENSE").read_text("utf-8")
     assert (ARCHIVE / "deploy/monitoring/rules.yml").is_file()
     assert (ARCHIVE / "deploy/monitoring/grafana-dashboard.json").is_file()
 

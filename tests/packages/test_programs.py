@@ -53,7 +53,7 @@ def test_the_metadata_names_the_licenses_of_the_binary() -> None:
     expression = metadata("balas")["License-Expression"]
     (manifest,) = Path("node_modules").glob("balas-linux-*/package.json")
     assert json.loads(manifest.read_text())["license"] == expression
-    assert {"MIT", "ISC"} < set(expression.split(" AND "))
+    assert {"MIT", "ISC", "BSD-3-Clause"} < set(expression.split(" AND "))
 
 
 def test_other_platforms_are_sent_to_the_image() -> None:
