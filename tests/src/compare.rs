@@ -43,9 +43,46 @@ pub enum Choice {
     Keys,
 }
 
+/// The ends of the identifying parts of errors that continue with advice. Balas has its own advice.
+pub const BEFORE_ADVICE: &[&str] = &[
+    "ERR DEBUG command not allowed.",
+    "ERR Invalid bitfield type.",
+    "ERR MODULE command not allowed.",
+    "ERR Wrong protocol type name.",
+    "access frequency not tracked.",
+    "before disabling tracking for this client",
+    "cannot be used with replica instances.",
+    "flag) is not valid",
+    "idle time not tracked.",
+    "meaningless in the context of XREADGROUP",
+    "not configured to use an ACL file.",
+    "requires the key to exist.",
+    "was accumulated and the EXEC call.",
+    "with the client already authenticated",
+];
+
+/// The same for the errors of a Sentinel.
+const BEFORE_ADVICE_OF_SENTINEL: &[&str] = &["denied for security reasons.", " usable Sentinels."];
+
+/// Returns a reply without the advice of its errors, at any depth.
+pub fn without_advice(value: &Value) -> Value {
+    match value {
+        Value::List(kind, items) => Value::List(*kind, items.iter().map(without_advice).collect()),
+        Value::Line(kind, text) if value.is_error() => {
+            let end_of = |part: &&str| {
+                let start = text.windows(part.len()).position(|window| window == part.as_bytes())?;
+                Some(start + part.len())
+            };
+            let end = BEFORE_ADVICE.iter().chain(BEFORE_ADVICE_OF_SENTINEL).find_map(end_of);
+            Value::Line(*kind, text[..end.unwrap_or(text.len())].to_vec())
+        }
+        other => other.clone(),
+    }
+}
+
 /// Whether two replies agree as required.
 pub fn agree(how: Compare, stock: &Value, balas: &Value) -> bool {
-    if stock == balas {
+    if stock == balas || without_advice(stock) == without_advice(balas) {
         return true;
     }
     match (how, stock, balas) {

@@ -4,7 +4,7 @@
 pub struct Docs {
     pub summary: &'static str,
     pub since: &'static str,
-    /// `None` if Redis gives none.
+    /// `None` if the command has no meaningful one.
     pub complexity: Option<&'static str>,
     /// Empty if there are no arguments.
     pub syntax: &'static str,

@@ -118,13 +118,13 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the time complexity, in the words of Redis.
+    /// Sets the time complexity of Balas' own code, for the encoding of large values.
     pub const fn complexity(mut self, complexity: &'static str) -> Row<H> {
         self.docs.complexity = Some(complexity);
         self
     }
 
-    /// Replaces [`Row::complexity`] for a command for which Redis gives none.
+    /// Replaces [`Row::complexity`] for a command that has no meaningful one, such as MONITOR.
     pub const fn without_complexity(mut self) -> Row<H> {
         self.docs.complexity = None;
         self

@@ -72,9 +72,7 @@ pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
         Ok(()) => {
             if before < wanted {
                 let now = getrlimit(Resource::RLIMIT_NOFILE).map_or(wanted, |(soft, _)| soft);
-                log::notice(&format!(
-                    "Increased maximum number of open files to {now} (it was originally set to {before})."
-                ));
+                log::notice(&format!("Increased maximum number of open files to {now}, from {before}."));
             }
             Ok(maxclients)
         }

@@ -138,7 +138,7 @@ impl Debugger {
         let is_cut = self.len_max > 0 && line.len() > self.len_max;
         self.logs.push(if is_cut { [&line[..self.len_max], b" ..."].concat() } else { line.to_vec() });
         if is_cut && !std::mem::replace(&mut self.knows_maxlen, true) {
-            self.log("<hint> The above reply was trimmed. Use 'maxlen 0' to disable trimming.");
+            self.log("<hint> The above reply was trimmed. After 'maxlen 0', replies are shown in full.");
         }
     }
 

@@ -106,14 +106,6 @@ fn replies_that_come_after_a_wait_can_be_switched_off() {
 }
 
 #[test]
-fn help_ends_as_in_redis_7_2() {
-    let server = Server::start(Kind::Balas, &[]);
-    for name in ["CLIENT", "CONFIG", "OBJECT", "SCRIPT", "XINFO"] {
-        assert!(server.ask(&[name, "HELP"]).ends_with("HELP\n    Print this help."), "{name}");
-    }
-}
-
-#[test]
 fn broadcast_tracking_names_only_keys_that_the_user_may_read() {
     let server = Server::start(Kind::Balas, &["user tenant on nopass +@all ~mine:* %W~drop:* (%R~shared:*)"]);
     let mut tenant = server.client();

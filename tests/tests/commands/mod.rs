@@ -15,5 +15,6 @@ mod side_effects;
 mod statistics;
 mod stock_details;
 mod streams;
+mod texts;
 mod transactions;
 mod uses;

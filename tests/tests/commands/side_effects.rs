@@ -1,9 +1,8 @@
 //! Effects of commands besides their replies, compared with stock Redis: counters in INFO, keyspace events, access
 //! frequencies.
 
-use balas_tests::resp::{Client, Value};
+use balas_tests::resp::Client;
 use balas_tests::server::{BOTH, Kind, Server};
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
 /// Stock Redis and Balas.
@@ -282,51 +281,6 @@ fn info_has_no_duplicate_fields() {
     names.sort();
     let duplicates: Vec<_> = names.windows(2).filter(|pair| pair[0] == pair[1]).collect();
     assert!(names.len() > 150 && duplicates.is_empty(), "{duplicates:?}");
-}
-
-/// The complexity of each command and subcommand in the reply of COMMAND DOCS.
-fn complexities(docs: &Value, found: &mut BTreeMap<String, String>) {
-    for command in docs.items().chunks(2) {
-        let [name, fields] = command else { continue };
-        for field in fields.items().chunks(2) {
-            match field[0].to_string().as_str() {
-                "complexity" => drop(found.insert(name.to_string(), field[1].to_string())),
-                "subcommands" => complexities(&field[1], found),
-                _ => {}
-            }
-        }
-    }
-}
-
-#[test]
-fn command_docs_has_the_complexities_of_stock() {
-    /// Redis 7.2 has other texts for these than 7.0, and none for XREAD.
-    const CHANGED: [&str; 15] = [
-        "cluster|getkeysinslot",
-        "cluster|replicas",
-        "cluster|slaves",
-        "geodist",
-        "geohash",
-        "geopos",
-        "hscan",
-        "psubscribe",
-        "punsubscribe",
-        "sscan",
-        "sunsubscribe",
-        "unsubscribe",
-        "xread",
-        "zrandmember",
-        "zscan",
-    ];
-    let [stock, balas] = start_both().map(|server| {
-        let mut found = BTreeMap::new();
-        complexities(&server.client().call_line("COMMAND DOCS"), &mut found);
-        found
-    });
-    let differ = |name: &&String| balas.contains_key(*name) && balas.get(*name) != stock.get(*name);
-    let differing: Vec<&String> = stock.keys().filter(differ).collect();
-    assert!(differing.iter().all(|name| CHANGED.contains(&name.as_str())), "{differing:?}");
-    assert!(balas.len() > 300, "{}", balas.len());
 }
 
 /// The tables of an empty database must not use up the memory below the limit.

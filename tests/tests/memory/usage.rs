@@ -99,7 +99,7 @@ fn memory_doctor_reports_large_query_buffers() {
     let mut text = String::new();
     for _ in 0..500 {
         text = node.ask(&["MEMORY", "DOCTOR"]).text();
-        if text.contains("Clients hold much memory") {
+        if text.contains("Client buffers are large") {
             return;
         }
         std::thread::sleep(std::time::Duration::from_millis(10));

@@ -100,11 +100,10 @@ fn during_an_aof_rewrite_save_runs_and_bgsave_is_scheduled() {
         let server = Server::start(kind, &["appendonly yes", "rdb-key-save-delay 10000000"]);
         fill(&server, 10);
         assert_eq!(server.ask(&["BGREWRITEAOF"]), "Background append only file rewriting started");
-        assert_eq!(
-            server.ask(&["BGSAVE"]),
-            "-ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to \
-             schedule a BGSAVE whenever possible."
-        );
+        let refusal = server.ask(&["BGSAVE"]);
+        let start =
+            "-ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE";
+        assert!(refusal.starts_with(start), "{refusal}");
         assert_eq!(server.ask(&["BGSAVE", "SCHEDULE"]), "Background saving scheduled");
         assert_eq!(server.info("rdb_bgsave_in_progress"), "0");
         server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);

@@ -1,6 +1,7 @@
 //! Sentinels: Balas and stock ones monitor the same servers, elect each other, and continue with each other's
 //! configuration file. Clients of several languages continue to write through a failover.
 
+use balas_tests::compare::without_advice;
 use balas_tests::languages::{Language, Request, run_script_with};
 use balas_tests::resp::Value;
 use balas_tests::sentinel::{Group, MASTER, launch};
@@ -139,7 +140,7 @@ fn commands_reply_as_those_of_a_stock_sentinel() {
         SENTINEL SIMULATE-FAILURE HELP|SENTINEL SIMULATE-FAILURE nonsense|SENTINEL FLUSHCONFIG";
     for line in lines.split(['|', '\n']) {
         let [theirs, ours] = [stock, balas].map(|sentinel| sentinel.client().call_line(line.trim()));
-        assert_eq!(ours, theirs, "{line}");
+        assert_eq!(without_advice(&ours), without_advice(&theirs), "{line}");
     }
 
     // Both are told of each other's messages, and stop without an error.

@@ -224,9 +224,7 @@ fn acl_save(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     require_acl_file(cx)?;
     cx.server.acl.save_file(Path::new(&cx.settings.aclfile)).map_err(|error| {
         os::log::warning(&format!("Writing ACL file for ACL SAVE: {}", config::strerror(&error)));
-        ReplyError::fixed(
-            "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
-        )
+        ReplyError::fixed("ERR There was an error trying to save the ACLs. The server log has the cause.")
     })?;
     cx.reply.ok();
     Ok(())
@@ -238,9 +236,8 @@ fn require_acl_file(cx: &Cx<'_>) -> HandlerResult {
         return Ok(());
     }
     Err(os::identity::error_reply(ReplyError::fixed(
-        "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
-         command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store \
-         users in the Redis configuration.",
+        "ERR This Redis instance is not configured to use an ACL file. Set aclfile at startup, or keep the \
+         users in the configuration file with CONFIG REWRITE.",
     )))
 }
 
@@ -321,41 +318,39 @@ fn acl_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "CAT [<category>]",
-            "    List all commands that belong to <category>, or all command categories",
-            "    when no category is specified.",
+            "    Lists the ACL categories, or the commands in one.",
             "DELROLE <rolename> [<rolename> ...]",
-            "    Delete roles that no user has.",
+            "    Deletes roles that no user has.",
             "DELUSER <username> [<username> ...]",
-            "    Delete a list of users.",
+            "    Deletes users and closes their connections.",
             "DIGEST",
-            "    Return a hash of all users and roles.",
+            "    Returns a hash of all users and roles.",
             "DRYRUN <username> <command> [<arg> ...]",
-            "    Returns whether the user can execute the given command without executing the command.",
+            "    Checks whether a user may run a command, without running it.",
             "GETROLE <rolename>",
-            "    Get the role's rules and users.",
+            "    Returns the rules and the users of a role.",
             "GETUSER <username>",
-            "    Get the user's details.",
+            "    Returns the rules of a user.",
             "GENPASS [<bits>]",
-            "    Generate a secure 256-bit user password. The optional `bits` argument can",
-            "    be used to specify a different size.",
+            "    Generates a random password in hexadecimal, with 256 bits by default.",
             "LIST",
-            "    Show users details in config file format.",
+            "    Returns all users as lines of an ACL file.",
             "LOAD",
-            "    Reload users from the ACL file.",
+            "    Reloads the users from the ACL file.",
             "LOG [<count> | RESET]",
-            "    Show the ACL log entries.",
+            "    Returns or clears the log of denied commands and failed logins.",
             "ROLES",
-            "    List the names of all roles.",
+            "    Lists the names of roles.",
             "SAVE",
-            "    Save the current config to the ACL file.",
+            "    Writes the users to the ACL file.",
             "SETROLE <rolename> [<rule> ...]",
-            "    Create or modify a role.",
-            "SETUSER <username> <attribute> [<attribute> ...]",
-            "    Create or modify a user with the specified attributes.",
+            "    Creates or changes a role.",
+            "SETUSER <username> [<rule> ...]",
+            "    Creates a user, or applies the rules to an existing one.",
             "USERS",
-            "    List all the registered usernames.",
+            "    Lists the names of users.",
             "WHOAMI",
-            "    Return the current connection username.",
+            "    Returns the user of this connection.",
         ],
     )
 }
@@ -363,8 +358,8 @@ fn acl_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const ACL: &[CommandSpec] = &[
     row::server("cat", -2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), acl_cat)
         .since("6.0.0")
-        .summary("Lists ACL categories, or the commands of one.")
-        .complexity("O(1) since the categories and commands are a fixed set.")
+        .summary("Lists the ACL categories, or the commands in one.")
+        .complexity("O(N) for N commands in the command table.")
         .syntax("[category]"),
     row::server(
         "delrole",
@@ -373,8 +368,8 @@ const ACL: &[CommandSpec] = &[
         acl_delrole,
     )
     .since("9.2.0")
-    .summary("Removes roles that no user has.")
-    .complexity("O(N). Where N is the number of configured users.")
+    .summary("Deletes roles that no user has.")
+    .complexity("O(N) for N users.")
     .syntax("rolename...")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server(
@@ -385,8 +380,8 @@ const ACL: &[CommandSpec] = &[
     )
     .secrets(Secrets::UserNames)
     .since("6.0.0")
-    .summary("Removes users and closes their connections.")
-    .complexity("O(1) amortized time considering the typical user.")
+    .summary("Deletes users and closes their connections.")
+    .complexity("O(N) for N connections, which are searched for those users.")
     .syntax("username...")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server(
@@ -397,7 +392,7 @@ const ACL: &[CommandSpec] = &[
     )
     .since("9.2.0")
     .summary("Returns a hash of all users and roles.")
-    .complexity("O(N). Where N is the number of configured users and roles."),
+    .complexity("O(N) for N users and roles."),
     row::server(
         "dryrun",
         -4,
@@ -406,12 +401,12 @@ const ACL: &[CommandSpec] = &[
     )
     .secrets(Secrets::At(|argv| secrets::of_inner(argv, 3)))
     .since("7.0.0")
-    .summary("Tells whether a user could run a command.")
-    .complexity("O(1).")
+    .summary("Checks whether a user may run a command, without running it.")
+    .complexity("O(K*R) for K keys or channels in the command and R rules of the user.")
     .syntax("username command [arg...]"),
     row::server("genpass", -2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), acl_genpass)
         .since("6.0.0")
-        .summary("Makes a random password.")
+        .summary("Generates a random password.")
         .complexity("O(1)")
         .syntax("[bits:integer]"),
     row::server(
@@ -421,8 +416,8 @@ const ACL: &[CommandSpec] = &[
         acl_getrole,
     )
     .since("9.2.0")
-    .summary("Shows the rules and the users of a role.")
-    .complexity("O(N). Where N is the number of configured users.")
+    .summary("Returns the rules and the users of a role.")
+    .complexity("O(N) for N users.")
     .syntax("rolename"),
     row::server(
         "getuser",
@@ -432,25 +427,25 @@ const ACL: &[CommandSpec] = &[
     )
     .secrets(Secrets::At(|argv| secrets::all_from(argv, 2)))
     .since("6.0.0")
-    .summary("Shows the rules of a user.")
-    .complexity("O(N). Where N is the number of password, command and pattern rules that the user has.")
+    .summary("Returns the rules of a user.")
+    .complexity("O(R) for R rules.")
     .syntax("username"),
     row::server("help", 2, flags!(LOADING | STALE | SENTINEL), acl_help)
         .since("6.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
     row::server("list", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | CHANGES_NOTHING), acl_list)
         .since("6.0.0")
-        .summary("Shows all users as lines of an ACL file.")
-        .complexity("O(N). Where N is the number of configured users."),
+        .summary("Returns all users as lines of an ACL file.")
+        .complexity("O(R) for the R rules of all users."),
     row::server("load", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE), acl_load)
         .since("6.0.0")
-        .summary("Reads the users from the ACL file again.")
-        .complexity("O(N). Where N is the number of configured users."),
+        .summary("Reloads the users from the ACL file.")
+        .complexity("O(R+C) for R rules in the file and C connections."),
     row::server("log", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL), acl_log)
         .since("6.0.0")
-        .summary("Shows what was denied lately.")
-        .complexity("O(N) with N being the number of entries shown.")
+        .summary("Returns or clears the log of denied commands and failed logins.")
+        .complexity("O(N) for N returned entries.")
         .syntax("[operation(count:integer|RESET)]"),
     row::server(
         "roles",
@@ -460,11 +455,11 @@ const ACL: &[CommandSpec] = &[
     )
     .since("9.2.0")
     .summary("Lists the names of roles.")
-    .complexity("O(N). Where N is the number of configured roles."),
+    .complexity("O(N) for N roles."),
     row::server("save", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL), acl_save)
         .since("6.0.0")
         .summary("Writes the users to the ACL file.")
-        .complexity("O(N). Where N is the number of configured users.")
+        .complexity("O(R) for the R rules of all users.")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server(
         "setrole",
@@ -473,8 +468,8 @@ const ACL: &[CommandSpec] = &[
         acl_setrole,
     )
     .since("9.2.0")
-    .summary("Makes or changes a role.")
-    .complexity("O(N). Where N is the number of rules provided.")
+    .summary("Creates or changes a role.")
+    .complexity("O(R) for R rules.")
     .secrets(Secrets::UserRules)
     .syntax("rolename [rule...]")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
@@ -486,8 +481,8 @@ const ACL: &[CommandSpec] = &[
     )
     .secrets(Secrets::UserRules)
     .since("6.0.0")
-    .summary("Makes or changes a user.")
-    .complexity("O(N). Where N is the number of rules provided.")
+    .summary("Creates or changes a user.")
+    .complexity("O(R) for R rules.")
     .syntax("username [rule...]")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server(
@@ -498,10 +493,10 @@ const ACL: &[CommandSpec] = &[
     )
     .since("6.0.0")
     .summary("Lists the names of users.")
-    .complexity("O(N). Where N is the number of configured users."),
+    .complexity("O(N) for N users."),
     row::server("whoami", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), acl_whoami)
         .since("6.0.0")
-        .summary("Tells the user of this connection.")
+        .summary("Returns the user of this connection.")
         .complexity("O(1)"),
 ];
 
@@ -595,5 +590,6 @@ fn disconnect_forbidden_subscribers(
     });
 }
 
-pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("acl", flags!(SENTINEL), ACL).since("6.0.0").summary("Access control lists.")];
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("acl", flags!(SENTINEL), ACL)
+    .since("6.0.0")
+    .summary("Manages users and their permissions.")];

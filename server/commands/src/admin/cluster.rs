@@ -14,32 +14,32 @@ use crate::common::prelude::*;
 use command_table::DatabaseSpec;
 
 fn help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let names: Vec<String> = SUBCOMMANDS.iter().map(|sub| sub.spec.name.to_ascii_uppercase()).collect();
-    cx.reply.array(names.len() + 1);
-    cx.reply.simple("CLUSTER <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
-    names.iter().for_each(|name| cx.reply.simple(name));
-    Ok(())
+    let others = SUBCOMMANDS.iter().filter(|sub| sub.spec.name != "help");
+    let lines: Vec<String> = others
+        .flat_map(|sub| [sub.spec.name.to_ascii_uppercase(), format!("    {}", sub.docs.summary)])
+        .collect();
+    crate::common::help::help(cx, &Vec::from_iter(lines.iter().map(String::as_str)))
 }
 
 const SUBCOMMANDS: &[CommandSpec] = &[
     row::cluster("meet", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE), members::meet)
         .since("3.0.0")
-        .summary("Joins this node with another one's cluster.")
+        .summary("Introduces this node to another one, which joins their clusters.")
         .complexity("O(1)")
         .syntax("ip port:integer [cluster-bus-port:integer@4.0.0]"),
     row::cluster("nodes", 2, flags!(STALE), views::nodes)
         .since("3.0.0")
-        .summary("Shows the nodes as this one sees them.")
-        .complexity("O(N) where N is the total number of Cluster nodes")
+        .summary("Returns all nodes as this node sees them.")
+        .complexity("O(N) for N nodes.")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("info", 2, flags!(STALE), views::info)
         .since("3.0.0")
-        .summary("Shows whether the cluster is up, and counts its slots, nodes and messages.")
+        .summary("Returns the state of the cluster, with counts of slots, nodes and messages.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("myid", 2, flags!(STALE), views::myid)
         .since("3.0.0")
-        .summary("Tells the ID of this node.")
+        .summary("Returns the ID of this node.")
         .complexity("O(1)"),
     row::cluster("syncslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE), super::slot_sync::syncslots)
         .all_keys(key!(UPDATE))
@@ -53,59 +53,59 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     row::cluster("migrateslots", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::migrateslots)
         .databases(DatabaseSpec::All)
         .since("9.0.0")
-        .summary("Moves slots of this node to other masters, each range in one step.")
-        .complexity("O(N) where N is the total number of slots in the ranges.")
+        .summary("Migrates slot ranges to other masters atomically.")
+        .complexity("O(S) for S slots. The keys move in the background.")
         .syntax("migration{SLOTSRANGE=range{start-slot:integer end-slot:integer}... NODE=node-id}..."),
     row::cluster("getslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | CHANGES_NOTHING), migrations::getslotmigrations)
         .since("9.0.0")
-        .summary("Lists the running and the last atomic slot migrations.")
-        .complexity("O(N) where N is the number of listed migrations."),
+        .summary("Lists running and recent atomic slot migrations.")
+        .complexity("O(N) for N migrations."),
     row::cluster("cancelslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::cancelslotmigrations)
         .databases(DatabaseSpec::All)
         .since("9.0.0")
-        .summary("Cancels the atomic slot migrations of which this node is the source.")
-        .complexity("O(N) where N is the number of running migrations."),
+        .summary("Cancels the atomic slot migrations away from this node.")
+        .complexity("O(N) for N running migrations."),
     row::cluster("migration", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE), migrations::migration)
         .databases(DatabaseSpec::All)
         .since("8.4.0")
-        .summary("Begins, cancels or lists atomic slot migrations.")
-        .complexity("O(N) where N is the total number of slots in the ranges.")
+        .summary("Starts, cancels or lists atomic slot migrations.")
+        .complexity("O(S) for S slots. The keys move in the background.")
         .syntax("subcommand(IMPORT=import{start-slot:integer end-slot:integer}...|CANCEL=cancel(ID=task-id|ALL)|STATUS=status(ID=task-id|ALL))"),
     row::cluster("myshardid", 2, flags!(STALE), views::myshardid)
         .since("7.2.0")
-        .summary("Tells the ID of this node's shard.")
+        .summary("Returns the ID of this node's shard.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("slots", 2, flags!(LOADING | STALE), views::slots)
         .since("3.0.0")
         .deprecated("7.0.0", "`CLUSTER SHARDS`")
-        .summary("Shows which nodes serve which slots.")
-        .complexity("O(N) where N is the total number of Cluster nodes")
+        .summary("Returns the slot ranges and the nodes that serve them.")
+        .complexity("O(N+R) for N nodes and R slot ranges.")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("shards", 2, flags!(LOADING | STALE), views::shards)
         .since("7.0.0")
-        .summary("Shows which nodes serve which slots, shard by shard.")
-        .complexity("O(N) where N is the total number of cluster nodes")
+        .summary("Returns the slots and the nodes of each shard.")
+        .complexity("O(N+R) for N nodes and R slot ranges.")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("links", 2, flags!(STALE), views::links)
         .since("7.0.0")
-        .summary("Shows the links to other nodes.")
-        .complexity("O(N) where N is the total number of Cluster nodes")
+        .summary("Returns the cluster bus connections of this node.")
+        .complexity("O(N) for N nodes.")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("keyslot", 3, flags!(STALE), keys::keyslot)
         .since("3.0.0")
-        .summary("Tells the slot of a key.")
-        .complexity("O(N) where N is the number of bytes in the key")
+        .summary("Returns the hash slot of a key.")
+        .complexity("O(L) for a key of L bytes.")
         .syntax("key"),
     row::cluster("countkeysinslot", 3, flags!(STALE), keys::countkeysinslot)
         .since("3.0.0")
-        .summary("Counts the keys of a slot.")
+        .summary("Returns the number of keys in a slot.")
         .complexity("O(1)")
         .syntax("slot:integer"),
     row::cluster("getkeysinslot", 4, flags!(STALE | WALKS), keys::getkeysinslot)
         .since("3.0.0")
-        .summary("Lists keys of a slot.")
-        .complexity("O(N) where N is the number of requested keys")
+        .summary("Returns key names from a slot.")
+        .complexity("O(N) for N returned keys. Each slot has its own table.")
         .syntax("slot:integer count:integer")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("flushslot", -3, flags!(WRITE | NO_ASYNC_LOADING | ADMIN | EXCLUSIVE), keys::flushslot)
@@ -113,13 +113,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .acl(acl!(KEYSPACE))
         .since("9.0.0")
         .summary("Deletes the keys of a slot in all databases.")
-        .complexity("O(N) where N is the number of keys in the target slot")
+        .complexity("O(N) for N keys in the slot.")
         .syntax("slot:integer [flush-type(ASYNC|SYNC)]"),
     slot_stats::SLOT_STATS,
     row::cluster("addslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), slots::addslots)
         .since("3.0.0")
         .summary("Assigns slots to this node.")
-        .complexity("O(N) where N is the total number of hash slot arguments")
+        .complexity("O(S) for S slots.")
         .syntax("slot:integer..."),
     row::cluster(
         "addslotsrange",
@@ -128,15 +128,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         slots::addslotsrange,
     )
     .since("7.0.0")
-    .summary("Assigns ranges of slots to this node.")
-    .complexity(
-        "O(N) where N is the total number of the slots between the start slot and end slot arguments.",
-    )
+    .summary("Assigns slot ranges to this node.")
+    .complexity("O(S) for S slots in the ranges.")
     .syntax("range{start-slot:integer end-slot:integer}..."),
     row::cluster("delslots", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), slots::delslots)
         .since("3.0.0")
-        .summary("Takes slots from their owner, in this node's view.")
-        .complexity("O(N) where N is the total number of hash slot arguments")
+        .summary("Marks slots as unassigned in this node's view.")
+        .complexity("O(S) for S slots.")
         .syntax("slot:integer..."),
     row::cluster(
         "delslotsrange",
@@ -145,18 +143,16 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         slots::delslotsrange,
     )
     .since("7.0.0")
-    .summary("Takes ranges of slots from their owner, in this node's view.")
-    .complexity(
-        "O(N) where N is the total number of the slots between the start slot and end slot arguments.",
-    )
+    .summary("Marks slot ranges as unassigned in this node's view.")
+    .complexity("O(S) for S slots in the ranges.")
     .syntax("range{start-slot:integer end-slot:integer}..."),
     row::cluster("flushslots", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), slots::flushslots)
         .since("3.0.0")
-        .summary("Forgets all of this node's slots.")
+        .summary("Marks all slots of this node as unassigned.")
         .complexity("O(1)"),
     row::cluster("setslot", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), slots::setslot)
         .since("3.0.0")
-        .summary("Binds a slot to a node, or begins or ends its migration.")
+        .summary("Assigns a slot to a node, or starts or ends its migration.")
         .complexity("O(1)")
         .syntax(
             "slot:integer subcommand(IMPORTING=importing/node-id|MIGRATING=migrating/node-id|\
@@ -169,30 +165,28 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .syntax("args(node-id|no-one{NO ONE}@9.0.0)"),
     row::cluster("replicas", 3, flags!(ADMIN | STALE | CHANGES_NOTHING), views::replicas)
         .since("5.0.0")
-        .summary("Shows the replicas of a master.")
-        .complexity("O(N) where N is the number of replicas.")
+        .summary("Returns the replicas of a master.")
+        .complexity("O(N) for N nodes.")
         .syntax("node-id")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster("forget", 3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::forget)
         .since("3.0.0")
-        .summary("Removes a node from the nodes known here.")
+        .summary("Removes a node from this node's view of the cluster.")
         .complexity("O(1)")
         .syntax("node-id"),
     row::cluster("reset", -2, flags!(ADMIN | STALE | NOSCRIPT | EXCLUSIVE), members::reset)
         .since("3.0.0")
-        .summary("Makes this node forget the cluster.")
-        .complexity(
-            "O(N) where N is the number of known nodes. The command may execute a FLUSHALL as a side effect.",
-        )
+        .summary("Makes this node forget all other nodes and its slots.")
+        .complexity("O(N) for N nodes. A replica also deletes its keys.")
         .syntax("[reset-type(HARD|SOFT)]"),
     row::cluster("failover", -2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::failover)
         .since("3.0.0")
-        .summary("Makes this replica take its master's place.")
+        .summary("Promotes this replica in place of its master.")
         .complexity("O(1)")
         .syntax("[options(FORCE|TAKEOVER|RECOVER)]"),
     row::cluster("bumpepoch", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::bumpepoch)
         .since("3.0.0")
-        .summary("Raises this node's configuration epoch.")
+        .summary("Increases this node's configuration epoch.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::cluster(
@@ -202,13 +196,13 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         members::set_config_epoch,
     )
     .since("3.0.0")
-    .summary("Sets the epoch of a new node.")
+    .summary("Sets the configuration epoch of a new node.")
     .complexity("O(1)")
     .syntax("config-epoch:integer"),
     row::cluster("saveconfig", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE), members::saveconfig)
         .since("3.0.0")
-        .summary("Writes the cluster's configuration to disk.")
-        .complexity("O(1)"),
+        .summary("Writes nodes.conf to disk.")
+        .complexity("O(N) for N nodes."),
     row::cluster(
         "count-failure-reports",
         3,
@@ -216,19 +210,19 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         views::count_failure_reports,
     )
     .since("3.0.0")
-    .summary("Counts the reports that a node has failed.")
-    .complexity("O(N) where N is the number of failure reports")
+    .summary("Returns the number of failure reports about a node.")
+    .complexity("O(N) for N reports.")
     .syntax("node-id")
     .tips(&[Tip::NondeterministicOutput]),
     row::cluster("help", 2, flags!(LOADING | STALE), help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
     row::cluster("slaves", 3, flags!(ADMIN | STALE | CHANGES_NOTHING), views::replicas)
         .since("3.0.0")
         .deprecated("5.0.0", "`CLUSTER REPLICAS`")
-        .summary("Shows the replicas of a master.")
-        .complexity("O(N) where N is the number of replicas.")
+        .summary("Returns the replicas of a master.")
+        .complexity("O(N) for N nodes.")
         .syntax("node-id")
         .tips(&[Tip::NondeterministicOutput]),
 ];
@@ -236,6 +230,6 @@ const SUBCOMMANDS: &[CommandSpec] = &[
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::container("cluster", flags!(), SUBCOMMANDS)
         .since("3.0.0")
-        .summary("The cluster and this node's part in it."),
+        .summary("Inspects and changes the cluster."),
     scan::CLUSTERSCAN,
 ];

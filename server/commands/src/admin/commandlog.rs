@@ -72,12 +72,12 @@ fn commandlog_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "GET <count> (SLOW|LARGE-REQUEST|LARGE-REPLY)",
-            "    Shows the latest entries, or all with -1: id, time, microseconds or bytes, arguments,",
+            "    Returns the latest entries, or all with -1: ID, time, microseconds or bytes, arguments,",
             "    and the address and name of the client.",
             "LEN (SLOW|LARGE-REQUEST|LARGE-REPLY)",
-            "    Counts the entries.",
+            "    Returns the number of entries in a log.",
             "RESET (SLOW|LARGE-REQUEST|LARGE-REPLY)",
-            "    Removes the entries.",
+            "    Clears a log.",
         ],
     )
 }
@@ -103,12 +103,12 @@ fn slowlog_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "GET [<count>]",
-            "    Shows the latest <count> entries (10 unless told, -1 for all): id, time, microseconds,",
-            "    arguments, address and name of the client.",
+            "    Returns the latest entries (10 by default, all with -1): ID, time, microseconds, arguments,",
+            "    and the address and name of the client.",
             "LEN",
-            "    Tells how many entries there are.",
+            "    Returns the length of the slow log.",
             "RESET",
-            "    Forgets all entries.",
+            "    Clears the slow log.",
         ],
     )
 }
@@ -116,54 +116,54 @@ fn slowlog_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const COMMANDLOG: &[CommandSpec] = &[
     row::server("get", 4, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), commandlog_get)
         .since("8.1.0")
-        .summary("Shows the latest entries of a log.")
-        .complexity("O(N) where N is the number of entries returned")
+        .summary("Returns the latest entries of a log.")
+        .complexity("O(N) for N returned entries.")
         .syntax("count:integer type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
         .tips(&[Tip::ToAllNodes, Tip::NondeterministicOutput]),
     row::server("len", 3, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), commandlog_len)
         .since("8.1.0")
-        .summary("Counts the entries of a log.")
+        .summary("Returns the number of entries in a log.")
         .complexity("O(1)")
         .syntax("type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
         .tips(&[Tip::ToAllNodes, Tip::SumOfReplies, Tip::NondeterministicOutput]),
     row::server("reset", 3, flags!(ADMIN | LOADING | STALE), commandlog_reset)
         .since("8.1.0")
-        .summary("Removes the entries of a log.")
-        .complexity("O(N) where N is the number of entries in the commandlog")
+        .summary("Clears a log.")
+        .complexity("O(N) for N entries.")
         .syntax("type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), commandlog_help)
         .since("8.1.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 const SLOWLOG: &[CommandSpec] = &[
     row::server("get", -2, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), slowlog_get)
         .since("2.2.12")
-        .summary("Shows the latest slow commands.")
-        .complexity("O(N) where N is the number of entries returned")
+        .summary("Returns the latest slow commands.")
+        .complexity("O(N) for N returned entries.")
         .syntax("[count:integer]")
         .tips(&[Tip::ToAllNodes, Tip::NondeterministicOutput]),
     row::server("len", 2, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), slowlog_len)
         .since("2.2.12")
-        .summary("Counts the entries of the slow log.")
+        .summary("Returns the length of the slow log.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllNodes, Tip::SumOfReplies, Tip::NondeterministicOutput]),
     row::server("reset", 2, flags!(ADMIN | LOADING | STALE), slowlog_reset)
         .since("2.2.12")
-        .summary("Empties the slow log.")
-        .complexity("O(N) where N is the number of entries in the slowlog")
+        .summary("Clears the slow log.")
+        .complexity("O(N) for N entries.")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), slowlog_help)
         .since("6.2.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::container("commandlog", flags!(), COMMANDLOG)
         .since("8.1.0")
-        .summary("Commands that took long, or had a large request or reply."),
-    row::container("slowlog", flags!(), SLOWLOG).since("2.2.12").summary("Commands that took long."),
+        .summary("Reads the logs of slow commands, large requests and large replies."),
+    row::container("slowlog", flags!(), SLOWLOG).since("2.2.12").summary("Reads the log of slow commands."),
 ];

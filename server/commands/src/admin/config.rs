@@ -212,13 +212,13 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "GET <pattern> [<pattern> ...]",
-            "    Shows the parameters whose names match one of the patterns.",
+            "    Returns the directives that match patterns, with their values.",
             "SET <directive> <value> [<directive> <value> ...]",
-            "    Changes parameters: all of them, or none when one cannot be changed.",
+            "    Changes directives. If one is refused, none is changed.",
             "RESETSTAT",
-            "    Sets the counters that INFO shows back to zero.",
+            "    Resets the statistics of INFO.",
             "REWRITE",
-            "    Brings the configuration file up to date with the parameters in force.",
+            "    Writes the current settings to the configuration file.",
         ],
     )
 }
@@ -226,31 +226,32 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const CONFIG: &[CommandSpec] = &[
     row::server("get", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), config_get)
         .since("2.0.0")
-        .summary("Shows the values of the directives that match patterns.")
-        .complexity("O(N) when N is the number of configuration parameters provided")
+        .summary("Returns the directives that match patterns, with their values.")
+        .complexity("O(P*D) for P patterns and D directives.")
         .syntax("parameter..."),
     row::server("set", -4, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_set)
         .secrets(Secrets::At(sensitive_values))
         .since("2.0.0")
-        .summary("Changes directives, either all of them or none.")
-        .complexity("O(N) when N is the number of configuration parameters provided")
+        .summary("Changes directives atomically.")
+        .complexity("O(N) for N directives, plus the work that a change triggers.")
         .syntax("data{parameter value}...")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("resetstat", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_resetstat)
         .since("2.0.0")
-        .summary("Sets statistics back to zero.")
+        .summary("Resets the statistics of INFO.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("rewrite", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), config_rewrite)
         .since("2.8.0")
-        .summary("Brings the configuration file up to date.")
-        .complexity("O(1)")
+        .summary("Writes the current settings to the configuration file.")
+        .complexity("O(N) for N lines and directives.")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), config_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
-pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("config", flags!(), CONFIG).since("2.0.0").summary("The server's configuration.")];
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("config", flags!(), CONFIG)
+    .since("2.0.0")
+    .summary("Reads and changes the server configuration.")];

@@ -372,8 +372,8 @@ fn protocol(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         b"verbatim" => reply.verbatim("txt", b"This is a verbatim\nstring"),
         _ => {
             return Err(ReplyError::fixed(
-                "ERR Wrong protocol type name. Please use one of the following: string|integer|double|bignum|null|\
-                 array|set|map|attrib|push|verbatim|true|false",
+                "ERR Wrong protocol type name. Valid names: string, integer, double, bignum, null, array, \
+                 set, map, attrib, push, verbatim, true, false",
             ));
         }
     }
@@ -519,13 +519,13 @@ fn debug_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "ASSERT, PANIC, SEGFAULT",
             "    Crashes the server.",
             "CHANGE-REPL-ID",
-            "    Gives the replication stream another name.",
+            "    Generates a new replication ID.",
             "CONFIG-REWRITE-FORCE-ALL",
             "    Rewrites the configuration file.",
             "DIGEST",
-            "    Shows a digest of the whole dataset.",
+            "    Returns a digest of the whole dataset.",
             "DIGEST-VALUE <key> [<key> ...]",
-            "    Shows digests of values.",
+            "    Returns the digests of values.",
             "CLOSE-CLUSTER-LINK-ON-PACKET-DROP <0|1>",
             "    Also closes the link of each bus message that is dropped.",
             "DROP-CLUSTER-PACKET-FILTER <type>",
@@ -533,31 +533,31 @@ fn debug_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "ERROR <string>",
             "    Replies with an error.",
             "HTSTATS <dbid> [full], HTSTATS-KEY <key> [full]",
-            "    Shows sizes of hash tables.",
+            "    Returns the sizes of hash tables.",
             "LOADAOF",
-            "    Reads the append-only file again.",
+            "    Reloads the append-only file.",
             "LOG <message>",
             "    Writes to the log.",
             "OBJECT <key>",
-            "    Shows how a value is kept.",
+            "    Returns details of how a value is stored.",
             "PAUSE-CRON <0|1>",
-            "    Stops what is done periodically.",
+            "    Pauses or resumes periodic tasks.",
             "POPULATE <count> [<prefix>] [<size>]",
-            "    Makes keys.",
+            "    Creates string keys.",
             "PROTOCOL <type>",
-            "    Replies with a value of a type of the protocol.",
+            "    Returns a sample value of a RESP type.",
             "RELOAD [MERGE] [NOFLUSH] [NOSAVE]",
-            "    Saves the dataset and reads it back.",
+            "    Saves the dataset and loads it again.",
             "REPLICATE <command>",
             "    Sends a command to replicas only.",
             "SET-ACTIVE-EXPIRE <0|1>",
-            "    Switches the removal of expired keys in the background.",
+            "    Disables or enables the removal of expired keys in the background.",
             "SET-SKIP-CHECKSUM-VALIDATION <0|1>",
-            "    Switches the checking of checksums off.",
+            "    With 1, skips the validation of checksums.",
             "SLEEP <seconds>",
-            "    Stops the server for a time.",
+            "    Blocks the server for that time.",
             "STRINGMATCH-LEN <pattern> <string>",
-            "    Tells whether a glob pattern matches.",
+            "    Checks whether a glob pattern matches.",
         ],
     )
 }
@@ -566,6 +566,6 @@ pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::server("debug", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | PROTECTED | EXCLUSIVE), debug)
         .since("1.0.0")
         .internal()
-        .summary("Tools for tests of the server. DEBUG HELP lists them.")
+        .summary("Runs testing tools, which DEBUG HELP lists.")
         .syntax("subcommand [arg...]")
-        .complexity("Depends on subcommand.")];
+        .complexity("Varies by subcommand.")];

@@ -197,11 +197,11 @@ fn hotkeys_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "      [SLOTS <count> <slot> ...]",
             "    Starts to look for the keys with the most CPU time or traffic.",
             "STOP",
-            "    Stops, and keeps the results.",
+            "    Stops tracking hot keys, and keeps the results.",
             "GET",
-            "    Shows the results so far.",
+            "    Returns the hot keys.",
             "RESET",
-            "    Removes the results, after STOP.",
+            "    Discards the results.",
         ],
     )
 }
@@ -209,7 +209,7 @@ fn hotkeys_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const HOTKEYS: &[CommandSpec] = &[
     row::server("start", -2, flags!(ADMIN | NOSCRIPT | EXCLUSIVE), start)
         .since("8.6.0")
-        .summary("Starts to look for hot keys.")
+        .summary("Starts tracking hot keys.")
         .complexity("O(1)")
         .syntax(
             "METRICS=metrics{count:integer [CPU] [NET]} [COUNT=k:integer] [DURATION=seconds:integer] \
@@ -218,25 +218,25 @@ const HOTKEYS: &[CommandSpec] = &[
         .tips(&[Tip::SpecialRequest]),
     row::server("stop", 2, flags!(ADMIN | NOSCRIPT), stop)
         .since("8.6.0")
-        .summary("Stops looking for hot keys.")
+        .summary("Stops tracking hot keys, and keeps the results.")
         .complexity("O(1)")
         .tips(&[Tip::SpecialRequest]),
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .since("8.6.0")
-        .summary("Shows the hot keys.")
-        .complexity("O(K) where K is the number of hotkeys returned.")
+        .summary("Returns the hot keys.")
+        .complexity("O(N) for N tracked keys.")
         .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
     row::server("reset", 2, flags!(ADMIN | NOSCRIPT), reset)
         .since("8.6.0")
-        .summary("Discards the hot keys that were found.")
+        .summary("Discards the results.")
         .complexity("O(1)")
         .tips(&[Tip::SpecialRequest]),
     row::server("help", 2, flags!(LOADING | STALE), hotkeys_help)
         .since("8.6.1")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("hotkeys", flags!(), HOTKEYS)
     .since("8.6.0")
-    .summary("The keys that take the most CPU time or traffic.")];
+    .summary("Finds the keys that use the most CPU time or network traffic.")];

@@ -303,19 +303,19 @@ fn command_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "(no subcommand)",
-            "    Shows all commands with their facts.",
+            "    Returns the arity, flags and key positions of all commands.",
             "COUNT",
-            "    Tells how many commands there are.",
+            "    Returns the number of commands.",
             "LIST [FILTERBY (MODULE <module>|ACLCAT <category>|PATTERN <pattern>)]",
-            "    Shows the names of commands.",
+            "    Lists the names of commands.",
             "INFO [<command> ...]",
-            "    Shows facts about commands, all of them unless some are named.",
+            "    Returns the arity, flags and key positions of commands.",
             "DOCS [<command> ...]",
-            "    Shows what commands are for, all of them unless some are named.",
+            "    Returns the documentation and the syntax of commands.",
             "GETKEYS <full-command>",
-            "    Shows which arguments of a command are keys.",
+            "    Returns the keys in a command line.",
             "GETKEYSANDFLAGS <full-command>",
-            "    Shows which arguments of a command are keys, and what it does with them.",
+            "    Returns the keys in a command line, with their access flags.",
         ],
     )
 }
@@ -324,47 +324,47 @@ const COMMAND: &[CommandSpec] = &[
     row::server("count", 2, flags!(LOADING | STALE | SENTINEL), command_count)
         .acl(acl!(CONNECTION))
         .since("2.8.13")
-        .summary("Counts the commands.")
+        .summary("Returns the number of commands.")
         .complexity("O(1)"),
     row::server("info", -2, flags!(LOADING | STALE | SENTINEL), command_info)
         .acl(acl!(CONNECTION))
         .since("2.8.13")
-        .summary("Shows the arity, flags and key positions of commands.")
-        .complexity("O(N) where N is the number of commands to look up")
+        .summary("Returns the arity, flags and key positions of commands.")
+        .complexity("O(N) for N returned commands.")
         .syntax("[command-name...]")
         .tips(&[Tip::NondeterministicOrder]),
     row::server("list", -2, flags!(LOADING | STALE | SENTINEL), command_list)
         .acl(acl!(CONNECTION))
         .since("7.0.0")
         .summary("Lists the names of commands.")
-        .complexity("O(N) where N is the total number of Redis commands")
+        .complexity("O(N) for N commands in the command table.")
         .syntax("[FILTERBY=filterby(MODULE=module-name|ACLCAT=category|PATTERN=pattern:pattern)]")
         .tips(&[Tip::NondeterministicOrder]),
     row::server("getkeys", -3, flags!(LOADING | STALE | SENTINEL), command_getkeys)
         .acl(acl!(CONNECTION))
         .secrets(Secrets::At(|argv| secrets::of_inner(argv, 2)))
         .since("2.8.13")
-        .summary("Finds the keys of a command line.")
-        .complexity("O(N) where N is the number of arguments to the command")
+        .summary("Returns the keys in a command line.")
+        .complexity("O(N) for N arguments.")
         .syntax("command [arg...]"),
     row::server("getkeysandflags", -3, flags!(LOADING | STALE | SENTINEL), command_getkeysandflags)
         .acl(acl!(CONNECTION))
         .secrets(Secrets::At(|argv| secrets::of_inner(argv, 2)))
         .since("7.0.0")
-        .summary("Finds the keys of a command line and what is done with them.")
-        .complexity("O(N) where N is the number of arguments to the command")
+        .summary("Returns the keys in a command line, with their access flags.")
+        .complexity("O(N) for N arguments.")
         .syntax("command [arg...]"),
     row::server("docs", -2, flags!(LOADING | STALE | SENTINEL), command_docs)
         .acl(acl!(CONNECTION))
         .since("7.0.0")
-        .summary("Shows the description and the syntax of commands.")
-        .complexity("O(N) where N is the number of commands to look up")
+        .summary("Returns the documentation and the syntax of commands.")
+        .complexity("O(N) for N returned commands.")
         .syntax("[command-name...]")
         .tips(&[Tip::NondeterministicOrder]),
     row::server("help", 2, flags!(LOADING | STALE | SENTINEL), command_help)
         .acl(acl!(CONNECTION))
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -373,6 +373,6 @@ pub(crate) const COMMANDS: &[CommandSpec] =
         .acl(acl!(CONNECTION))
         .subcommands(COMMAND)
         .since("2.8.13")
-        .summary("Shows the arity, flags and key positions of all commands.")
-        .complexity("O(N) where N is the total number of Redis commands")
+        .summary("Returns the arity, flags and key positions of all commands.")
+        .complexity("O(N) for N commands in the command table.")
         .tips(&[Tip::NondeterministicOrder])];

@@ -112,10 +112,10 @@ fn doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let threshold_ms = cx.settings.latency_monitor_threshold_ms;
     let events = cx.server.stats.latency.all();
     let mut text = match (threshold_ms, events.is_empty()) {
-        (0, _) => "Nothing is sampled: latency-monitor-threshold is 0. CONFIG SET it to the milliseconds from which on \
-                   something is slow.\n"
+        (0, _) => "Latency monitoring is off. To record events of 100 ms or more, run CONFIG SET \
+            latency-monitor-threshold 100.\n"
             .to_owned(),
-        (_, true) => format!("Nothing has taken {threshold_ms} ms or longer.\n"),
+        (_, true) => format!("No event has taken {threshold_ms} ms or longer.\n"),
         _ => String::new(),
     };
     for (event, series) in events {
@@ -167,17 +167,17 @@ fn latency_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "DOCTOR",
-            "    Says what is known about latency.",
+            "    Returns a readable summary of the latency samples.",
             "GRAPH <event>",
-            "    Draws the samples of an event.",
+            "    Returns a text graph of the samples of an event.",
             "HISTORY <event>",
-            "    Shows the samples of an event.",
+            "    Returns the samples of an event.",
             "LATEST",
-            "    Shows the latest sample of every event.",
+            "    Returns the latest sample of each event.",
             "RESET [<event> ...]",
-            "    Forgets the samples.",
-            "HISTOGRAM [COMMAND ...]",
-            "    Shows how the commands' running times are distributed.",
+            "    Deletes the samples of some or all events.",
+            "HISTOGRAM [<command> ...]",
+            "    Returns latency histograms of commands.",
         ],
     )
 }
@@ -185,46 +185,46 @@ fn latency_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const LATENCY: &[CommandSpec] = &[
     row::server("latest", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), latest)
         .since("2.8.13")
-        .summary("Shows the latest sample of every event.")
+        .summary("Returns the latest sample of each event.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("reset", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), reset)
         .since("2.8.13")
-        .summary("Removes the samples of some events, or of all.")
+        .summary("Deletes the samples of some or all events.")
         .complexity("O(1)")
         .syntax("[event...]")
         .tips(&[Tip::ToAllNodes, Tip::SumOfReplies]),
     row::server("history", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), history)
         .since("2.8.13")
-        .summary("Shows the samples of an event.")
+        .summary("Returns the samples of an event.")
         .complexity("O(1)")
         .syntax("event")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("graph", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), graph)
         .since("2.8.13")
-        .summary("Draws the latency of an event.")
+        .summary("Returns a text graph of the samples of an event.")
         .complexity("O(1)")
         .syntax("event")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("histogram", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), histogram)
         .since("7.0.0")
-        .summary("Shows how commands' running times are distributed.")
-        .complexity("O(N) where N is the number of commands with latency information being retrieved.")
+        .summary("Returns latency histograms of commands.")
+        .complexity("O(N) for N commands.")
         .syntax("[command...]")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("doctor", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), doctor)
         .since("2.8.13")
-        .summary("Reports on latency.")
+        .summary("Returns a readable summary of the latency samples.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
     row::server("help", 2, flags!(LOADING | STALE), latency_help)
         .since("2.8.13")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("latency", flags!(), LATENCY).since("2.8.13").summary("What took long in the server.")];
+    &[row::container("latency", flags!(), LATENCY).since("2.8.13").summary("Reads the latency monitor.")];
 
 #[cfg(test)]
 mod tests {

@@ -92,28 +92,31 @@ fn memory_doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let findings = [
         (
             usage.peak as f64 / usage.used as f64 > 1.5,
-            "Memory use was more than half again as high before; the peak may come back.",
+            "Peak memory usage was over 150% of the current usage. Leave room for the peak to return.",
         ),
         (
             usage.fragmentation_ratio() > 1.4,
-            "The process holds much more memory than is in use; activedefrag or MEMORY PURGE may give it back.",
+            "The process holds much more memory than it uses. Enable activedefrag, or run MEMORY PURGE.",
         ),
         (
             usage.clients / connected > LARGE_CLIENT_BYTES,
-            "Clients hold much memory each: CLIENT LIST shows which (tot-mem), maxmemory-clients limits it.",
+            "Client buffers are large. Find the clients by tot-mem in CLIENT LIST, or limit them with \
+             maxmemory-clients.",
         ),
         (
             usage.replicas / replicas > LARGE_REPLICA_BYTES,
-            "Replicas lag: the write log holds what they have not read yet.",
+            "Replicas lag, so the backlog keeps the writes that they have not received. INFO replication \
+             shows their offsets.",
         ),
         (
             cx.server.scripts.cache.len() > MANY_SCRIPTS,
-            "There are very many cached scripts: they may be made one by one, with their arguments in the text.",
+            "Many scripts are cached. Pass changing values in KEYS and ARGV instead of building them into \
+             each script.",
         ),
     ];
     let found: Vec<&str> = findings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text).collect();
     let text = if usage.used < EMPTY_BYTES {
-        "The dataset is nearly empty: there is not enough to judge by.".into()
+        "The dataset is nearly empty, so there is too little to analyze.".into()
     } else if found.is_empty() {
         "No memory problem was found.".into()
     } else {
@@ -139,15 +142,15 @@ fn memory_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "DOCTOR",
-            "    Says what looks unhealthy about memory use.",
+            "    Returns a readable report of memory problems.",
             "MALLOC-STATS",
-            "    Shows the allocator's own statistics, where it has any.",
+            "    Returns the statistics of the allocator.",
             "PURGE",
-            "    Asks the allocator to give unused memory back.",
+            "    Returns free memory to the operating system.",
             "STATS",
-            "    Shows what memory is used for.",
+            "    Returns a breakdown of memory usage.",
             "USAGE <key> [SAMPLES <count>]",
-            "    Estimates the bytes a key and its value take.",
+            "    Estimates the memory of a key and its value, in bytes.",
         ],
     )
 }
@@ -156,34 +159,36 @@ const MEMORY: &[CommandSpec] = &[
     row::server("usage", -3, flags!(READONLY), memory_usage)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("4.0.0")
-        .summary("Tells about how many bytes a key and its value take.")
-        .complexity("O(N) where N is the number of samples.")
+        .summary("Estimates the memory of a key and its value, in bytes.")
+        .complexity(
+            "O(1) for most values: a large one is estimated from a few of its parts. SAMPLES has no effect.",
+        )
         .syntax("key:key [SAMPLES=count:integer]"),
     row::server("doctor", 2, flags!(), memory_doctor)
         .since("4.0.0")
-        .summary("Reports on memory.")
+        .summary("Returns a readable report of memory problems.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::server("stats", 2, flags!(), memory_stats)
         .since("4.0.0")
-        .summary("Shows what memory is used for.")
+        .summary("Returns a breakdown of memory usage.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::server("purge", 2, flags!(), memory_purge)
         .since("4.0.0")
-        .summary("Asks the allocator to give memory back.")
-        .complexity("Depends on how much memory is allocated, could be slow")
+        .summary("Returns free memory to the operating system.")
+        .complexity("Grows with the free memory that the allocator holds.")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::server("malloc-stats", 2, flags!(), memory_malloc_stats)
         .since("4.0.0")
-        .summary("Shows statistics of the allocator.")
-        .complexity("Depends on how much memory is allocated, could be slow")
+        .summary("Returns the statistics of the allocator.")
+        .complexity("Set by the allocator. No keys are visited.")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::server("help", 2, flags!(LOADING | STALE), memory_help)
         .since("4.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("memory", flags!(), MEMORY).since("4.0.0").summary("What memory is used for.")];
+    &[row::container("memory", flags!(), MEMORY).since("4.0.0").summary("Inspects memory usage.")];

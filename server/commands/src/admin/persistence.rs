@@ -27,8 +27,8 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     if is_rewriting && !may_be_later {
         return Err(ReplyError::fixed(
-            "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to \
-             schedule a BGSAVE whenever possible.",
+            "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE to save \
+             after the AOF rewrite.",
         ));
     }
     if is_rewriting || cx.in_transaction {
@@ -75,15 +75,15 @@ fn bgrewriteaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("save", 1, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | NO_MULTI | EXCLUSIVE), save)
         .since("1.0.0")
-        .summary("Saves a snapshot and waits for it.")
-        .complexity("O(N) where N is the total number of keys in all databases"),
+        .summary("Saves a snapshot, and blocks until it is on disk.")
+        .complexity("O(N) for a dataset of N bytes."),
     row::server("bgsave", -1, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), bgsave)
         .since("1.0.0")
         .summary("Saves a snapshot in the background.")
-        .complexity("O(1)")
+        .complexity("O(1) to start. A thread then writes the dataset, without a fork.")
         .syntax("[operation(SCHEDULE@3.2.2|CANCEL@8.1.0)]"),
     row::server("bgrewriteaof", 1, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), bgrewriteaof)
         .since("1.0.0")
         .summary("Rewrites the append-only file in the background.")
-        .complexity("O(1)"),
+        .complexity("O(1) to start. A thread then writes the dataset, without a fork."),
 ];

@@ -468,9 +468,8 @@ fn role(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn wait(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.batch.role_is_replica {
         return Err(ReplyError::fixed(
-            "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is \
-             configured to be writable (which is not the default) writes to replicas are just local and are not \
-             propagated.",
+            "ERR WAIT cannot be used with replica instances. Send it to the master, on the connection that \
+             made the writes.",
         ));
     }
     let replicas = args.i64()?;
@@ -516,8 +515,8 @@ fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let deadline_ms = wait_deadline_ms(cx, args)?;
     if cx.batch.role_is_replica {
         return Err(ReplyError::fixed(
-            "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just \
-             local and are not propagated.",
+            "ERR WAITAOF cannot be used with replica instances. Send it to the master, on the connection \
+             that made the writes.",
         ));
     }
     if own > 0 && !cx.settings.appendonly {
@@ -536,22 +535,22 @@ fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("replicaof", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE), replicaof)
         .since("5.0.0")
-        .summary("Makes the server follow a master, or none.")
+        .summary("Starts replicating from a master, or stops with NO ONE.")
         .complexity("O(1)")
         .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
     row::server("failover", -1, flags!(ADMIN | NOSCRIPT | STALE | EXCLUSIVE), failover)
         .since("6.2.0")
-        .summary("Hands the master's role to a replica.")
+        .summary("Hands the master role over to a replica.")
         .complexity("O(1)")
         .syntax("[TO=target{host port:integer [FORCE]}] [ABORT] [TIMEOUT=milliseconds:integer] [RECOVER]"),
     row::server("psync", -3, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), psync)
         .since("2.8.0")
-        .summary("Begins or resumes replication.")
+        .summary("Starts or resumes replication.")
         .without_complexity()
         .syntax("replicationid offset:integer"),
     row::server("sync", 1, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), sync)
         .since("1.0.0")
-        .summary("Begins replication, as old replicas do.")
+        .summary("Starts replication with the protocol of old replicas.")
         .without_complexity(),
     row::server(
         "replconf",
@@ -561,32 +560,32 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .since("3.0.0")
     .internal()
-    .summary("Settles replication between servers.")
+    .summary("Exchanges options and offsets between a replica and its master.")
     .syntax("[data{option value}...]")
     .complexity("O(1)"),
     row::server("role", 1, flags!(NOSCRIPT | LOADING | STALE | FAST | SENTINEL | CHANGES_NOTHING), role)
         .acl(acl!(ADMIN | DANGEROUS))
         .since("2.8.12")
-        .summary("Tells the server's role in replication.")
-        .complexity("O(1)"),
+        .summary("Returns the replication role and state.")
+        .complexity("O(N) for N replicas."),
     row::generic("wait", 3, flags!(BLOCKING | ALLOWED_WITHOUT_BLOCKING), wait)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
-        .summary("Waits for replicas to have this connection's writes.")
+        .summary("Blocks until replicas have acknowledged this connection's writes.")
         .complexity("O(1)")
         .syntax("numreplicas:integer timeout:integer")
         .tips(&[Tip::ToAllShards, Tip::MinOfReplies]),
     row::generic("waitaof", 4, flags!(BLOCKING), waitaof)
         .acl(acl!(CONNECTION))
         .since("7.2.0")
-        .summary("Waits for this connection's writes to be on disk.")
+        .summary("Blocks until this connection's writes are synced to the AOF.")
         .complexity("O(1)")
         .syntax("numlocal:integer numreplicas:integer timeout:integer")
         .tips(&[Tip::ToAllShards, Tip::MinOfReplies]),
     row::server("slaveof", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE), replicaof)
         .since("1.0.0")
         .deprecated("5.0.0", "`REPLICAOF`")
-        .summary("Makes the server follow a master, or none.")
+        .summary("Starts replicating from a master, or stops with NO ONE.")
         .complexity("O(1)")
         .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
 ];

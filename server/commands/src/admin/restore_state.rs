@@ -112,13 +112,13 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "GET",
-            "    Shows the note of an unfinished restore, and the most bytes for CLAIM.",
+            "    Returns the note of an unfinished restore, and the maximum bytes for CLAIM.",
             "CLAIM <run> <bytes>",
             "    Keeps other runs out, and lets this connection exceed maxmemory instead of evicting.",
             "SET <note>",
             "    Marks the dataset as being restored, after CLAIM.",
             "END",
-            "    Ends or abandons the restore, and saves the dataset as the settings ask.",
+            "    Ends or abandons the restore, and saves the dataset if the settings require it.",
         ],
     )
 }
@@ -128,7 +128,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .all_keys(key!(UPDATE))
         .since("8.2.0")
-        .summary("Shows the note of an unfinished restore.")
+        .summary("Returns the note of an unfinished restore.")
         .complexity("O(1)"),
     row::server("claim", 4, flags!(ADMIN | NOSCRIPT), claim)
         .all_keys(key!(UPDATE))
@@ -149,10 +149,10 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .complexity("O(1)"),
     row::server("help", 2, flags!(LOADING | STALE), restore_state_help)
         .since("8.2.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("restore-state", flags!(), SUBCOMMANDS)
     .since("8.2.0")
-    .summary("Internal commands for the restore of a backup.")];
+    .summary("Tracks the restore of a backup (internal).")];

@@ -340,14 +340,10 @@ fn simulate_failure(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     while !args.is_empty() {
         if args.flag("crash-after-election") {
             failures.after_election = true;
-            log::warning(
-                "Failure simulation: this Sentinel will crash after being successfully elected as failover leader",
-            );
+            log::warning("Failure simulation: this Sentinel will crash when it wins a failover election");
         } else if args.flag("crash-after-promotion") {
             failures.after_promotion = true;
-            log::warning(
-                "Failure simulation: this Sentinel will crash after promoting the selected replica to master",
-            );
+            log::warning("Failure simulation: this Sentinel will crash when it has promoted a replica");
         } else if args.flag("help") {
             cx.reply.array(2);
             cx.reply.text("crash-after-election");
@@ -406,82 +402,83 @@ fn sentinel_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "CKQUORUM <master-name>",
-            "    Checks whether enough Sentinels are up to perform a failover.",
+            "    Checks whether enough Sentinels are reachable for a failover.",
             "CONFIG SET <param> <value> [<param> <value> ...]",
             "    Changes settings that apply to all masters.",
             "CONFIG GET <param> [<param> ...]",
-            "    Shows settings that apply to all masters.",
+            "    Returns settings that apply to all masters.",
             "DEBUG [<param> <value> ...]",
-            "    Shows or changes the intervals and time limits, in milliseconds.",
+            "    Returns or changes internal intervals and timeouts, in milliseconds.",
             "GET-MASTER-ADDR-BY-NAME <master-name>",
-            "    Shows the address of a master.",
+            "    Returns the current address of a master.",
             "FAILOVER <master-name> [COORDINATED]",
             "    Replaces a master without the agreement of other Sentinels. With COORDINATED, they",
             "    must agree, and the master hands over its role without losing writes.",
             "FAILOVER <master-name> TO <ip> <port>",
             "    Makes this server the master, without a vote. All other servers copy its data.",
             "FLUSHCONFIG",
-            "    Writes the configuration file.",
+            "    Writes the current state to sentinel.conf.",
             "INFO-CACHE [<master-name> ...]",
-            "    Shows the last replies of masters and replicas to INFO.",
+            "    Returns the latest INFO replies of masters and their replicas.",
             "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-            "    Says whether this Sentinel considers a master as down, and votes.",
+            "    Reports to another Sentinel whether a master is down, and votes for a leader.",
             "MASTER <master-name>",
-            "    Shows the state of a master.",
+            "    Returns the state of a monitored master.",
             "MASTERS",
-            "    Shows the state of all masters.",
+            "    Returns the state of all monitored masters.",
             "MONITOR <name> <ip> <port> <quorum>",
-            "    Monitors a new master.",
+            "    Starts monitoring a master.",
             "MYID",
-            "    Shows the ID of this Sentinel.",
+            "    Returns the ID of this Sentinel.",
             "PENDING-SCRIPTS",
-            "    Shows the scripts that run or wait.",
+            "    Returns the running and queued scripts.",
             "REMOVE <master-name>",
             "    Stops monitoring a master.",
             "REPLICAS <master-name>",
-            "    Shows the replicas of a master.",
+            "    Returns the replicas of a master.",
             "RESET <pattern>",
-            "    Forgets the replicas and Sentinels of masters whose names match.",
+            "    Forgets the replicas and Sentinels of the masters whose names match.",
             "SENTINELS <master-name>",
-            "    Shows the other Sentinels that monitor a master.",
+            "    Returns the other Sentinels that monitor a master.",
             "SET <master-name> <option> <value> [<option> <value> ...]",
-            "    Changes settings of a master.",
+            "    Changes settings of a master on this Sentinel.",
             "SIMULATE-FAILURE [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]",
-            "    Crashes this Sentinel during its next failover.",
+            "    Crashes this Sentinel during its next failover, for tests.",
         ],
     )
 }
 
 /// Begins a row of [`SENTINEL`].
 const fn subcommand(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
-    row::sentinel(name, arity, flags!(ADMIN | SENTINEL | ONLY_SENTINEL), handler).complexity("O(1)")
+    row::sentinel(name, arity, flags!(ADMIN | SENTINEL | ONLY_SENTINEL), handler)
+        .complexity("At most O(N) for N known masters, replicas and Sentinels.")
 }
 
 const SENTINEL: &[CommandSpec] = &[
     subcommand("ckquorum", 3, check_quorum)
         .since("2.8.4")
-        .summary("Checks whether enough Sentinels are up for a failover.")
+        .summary("Checks whether enough Sentinels are reachable for a failover.")
         .syntax("master-name"),
     // Exclusive, because it reads all settings, changes some, and stores all.
     row::sentinel("config", -4, flags!(ADMIN | SENTINEL | ONLY_SENTINEL | EXCLUSIVE), config)
         .syntax("action(SET=set{parameter value}...|GET=parameter...)")
         .since("6.2.0")
-        .summary("Shows or changes the settings that apply to all masters.")
+        .summary("Returns or changes the settings that apply to all masters.")
         .complexity("O(1)"),
     subcommand("debug", -2, debug)
         .since("7.0.0")
-        .summary("Shows or changes internal intervals and time limits, for tests.")
+        .summary("Returns or changes internal intervals and timeouts, for tests.")
         .syntax("[data{parameter milliseconds:integer}...]"),
     subcommand("failover", -3, failover)
         .since("2.8.4")
-        .summary("Replaces a master by a replica. With COORDINATED, the master hands over its role.")
+        .summary("Replaces a master with a replica. With COORDINATED, the master hands over its role.")
         .syntax("master-name [mode(COORDINATED|TO=target{ip port:integer})]"),
     subcommand("flushconfig", 2, flush_config)
         .since("2.8.4")
-        .summary("Writes the present state to sentinel.conf."),
+        .summary("Writes the current state to sentinel.conf."),
     subcommand("get-master-addr-by-name", 3, master_address)
         .since("2.8.4")
-        .summary("Tells the present address of a master.")
+        .summary("Returns the current address of a master.")
         .syntax("master-name"),
     subcommand("get-primary-addr-by-name", 3, master_address)
         .since("8.0.0")
@@ -489,15 +486,15 @@ const SENTINEL: &[CommandSpec] = &[
         .syntax("master-name"),
     row::sentinel("help", 2, flags!(LOADING | STALE | SENTINEL | ONLY_SENTINEL), sentinel_help)
         .since("6.2.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
     subcommand("info-cache", -3, info_cache)
         .since("3.2.0")
-        .summary("Shows the last replies of masters and their replicas to INFO.")
+        .summary("Returns the latest INFO replies of masters and their replicas.")
         .syntax("master-name..."),
     subcommand("is-master-down-by-addr", 6, is_master_down)
         .since("2.8.4")
-        .summary("Tells another Sentinel whether this one sees a master as down, and votes.")
+        .summary("Reports to another Sentinel whether a master is down, and votes for a leader.")
         .syntax("ip port:integer current-epoch:integer runid"),
     subcommand("is-primary-down-by-addr", 6, is_master_down)
         .since("8.0.0")
@@ -505,19 +502,17 @@ const SENTINEL: &[CommandSpec] = &[
         .syntax("ip port:integer current-epoch:integer runid"),
     subcommand("master", 3, master)
         .since("2.8.4")
-        .summary("Shows what this Sentinel knows about a master.")
+        .summary("Returns the state of a monitored master.")
         .syntax("master-name"),
-    subcommand("masters", 2, masters)
-        .since("2.8.4")
-        .summary("Shows what this Sentinel knows about each master."),
+    subcommand("masters", 2, masters).since("2.8.4").summary("Returns the state of all monitored masters."),
     subcommand("monitor", 6, monitor)
         .since("2.8.4")
-        .summary("Adds a master to those that this Sentinel watches.")
+        .summary("Starts monitoring a master.")
         .syntax("master-name host port:integer quorum:integer"),
-    subcommand("myid", 2, myid).since("6.2.0").summary("Tells the ID of this Sentinel."),
+    subcommand("myid", 2, myid).since("6.2.0").summary("Returns the ID of this Sentinel."),
     subcommand("pending-scripts", 2, pending_scripts)
         .since("2.8.4")
-        .summary("Shows the scripts that run or wait."),
+        .summary("Returns the running and queued scripts."),
     subcommand("primaries", 2, masters).since("8.0.0").summary("Valkey's name for SENTINEL MASTERS."),
     subcommand("primary", 3, master)
         .since("8.0.0")
@@ -525,11 +520,11 @@ const SENTINEL: &[CommandSpec] = &[
         .syntax("master-name"),
     subcommand("remove", 3, remove)
         .since("2.8.4")
-        .summary("Makes this Sentinel forget a master.")
+        .summary("Stops monitoring a master.")
         .syntax("master-name"),
     subcommand("replicas", 3, replicas)
         .since("5.0.0")
-        .summary("Shows the replicas of a master.")
+        .summary("Returns the replicas of a master.")
         .syntax("master-name"),
     subcommand("reset", 3, reset)
         .since("2.8.4")
@@ -537,7 +532,7 @@ const SENTINEL: &[CommandSpec] = &[
         .syntax("pattern:pattern"),
     subcommand("sentinels", 3, sentinels)
         .since("2.8.4")
-        .summary("Shows the other Sentinels that watch a master.")
+        .summary("Returns the other Sentinels that monitor a master.")
         .syntax("master-name"),
     subcommand("set", -5, set)
         .since("2.8.4")
@@ -556,5 +551,4 @@ const SENTINEL: &[CommandSpec] = &[
 pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("sentinel", flags!(ADMIN | SENTINEL | ONLY_SENTINEL), SENTINEL)
         .since("2.8.4")
-        .summary("The monitoring and failover of masters.")
-        .complexity("O(1)")];
+        .summary("Monitors masters and fails them over.")];

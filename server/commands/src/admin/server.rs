@@ -110,9 +110,7 @@ fn check_module_commands_allowed(cx: &Cx<'_>) -> HandlerResult {
         Access::Yes => Ok(()),
         Access::Local if cx.session.is_local() => Ok(()),
         _ => Err(ReplyError::fixed(
-            "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it \
-             from a local connection, otherwise you need to set this option in the configuration file, and then \
-             restart the server.",
+            "ERR MODULE command not allowed. Balas loads no modules, and MODULE LIST shows the built-in ones.",
         )),
     }
 }
@@ -126,18 +124,18 @@ fn module_unload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn module_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    help(cx, &["LIST", "    Lists the modules that are built in. This server loads no others."])
+    help(cx, &["LIST", "    Lists the built-in modules. Balas loads no others."])
 }
 
 const MODULE: &[CommandSpec] = &[
     row::server("list", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), module_list)
         .since("4.0.0")
         .summary("Lists the built-in modules.")
-        .complexity("O(N) where N is the number of loaded modules.")
+        .complexity("O(1)")
         .tips(&[Tip::NondeterministicOrder]),
     row::server("load", -3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_refused)
         .since("4.0.0")
-        .summary("Fails, because Balas loads no libraries.")
+        .summary("Fails, because Balas does not load modules.")
         .complexity("O(1)")
         .syntax("path [arg...]"),
     row::server("loadex", -3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_refused)
@@ -152,7 +150,7 @@ const MODULE: &[CommandSpec] = &[
         .syntax("name"),
     row::server("help", 2, flags!(LOADING | STALE), module_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -171,24 +169,24 @@ fn monitor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("monitor", 1, flags!(ADMIN | NOSCRIPT | LOADING | STALE), monitor)
         .since("1.0.0")
-        .summary("Shows every command as it is processed.")
+        .summary("Streams every command that the server runs.")
         .without_complexity(),
     row::server("info", -1, flags!(LOADING | STALE | SENTINEL | CHANGES_NOTHING | COUNTS_KEYS), info)
         .acl(acl!(DANGEROUS))
         .since("1.0.0")
-        .summary("Shows the state and the counters of the server, in sections.")
+        .summary("Returns the state and the statistics of the server, in sections.")
         .complexity("O(1)")
         .syntax("[section...]")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::server("time", 1, flags!(LOADING | STALE | FAST), time)
         .since("2.6.0")
-        .summary("Tells the server's time.")
+        .summary("Returns the server's Unix time.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::server("lastsave", 1, flags!(LOADING | STALE | FAST | CHANGES_NOTHING), lastsave)
         .acl(acl!(ADMIN | DANGEROUS))
         .since("1.0.0")
-        .summary("Tells when data was last saved.")
+        .summary("Returns the Unix time of the last successful save.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]),
     row::server(
@@ -198,20 +196,17 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         shutdown,
     )
     .since("1.0.0")
-    .summary("Stops the server, after a save if the settings or the options ask for one.")
-    .complexity(
-        "O(N) when saving, where N is the total number of keys in all databases when saving data, \
-         otherwise O(1)",
-    )
+    .summary("Stops the server, after saving if the settings or options require it.")
+    .complexity("O(N) if it saves a dataset of N bytes. It may also wait for replicas.")
     .syntax(
         "[save-selector(NOSAVE|SAVE)] [NOW@7.0.0] [FORCE@7.0.0] [SAFE@9.0.0] [FAILOVER@9.0.0] [ABORT@7.0.0]",
     ),
     row::container("module", flags!(), MODULE)
         .since("4.0.0")
-        .summary("The parts of Balas that are modules in Redis."),
+        .summary("Lists the built-in features that are modules in Redis."),
     row::server("lolwut", -1, flags!(READONLY | FAST), lolwut)
         .since("5.0.0")
-        .summary("Shows a picture and the version.")
+        .summary("Returns a picture and the version.")
         .without_complexity()
         .syntax("[VERSION=version:integer] [ignored...]"),
 ];

@@ -112,5 +112,5 @@ pub(crate) const COMMANDS: &[CommandSpec] =
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("8.4.0")
         .summary("Deletes the keys of slots that this node does not serve.")
-        .complexity("O(N) where N is the total number of keys in all databases")
+        .complexity("O(N) for N keys in those slots.")
         .syntax("RANGES=ranges{numranges:integer slots{startslot:integer endslot:integer}...}")];

@@ -78,8 +78,8 @@ fn check_options(
     }
     if current.is_some_and(|current| current.is_broadcast != options.is_broadcast) {
         return fail(
-            "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it \
-             with a different mode.",
+            "ERR You can't switch BCAST mode on/off before disabling tracking for this client. Send CLIENT \
+             TRACKING OFF first.",
         );
     }
     if options.is_broadcast && options.opt.is_some() {
@@ -90,8 +90,8 @@ fn check_options(
     }
     if current.and_then(|current| current.opt).zip(options.opt).is_some_and(|(old, new)| old != new) {
         return fail(
-            "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it \
-             with a different mode.",
+            "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client. Send CLIENT \
+             TRACKING OFF first.",
         );
     }
     let overlap = |a: &[u8], b: &[u8]| a.starts_with(b) || b.starts_with(a);
@@ -175,8 +175,8 @@ fn trackinginfo(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 pub(super) const TRACKING: CommandSpec =
     row::connection("tracking", -3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE), tracking)
         .since("6.0.0")
-        .summary("Turns the invalidation messages for a client-side cache on or off.")
-        .complexity("O(1). Some options may introduce additional complexity.")
+        .summary("Enables or disables invalidation messages for client-side caching.")
+        .complexity("O(1). With BCAST, the prefixes are compared with each other.")
         .syntax(
             "status(ON|OFF) [REDIRECT=client-id:integer] [PREFIX=prefix+...] [BCAST] [OPTIN] [OPTOUT] \
              [NOLOOP]",
@@ -185,18 +185,18 @@ pub(super) const TRACKING: CommandSpec =
 pub(super) const CACHING: CommandSpec =
     row::connection("caching", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), caching)
         .since("6.0.0")
-        .summary("Decides whether the keys of the next command are tracked.")
+        .summary("Sets whether the keys of the next command are tracked.")
         .complexity("O(1)")
         .syntax("mode(YES|NO)");
 
 pub(super) const TRACKINGINFO: CommandSpec =
     row::connection("trackinginfo", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), trackinginfo)
         .since("6.2.0")
-        .summary("Shows how this connection tracks keys.")
+        .summary("Returns the tracking settings of this connection.")
         .complexity("O(1)");
 
 pub(super) const GETREDIR: CommandSpec =
     row::connection("getredir", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), getredir)
         .since("6.0.0")
-        .summary("Tells where invalidations of this connection go.")
+        .summary("Returns the ID of the client that receives this connection's invalidations.")
         .complexity("O(1)");

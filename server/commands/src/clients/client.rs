@@ -199,46 +199,46 @@ fn client_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "CACHING (YES|NO)",
-            "    Chooses whether what the next command reads is tracked, in OPTIN and OPTOUT mode.",
+            "    Sets whether the keys of the next command are tracked, in OPTIN and OPTOUT mode.",
             "CAPA <capability> [<capability> ...]",
             "    With REDIRECT, a replica outside of a cluster sends this client to its master.",
             "GETNAME",
-            "    Tells the name of this connection.",
+            "    Returns the name of this connection.",
             "GETREDIR",
-            "    Tells where this connection's invalidations go.",
+            "    Returns the ID of the client that receives this connection's invalidations.",
             "ID",
-            "    Tells the id of this connection.",
+            "    Returns the ID of this connection.",
             "IMPORT-SOURCE (ON|OFF)",
             "    Lets this connection see expired keys while import-mode is on.",
             "INFO",
-            "    Shows this connection as CLIENT LIST does.",
+            "    Returns the details of this connection.",
             "KILL <ip:port>",
             "    Closes the connection from that address.",
             "KILL <option> <value> [<option> <value> ...]",
-            "    Closes the connections that fit: SKIPME, MAXAGE, IDLE, and with or without NOT-: ID, TYPE,",
+            "    Closes the connections that match: SKIPME, MAXAGE, IDLE, and with or without NOT-: ID, TYPE,",
             "    ADDR, LADDR, IP, USER, NAME, LIB-NAME, LIB-VER, DB, FLAGS, CAPA.",
             "LIST [<option> <value> ...]",
-            "    Shows connections, one on a line. The options are those of KILL.",
+            "    Returns one line for each connection. The options are those of KILL.",
             "NO-EVICT (ON|OFF)",
-            "    Exempts this connection from being closed for the memory it uses.",
+            "    Exempts this connection from client eviction.",
             "NO-TOUCH (ON|OFF)",
-            "    Has this connection's reads leave no trace for eviction.",
+            "    Stops this connection's commands from updating LRU and LFU data.",
             "PAUSE <timeout> [WRITE|ALL]",
-            "    Holds commands back for so many milliseconds.",
+            "    Suspends all commands or only writes for <timeout> milliseconds.",
             "REPLY (ON|OFF|SKIP)",
-            "    Chooses which replies this connection gets.",
+            "    Turns replies to this connection on or off, or skips one.",
             "SETINFO <option> <value>",
-            "    Notes the client library: LIB-NAME, LIB-VER.",
+            "    Sets LIB-NAME or LIB-VER, which describe this connection's client library.",
             "SETNAME <name>",
-            "    Names this connection.",
+            "    Sets the name of this connection.",
             "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]] [OPTIN] [OPTOUT] [NOLOOP]",
-            "    Has this connection told when keys change that it may have cached.",
+            "    Enables or disables invalidation messages for client-side caching.",
             "TRACKINGINFO",
-            "    Shows how this connection tracks keys.",
+            "    Returns the tracking settings of this connection.",
             "UNPAUSE",
-            "    Lets commands that were held back go on.",
+            "    Ends CLIENT PAUSE.",
             "UNBLOCK <id> [TIMEOUT|ERROR]",
-            "    Ends the waiting of a blocked connection.",
+            "    Unblocks a client that waits in a blocking command.",
         ],
     )
 }
@@ -246,42 +246,42 @@ fn client_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const CLIENT: &[CommandSpec] = &[
     row::connection("id", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_id)
         .since("5.0.0")
-        .summary("Tells the ID of this connection.")
+        .summary("Returns the ID of this connection.")
         .complexity("O(1)"),
     row::connection("getname", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_getname)
         .since("2.6.9")
-        .summary("Tells the name of this connection.")
+        .summary("Returns the name of this connection.")
         .complexity("O(1)"),
     row::connection("setname", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_setname)
         .since("2.6.9")
-        .summary("Names this connection.")
+        .summary("Sets the name of this connection.")
         .complexity("O(1)")
         .syntax("connection-name")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::connection("setinfo", 4, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_setinfo)
         .since("7.2.0")
-        .summary("Notes facts about the client library.")
+        .summary("Sets the name or version of this connection's client library.")
         .complexity("O(1)")
         .syntax("attr(LIB-NAME=libname|LIB-VER=libver)")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::connection("reply", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_reply)
         .since("3.2.0")
-        .summary("Chooses which replies this connection gets.")
+        .summary("Turns replies to this connection on or off, or skips one.")
         .complexity("O(1)")
         .syntax("action(ON|OFF|SKIP)"),
     row::connection("no-evict", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL), client_no_evict)
         .since("7.0.0")
-        .summary("Exempts this connection from being closed for its memory.")
+        .summary("Exempts this connection from client eviction.")
         .complexity("O(1)")
         .syntax("enabled(ON|OFF)"),
     row::connection("no-touch", 3, flags!(NOSCRIPT | LOADING | STALE), client_no_touch)
         .since("7.2.0")
-        .summary("Keeps this connection's reads from counting for eviction.")
+        .summary("Stops this connection's commands from updating LRU and LFU data.")
         .complexity("O(1)")
         .syntax("enabled(ON|OFF)"),
     row::connection("capa", -3, flags!(NOSCRIPT | LOADING | STALE | ALLOW_BUSY), client_capa)
         .since("8.0.0")
-        .summary("Tells the server what this client understands.")
+        .summary("Declares the capabilities of this client.")
         .complexity("O(1)")
         .syntax("capability..."),
     row::connection("import-source", 3, flags!(NOSCRIPT | LOADING | STALE), client_import_source)
@@ -299,7 +299,7 @@ const CLIENT: &[CommandSpec] = &[
         client_pause,
     )
     .since("3.0.0")
-    .summary("Holds commands back for a time.")
+    .summary("Suspends all commands or only writes for a time.")
     .complexity("O(1)")
     .syntax("timeout:integer [mode(WRITE|ALL)@6.2.0]"),
     row::connection(
@@ -309,8 +309,8 @@ const CLIENT: &[CommandSpec] = &[
         client_unpause,
     )
     .since("6.2.0")
-    .summary("Lets held commands go on.")
-    .complexity("O(N) Where N is the number of paused clients"),
+    .summary("Ends CLIENT PAUSE.")
+    .complexity("O(1). The paused clients then continue."),
     row::connection(
         "unblock",
         -3,
@@ -318,8 +318,8 @@ const CLIENT: &[CommandSpec] = &[
         client_unblock,
     )
     .since("5.0.0")
-    .summary("Ends the waiting of a blocked connection.")
-    .complexity("O(log N) where N is the number of client connections")
+    .summary("Unblocks a client that waits in a blocking command.")
+    .complexity("O(N) for N connections, which are searched for the ID.")
     .syntax("client-id:integer [unblock-type(TIMEOUT|ERROR)]"),
     caching::TRACKING,
     caching::CACHING,
@@ -327,11 +327,11 @@ const CLIENT: &[CommandSpec] = &[
     caching::GETREDIR,
     row::connection("help", 2, flags!(LOADING | STALE | SENTINEL), client_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] =
     &[row::container("client", flags!(SENTINEL | KEEPS_CACHING), CLIENT)
         .since("2.4.0")
-        .summary("Connections of clients.")];
+        .summary("Inspects and controls client connections.")];

@@ -119,9 +119,8 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     if !cx.session.is(SessionFlags::AUTHENTICATED) {
         return Err(ReplyError::fixed(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
-             <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the \
-             same time",
+            "NOAUTH HELLO must be called with the client already authenticated. Send AUTH first, or use \
+             HELLO <proto> AUTH <user> <pass>",
         ));
     }
     if let Some(name) = name {
@@ -221,13 +220,13 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         ping,
     )
     .since("1.0.0")
-    .summary("Tells that the server is there.")
+    .summary("Returns PONG, or its argument.")
     .complexity("O(1)")
     .syntax("[message]")
     .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::connection("echo", 2, flags!(LOADING | STALE | FAST), echo)
         .since("1.0.0")
-        .summary("Replies with its argument.")
+        .summary("Returns its argument.")
         .complexity("O(1)")
         .syntax("message"),
     row::connection(
@@ -239,7 +238,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     // Also without the version of the protocol, which is an error.
     .secrets(Secrets::At(|argv| secrets::after_words(argv, 1, &[("AUTH", 2)])))
     .since("6.0.0")
-    .summary("Chooses the protocol, and may authenticate.")
+    .summary("Selects the protocol version, and optionally authenticates.")
     .complexity("O(1)")
     .syntax("[arguments{protover:integer [AUTH=auth{username password}] [SETNAME=clientname]}]"),
     row::connection(
@@ -250,8 +249,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .secrets(Secrets::At(|argv| secrets::all_from(argv, 1)))
     .since("1.0.0")
-    .summary("Logs in as a user, or without a name as the default user.")
-    .complexity("O(N) where N is the number of passwords defined for the user")
+    .summary("Authenticates as a user, or without a name as the default user.")
+    .complexity("O(P) for P passwords of the user.")
     .syntax("[username@6.0.0] password"),
     row::connection(
         "select",
@@ -261,7 +260,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .databases(DatabaseSpec::Selects)
     .since("1.0.0")
-    .summary("Chooses the database.")
+    .summary("Selects the database of this connection.")
     .complexity("O(1)")
     .syntax("index:integer"),
     row::connection(
@@ -272,7 +271,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .since("1.0.0")
     .deprecated("7.2.0", "just closing the connection")
-    .summary("Asks the server to disconnect after its last reply.")
+    .summary("Closes the connection after its last reply.")
     .complexity("O(1)"),
     row::connection(
         "reset",
@@ -281,12 +280,12 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         reset,
     )
     .since("6.2.0")
-    .summary("Brings the connection back to how it began.")
+    .summary("Resets the connection to its initial state.")
     .complexity("O(1)"),
     row::cluster("readonly", 1, flags!(FAST | LOADING | STALE), readonly)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
-        .summary("Lets a replica serve this connection's reads.")
+        .summary("Allows this connection to read from a cluster replica.")
         .complexity("O(1)"),
     row::cluster("readwrite", 1, flags!(FAST | LOADING | STALE), readwrite)
         .acl(acl!(CONNECTION))
@@ -296,6 +295,6 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::cluster("asking", 1, flags!(FAST | STARTS_ASKING), asking)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
-        .summary("Lets the next command into a slot that is being imported.")
+        .summary("Allows the next command to use a slot that is being imported.")
         .complexity("O(1)"),
 ];

@@ -102,7 +102,7 @@ fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
 pub(super) const INFO: CommandSpec =
     row::connection("info", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), info)
         .since("6.2.0")
-        .summary("Shows this connection.")
+        .summary("Returns the details of this connection.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput]);
 
@@ -113,8 +113,8 @@ pub(super) const LIST: CommandSpec = row::connection(
     list,
 )
 .since("2.4.0")
-.summary("Shows connections.")
-.complexity("O(N) where N is the number of client connections")
+.summary("Returns the details of all or some connections.")
+.complexity("O(N) for N connections.")
 .syntax(
     "[TYPE=client-type(NORMAL|MASTER|REPLICA|PUBSUB)@5.0.0] [ID=client-id:integer...@6.2.0] \
          [USER=username@8.1.0] [ADDR=addr/ip:port@8.1.0] [LADDR=laddr/ip:port@8.1.0] \
@@ -132,8 +132,8 @@ pub(super) const LIST: CommandSpec = row::connection(
 pub(super) const KILL: CommandSpec =
     row::connection("kill", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE), kill)
         .since("2.4.0")
-        .summary("Closes connections.")
-        .complexity("O(N) where N is the number of client connections")
+        .summary("Closes the connections that match filters.")
+        .complexity("O(N) for N connections.")
         .syntax(
             "filter(old-format/ip:port!2.8.12|new-format([ID=client-id:integer...@2.8.12]|\
          [TYPE=client-type(NORMAL|MASTER@3.2.0|PRIMARY@8.0.0|SLAVE|REPLICA@5.0.0|PUBSUB)@2.8.12]|\

@@ -206,16 +206,15 @@ fn pubsub_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "CHANNELS [<pattern>]",
-            "    Return the currently active channels matching a <pattern> (default: '*').",
+            "    Lists the channels that have subscribers.",
             "NUMPAT",
-            "    Return number of subscriptions to patterns.",
+            "    Returns the number of patterns that have subscribers.",
             "NUMSUB [<channel> ...]",
-            "    Return the number of subscribers for the specified channels, excluding",
-            "    pattern subscriptions(default: no channels).",
+            "    Returns the number of subscribers of each channel. Pattern subscriptions are not counted.",
             "SHARDCHANNELS [<pattern>]",
-            "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+            "    Lists the shard channels that have subscribers.",
             "SHARDNUMSUB [<shardchannel> ...]",
-            "    Return the number of subscribers for the specified shard level channel(s)",
+            "    Returns the number of subscribers of each shard channel.",
         ],
     )
 }
@@ -223,37 +222,31 @@ fn pubsub_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 const PUBSUB: &[CommandSpec] = &[
     row::pubsub("channels", -2, flags!(PUBSUB | LOADING | STALE), channels)
         .since("2.8.0")
-        .summary("Lists channels somebody listens to.")
-        .complexity(
-            "O(N) where N is the number of active channels, and assuming constant time pattern matching \
-             (relatively short channels and patterns)",
-        )
+        .summary("Lists the channels that have subscribers.")
+        .complexity("O(N) pattern matches for N channels with subscribers.")
         .syntax("[pattern:pattern]"),
     row::pubsub("numpat", 2, flags!(PUBSUB | LOADING | STALE), numpat)
         .since("2.8.0")
-        .summary("Counts the patterns listened to.")
+        .summary("Returns the number of patterns that have subscribers.")
         .complexity("O(1)"),
     row::pubsub("numsub", -2, flags!(PUBSUB | LOADING | STALE), numsub)
         .since("2.8.0")
-        .summary("Counts the listeners of channels.")
-        .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
+        .summary("Returns the number of subscribers of each channel.")
+        .complexity("O(N) for N named channels.")
         .syntax("[channel...]"),
     row::pubsub("shardchannels", -2, flags!(PUBSUB | LOADING | STALE), shardchannels)
         .since("7.0.0")
-        .summary("Lists shard channels somebody listens to.")
-        .complexity(
-            "O(N) where N is the number of active shard channels, and assuming constant time pattern \
-             matching (relatively short shard channels).",
-        )
+        .summary("Lists the shard channels that have subscribers.")
+        .complexity("O(N) pattern matches for N shard channels with subscribers.")
         .syntax("[pattern:pattern]"),
     row::pubsub("shardnumsub", -2, flags!(PUBSUB | LOADING | STALE), shardnumsub)
         .since("7.0.0")
-        .summary("Counts the listeners of shard channels.")
-        .complexity("O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard channels")
+        .summary("Returns the number of subscribers of each shard channel.")
+        .complexity("O(N) for N named channels.")
         .syntax("[shardchannel...]"),
     row::pubsub("help", 2, flags!(LOADING | STALE), pubsub_help)
         .since("6.2.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -266,8 +259,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .channels(ChannelSpec::ALL)
     .since("2.0.0")
-    .summary("Listens to channels.")
-    .complexity("O(N) where N is the number of channels to subscribe to.")
+    .summary("Subscribes to channels.")
+    .complexity("O(N) for N channels.")
     .syntax("channel..."),
     row::pubsub(
         "unsubscribe",
@@ -276,8 +269,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         unsubscribe,
     )
     .since("2.0.0")
-    .summary("Stops listening to channels.")
-    .complexity("O(N) where N is the number of channels to unsubscribe.")
+    .summary("Unsubscribes from channels.")
+    .complexity("O(N) for N channels.")
     .syntax("[channel...]"),
     row::pubsub(
         "psubscribe",
@@ -287,8 +280,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .channels(ChannelSpec::ALL_PATTERNS)
     .since("2.0.0")
-    .summary("Listens to channels that match patterns.")
-    .complexity("O(N) where N is the number of patterns to subscribe to.")
+    .summary("Subscribes to the channels that match patterns.")
+    .complexity("O(N) for N patterns.")
     .syntax("pattern:pattern..."),
     row::pubsub(
         "punsubscribe",
@@ -297,8 +290,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         punsubscribe,
     )
     .since("2.0.0")
-    .summary("Stops listening to patterns.")
-    .complexity("O(N) where N is the number of patterns to unsubscribe.")
+    .summary("Unsubscribes from patterns.")
+    .complexity("O(N) for N patterns.")
     .syntax("[pattern:pattern...]"),
     row::pubsub(
         "ssubscribe",
@@ -309,8 +302,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(NOT_KEY))])
     .channels(ChannelSpec::ALL)
     .since("7.0.0")
-    .summary("Listens to shard channels.")
-    .complexity("O(N) where N is the number of shard channels to subscribe to.")
+    .summary("Subscribes to shard channels.")
+    .complexity("O(N) for N channels.")
     .syntax("shardchannel..."),
     row::pubsub(
         "sunsubscribe",
@@ -320,8 +313,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(NOT_KEY))])
     .since("7.0.0")
-    .summary("Stops listening to shard channels.")
-    .complexity("O(N) where N is the number of shard channels to unsubscribe.")
+    .summary("Unsubscribes from shard channels.")
+    .complexity("O(N) for N channels.")
     .syntax("[shardchannel...]"),
     row::pubsub(
         "publish",
@@ -331,10 +324,9 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .channels(ChannelSpec::FIRST)
     .since("2.0.0")
-    .summary("Delivers a message to the subscribers of a channel.")
+    .summary("Sends a message to the subscribers of a channel.")
     .complexity(
-        "O(N+M) where N is the number of clients subscribed to the receiving channel and M is the total \
-             number of subscribed patterns (by any client).",
+        "O(R+P) for R receivers. Each of the server's P distinct patterns is matched against the channel.",
     )
     .syntax("channel message"),
     row::pubsub(
@@ -346,8 +338,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(1).flags(key!(NOT_KEY))])
     .channels(ChannelSpec::FIRST)
     .since("7.0.0")
-    .summary("Delivers a message to the subscribers of a shard channel.")
-    .complexity("O(N) where N is the number of clients subscribed to the receiving shard channel.")
+    .summary("Sends a message to the subscribers of a shard channel.")
+    .complexity("O(R) for R receivers. No patterns are matched.")
     .syntax("shardchannel message"),
-    row::container("pubsub", flags!(), PUBSUB).since("2.8.0").summary("Channels and who listens."),
+    row::container("pubsub", flags!(), PUBSUB).since("2.8.0").summary("Inspects channels and subscriptions."),
 ];

@@ -176,7 +176,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         multi,
     )
     .since("1.2.0")
-    .summary("Begins a transaction.")
+    .summary("Starts a transaction.")
     .complexity("O(1)"),
     row::transactions(
         "exec",
@@ -185,8 +185,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         exec,
     )
     .since("1.2.0")
-    .summary("Runs the queued transaction.")
-    .complexity("Depends on commands in the transaction"),
+    .summary("Runs the queued commands of a transaction.")
+    .complexity("The sum of the queued commands."),
     row::transactions(
         "discard",
         1,
@@ -194,8 +194,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         discard,
     )
     .since("2.0.0")
-    .summary("Drops the transaction that was being queued.")
-    .complexity("O(N), when N is the number of queued commands"),
+    .summary("Discards the queued commands of a transaction.")
+    .complexity("O(N) for N queued commands."),
     row::transactions(
         "watch",
         -2,
@@ -204,11 +204,11 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO))])
     .since("2.2.0")
-    .summary("Makes the next transaction fail if keys change before.")
-    .complexity("O(1) for every key.")
+    .summary("Makes the next transaction fail if one of the keys changes first.")
+    .complexity("O(K) for K keys.")
     .syntax("key:key..."),
     row::transactions("unwatch", 1, flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY), unwatch_command)
         .since("2.2.0")
-        .summary("Forgets the watched keys.")
-        .complexity("O(1)"),
+        .summary("Stops watching all keys.")
+        .complexity("O(K) for K watched keys."),
 ];

@@ -7,11 +7,11 @@ use crate::common::prelude::*;
 pub(crate) fn help(cx: &mut Cx<'_>, lines: &[&str]) -> HandlerResult {
     let name = cx.command.full_name.split('|').next().unwrap_or_default().to_ascii_uppercase();
     cx.reply.array(lines.len() + 3);
-    cx.reply.simple(&format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+    cx.reply.simple(&format!("{name} <subcommand> [<argument> ...], with one of these subcommands:"));
     for line in lines {
         cx.reply.simple(line);
     }
     cx.reply.simple("HELP");
-    cx.reply.simple("    Print this help.");
+    cx.reply.simple("    Lists the subcommands.");
     Ok(())
 }

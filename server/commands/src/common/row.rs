@@ -4,7 +4,7 @@
 //! row::string("strlen", 2, flags!(READONLY | FAST), strlen)     name, arity, flags, handler
 //!     .keys(&[KeySpec::index(1).flags(key!(RO))])
 //!     .since("2.2.0")                                           required
-//!     .summary("Tells the length of a string.")                 required
+//!     .summary("Returns the length of a string.")               required
 //!     .complexity("O(1)")                                       required
 //!     .syntax("key:key"),                                       required if there are arguments
 //! ```
@@ -68,7 +68,7 @@ pub(crate) const fn container(
 ) -> CommandSpec {
     CommandSpec::new(subcommands[0].spec.group, name, -2, flags, without_subcommand)
         .subcommands(subcommands)
-        .complexity("Depends on subcommand.")
+        .complexity("Varies by subcommand.")
 }
 
 /// Never runs: a call without a subcommand fails the arity check.

@@ -80,29 +80,34 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("dbsize", 1, flags!(READONLY | FAST | COUNTS_KEYS), dbsize)
         .acl(acl!(KEYSPACE))
         .since("1.0.0")
-        .summary("Counts the keys of the database.")
+        .summary("Returns the key count of the selected database.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::SumOfReplies]),
     row::server("flushall", -1, flags!(WRITE | EXCLUSIVE | ALWAYS_PROPAGATED), flushall)
         .databases(DatabaseSpec::All)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
-        .summary("Empties every database.")
-        .complexity("O(N) where N is the total number of keys in all databases")
+        .summary("Deletes all keys in all databases.")
+        .complexity(
+            "O(N) to free N keys, which a background thread does for a large dataset unless SYNC is given. \
+             With save rules, it also writes an empty snapshot.",
+        )
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::server("flushdb", -1, flags!(WRITE | EXCLUSIVE | ALWAYS_PROPAGATED), flushdb)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
-        .summary("Empties the selected database.")
-        .complexity("O(N) where N is the number of keys in the selected database")
+        .summary("Deletes all keys in the selected database.")
+        .complexity(
+            "O(N) to free N keys, which a background thread does for a large database unless SYNC is given.",
+        )
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::server("swapdb", 3, flags!(WRITE | FAST | EXCLUSIVE), swapdb)
         .databases(DatabaseSpec::Arguments(&[1, 2]))
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("4.0.0")
-        .summary("Exchanges two databases.")
-        .complexity("O(N) where N is the count of clients watching or blocking on keys from both databases.")
+        .summary("Swaps two databases.")
+        .complexity("Whole tables are swapped, so only watched keys and blocked clients add to the time.")
         .syntax("index1:integer index2:integer"),
 ];

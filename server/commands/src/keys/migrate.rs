@@ -437,26 +437,16 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("dump", 2, flags!(READONLY), dump_command)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.6.0")
-        .summary("Serializes a value.")
-        .complexity(
-            "O(1) to access the key and additional O(N*M) to serialize it, where N is the number of Redis \
-             objects composing the value and M their average size. For small string values the time \
-             complexity is thus O(1)+O(1*M) where M is small, so simply O(1).",
-        )
+        .summary("Returns the value of a key in serialized form.")
+        .complexity("O(B) for a value of B bytes.")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOutput]),
     row::generic("restore", -4, flags!(WRITE | DENYOOM), restore_command)
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE))])
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("2.6.0")
-        .summary("Makes a key of a serialized value.")
-        .complexity(
-            "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N \
-             is the number of Redis objects composing the value and M their average size. For small string \
-             values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). However for \
-             sorted set values the complexity is O(N*M*log(N)) because inserting values into sorted sets is \
-             O(log(N)).",
-        )
+        .summary("Creates a key from a value that DUMP has serialized.")
+        .complexity("O(B) to check and load B bytes, or O(N log N) for a sorted set of N members.")
         .syntax(
             "key:key ttl:integer serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] \
              [IDLETIME=seconds:integer@5.0.0] [FREQ=frequency:integer@5.0.0]",
@@ -466,14 +456,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("3.0.0")
         .internal()
-        .summary("Makes a key of a serialized value in a slot being imported.")
-        .complexity(
-            "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where N \
-             is the number of Redis objects composing the value and M their average size. For small string \
-             values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). However for \
-             sorted set values the complexity is O(N*M*log(N)) because inserting values into sorted sets is \
-             O(log(N)).",
-        )
+        .summary("Creates a key from a serialized value, in a slot that is being imported.")
+        .complexity("O(B) to check and load B bytes, or O(N log N) for a sorted set of N members.")
         .syntax(
             "key:key ttl:integer serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] \
              [IDLETIME=seconds:integer@5.0.0] [FREQ=frequency:integer@5.0.0]",
@@ -488,11 +472,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .secrets(Secrets::At(|argv| secrets::after_words(argv, 6, &[("AUTH", 1), ("AUTH2", 2)])))
         .since("2.6.0")
         .summary("Moves keys to another server.")
-        .complexity(
-            "This command actually executes a DUMP+DEL in the source instance, and a RESTORE in the target \
-             instance. See the pages of these commands for time complexity. Also an O(N) data transfer \
-             between the two instances is performed.",
-        )
+        .complexity("O(B) to serialize and send B bytes, plus the wait for the target to restore them.")
         .syntax(
             "host port:integer key-selector(key:key|=empty-string:token) destination-db:integer \
              timeout:integer [COPY@3.0.0] [REPLACE@3.0.0] [authentication(AUTH=auth/password@4.0.7|\

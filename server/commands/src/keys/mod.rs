@@ -175,37 +175,31 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("del", -2, flags!(WRITE), del)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RM | DELETE))])
         .since("1.0.0")
-        .summary("Removes keys.")
+        .summary("Deletes keys.")
         .complexity(
-            "O(N) where N is the number of keys that will be removed. When a key to remove holds a value \
-             other than a string, the individual complexity for this key is O(M) where M is the number of \
-             elements in the list, set, sorted set or hash. Removing a single key that holds a string value \
-             is O(1).",
+            "O(K) for K keys, plus the time to free their elements. lazyfree-lazy-user-del moves that to a \
+             background thread.",
         )
         .syntax("key:key...")
         .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
     row::generic("unlink", -2, flags!(WRITE | FAST), unlink)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RM | DELETE))])
         .since("4.0.0")
-        .summary("Removes keys and frees their memory later.")
-        .complexity(
-            "O(1) for each key removed regardless of its size. Then the command does O(N) work in a \
-             different thread in order to reclaim memory, where N is the number of allocations the deleted \
-             objects where composed of.",
-        )
+        .summary("Deletes keys, and frees large values in the background.")
+        .complexity("O(K) for K keys, whatever their size.")
         .syntax("key:key...")
         .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
     row::generic("exists", -2, flags!(READONLY | FAST), exists)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO))])
         .since("1.0.0")
-        .summary("Counts which of the keys exist.")
-        .complexity("O(N) where N is the number of keys to check.")
+        .summary("Returns how many of the keys exist.")
+        .complexity("O(K) for K keys.")
         .syntax("key:key...")
         .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
     row::generic("type", 2, flags!(READONLY | FAST), type_of)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.0.0")
-        .summary("Tells the type of a value.")
+        .summary("Returns the type of a key's value.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::generic("rename", 3, flags!(WRITE), rename)
@@ -214,8 +208,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).flags(key!(OW | UPDATE)),
         ])
         .since("1.0.0")
-        .summary("Renames a key, replacing another.")
-        .complexity("O(1)")
+        .summary("Renames a key, replacing any key with the new name.")
+        .complexity("O(1). A large value that it overwrites is freed in the background.")
         .syntax("key:key newkey:key#1"),
     row::generic("renamenx", 3, flags!(WRITE | FAST), renamenx)
         .keys(&[
@@ -223,14 +217,14 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).flags(key!(OW | INSERT)),
         ])
         .since("1.0.0")
-        .summary("Renames a key if the new name is free.")
+        .summary("Renames a key if the new name does not exist.")
         .complexity("O(1)")
         .syntax("key:key newkey:key#1"),
     row::generic("touch", -2, flags!(READONLY | FAST), touch)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO))])
         .since("3.2.1")
-        .summary("Counts which of the keys exist and notes their use.")
-        .complexity("O(N) where N is the number of keys that will be touched.")
+        .summary("Updates the access time of keys, and returns how many exist.")
+        .complexity("O(K) for K keys.")
         .syntax("key:key...")
         .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
     row::generic("move", 3, flags!(WRITE | FAST | TWO_DATABASES | EXCLUSIVE), move_key)
@@ -238,7 +232,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .databases(DatabaseSpec::Arguments(&[2]))
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Takes a key out of the selected database, and puts it into the given one.")
+        .summary("Moves a key to another database.")
         .complexity("O(1)")
         .syntax("key:key db:integer [REPLACE]"),
     row::generic("copy", -3, flags!(WRITE | DENYOOM | TWO_DATABASES | EXCLUSIVE), copy)
@@ -247,7 +241,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("6.2.0")
         .summary("Copies a value to another key.")
         .complexity(
-            "O(N) worst case for collections, where N is the number of nested items. O(1) for string values.",
+            "O(1): both keys share the value until one of them changes. With maxmemory, O(B) to copy B bytes \
+             immediately.",
         )
         .syntax("source:key destination:key#1 [DB=destination-db:integer] [REPLACE]"),
 ];

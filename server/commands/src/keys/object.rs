@@ -1,5 +1,6 @@
 //! OBJECT: the encoding, access data and reference count of a value.
 
+use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::access::{lfu_counter, lru_idle_ms};
@@ -30,8 +31,8 @@ fn object_freq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     if !cx.settings.maxmemory_policy.is_lfu() {
         return Err(ReplyError::fixed(
-            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when \
-             switching between policies at runtime LRU and LFU data will take some time to adjust.",
+            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. OBJECT FREQ needs \
+             allkeys-lfu or volatile-lfu.",
         ));
     }
     cx.reply.integer(i64::from(lfu_counter(access, cx.now_ms, cx.settings.lfu_knobs())));
@@ -45,8 +46,8 @@ fn object_idletime(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     if cx.settings.maxmemory_policy.is_lfu() {
         return Err(ReplyError::fixed(
-            "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching \
-             between policies at runtime LRU and LFU data will take some time to adjust.",
+            "ERR An LFU maxmemory policy is selected, idle time not tracked. Use OBJECT FREQ with this \
+             policy.",
         ));
     }
     cx.reply.integer((lru_idle_ms(access, cx.now_ms) / 1000) as i64);
@@ -68,58 +69,55 @@ fn object_refcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn object_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    const LINES: [&str; 11] = [
-        "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        "ENCODING <key>",
-        "    How the value of <key> is kept.",
-        "FREQ <key>",
-        "    The logarithmic access counter of <key>, under an LFU policy.",
-        "IDLETIME <key>",
-        "    Seconds since <key> was last accessed.",
-        "REFCOUNT <key>",
-        "    References to the value of <key>.",
-        "HELP",
-        "    Print this help.",
-    ];
-    cx.reply.array(LINES.len());
-    LINES.iter().for_each(|line| cx.reply.simple(line));
-    Ok(())
+    help(
+        cx,
+        &[
+            "ENCODING <key>",
+            "    Returns the encoding of a key's value.",
+            "FREQ <key>",
+            "    Returns the logarithmic access counter of a key, under an LFU policy.",
+            "IDLETIME <key>",
+            "    Returns the seconds since a key was last accessed.",
+            "REFCOUNT <key>",
+            "    Returns the reference count of a key's value.",
+        ],
+    )
 }
 
 const OBJECT: &[CommandSpec] = &[
     row::generic("encoding", 3, flags!(READONLY), object_encoding)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("2.2.3")
-        .summary("Tells a value's encoding.")
+        .summary("Returns the encoding of a key's value.")
         .complexity("O(1)")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOutput]),
     row::generic("freq", 3, flags!(READONLY), object_freq)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("4.0.0")
-        .summary("Tells how often a key was used.")
+        .summary("Returns the logarithmic access counter of a key, under an LFU policy.")
         .complexity("O(1)")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOutput]),
     row::generic("idletime", 3, flags!(READONLY), object_idletime)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("2.2.3")
-        .summary("Tells how long a key was not used.")
+        .summary("Returns the seconds since a key was last accessed.")
         .complexity("O(1)")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOutput]),
     row::generic("refcount", 3, flags!(READONLY), object_refcount)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("2.2.3")
-        .summary("Tells a value's reference count.")
+        .summary("Returns the reference count of a key's value.")
         .complexity("O(1)")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOutput]),
     row::generic("help", 2, flags!(LOADING | STALE), object_help)
         .since("6.2.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("object", flags!(), OBJECT).since("2.2.3").summary("How a value is kept.")];
+    &[row::container("object", flags!(), OBJECT).since("2.2.3").summary("Inspects the value of a key.")];

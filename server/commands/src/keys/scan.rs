@@ -191,25 +191,22 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("keys", 2, flags!(READONLY | WALKS), keys)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
-        .summary("Lists the keys that match a pattern.")
+        .summary("Lists the keys that match a glob pattern.")
         .complexity(
-            "O(N) with N being the number of keys in the database, under the assumption that the key names \
-             in the database and the given pattern have limited length.",
+            "O(N) pattern matches for N keys. If the pattern has a fixed hash tag, only the table of that \
+             slot is read.",
         )
         .syntax("pattern:pattern")
         .tips(&[Tip::ToAllShards, Tip::NondeterministicOrder]),
     row::generic("scan", -2, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), scan)
         .since("2.8.0")
-        .summary("Walks through the keys of the database.")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the \
-             cursor to return back to 0. N is the number of elements inside the collection.",
-        )
+        .summary("Iterates over the keys of the database.")
+        .complexity("O(COUNT) per call. Empty slots are skipped.")
         .syntax("cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer] [TYPE=type@6.0.0]")
         .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
     row::generic("randomkey", 1, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), randomkey)
         .since("1.0.0")
-        .summary("Picks a key at random.")
+        .summary("Returns a random key name.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::SpecialResponse, Tip::NondeterministicOutput]),
 ];

@@ -516,11 +516,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .finder(stored_key)
         .acl(acl!(SET | SORTEDSET | LIST | DANGEROUS))
         .since("1.0.0")
-        .summary("Sorts elements, and may store them.")
-        .complexity(
-            "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of \
-             returned elements. When the elements are not sorted, complexity is O(N).",
-        )
+        .summary("Sorts the elements of a list, set or sorted set, and optionally stores them.")
+        .complexity("O(N + M log M) for N elements, of which LIMIT keeps M. Only those are sorted.")
         .syntax(
             "key:key [BY=by-pattern:pattern/pattern#1] [LIMIT=limit{offset:integer count:integer}] \
              [GET=get-pattern:pattern/pattern#1+...] [order(ASC|DESC)] [ALPHA=sorting:token] \
@@ -530,11 +527,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS)), KeySpec::unknown().flags(key!(RO | ACCESS))])
         .acl(acl!(SET | SORTEDSET | LIST | DANGEROUS))
         .since("7.0.0")
-        .summary("Sorts elements.")
-        .complexity(
-            "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the number of \
-             returned elements. When the elements are not sorted, complexity is O(N).",
-        )
+        .summary("Returns the sorted elements of a list, set or sorted set.")
+        .complexity("O(N + M log M) for N elements, of which LIMIT keeps M. Only those are sorted.")
         .syntax(
             "key:key [BY=by-pattern:pattern/pattern#1] [LIMIT=limit{offset:integer count:integer}] \
              [GET=get-pattern:pattern/pattern#1+...] [order(ASC|DESC)] [ALPHA=sorting:token]",

@@ -150,15 +150,15 @@ fn script_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "DEBUG (YES|SYNC|NO)",
             "    Debugs the next script: with YES on a copy of its keys, with SYNC on the dataset.",
             "EXISTS <sha1> [<sha1> ...]",
-            "    Tells for each script whether it is in the cache.",
+            "    Checks which scripts are cached.",
             "FLUSH [ASYNC|SYNC]",
-            "    Empties the cache of scripts.",
+            "    Empties the script cache.",
             "KILL",
-            "    Ends the script that is running, unless it has written.",
+            "    Stops the running script, unless it has written.",
             "SHOW <sha1>",
-            "    Shows the text of a script in the cache.",
+            "    Returns the source of a cached script.",
             "LOAD <script>",
-            "    Puts a script into the cache without running it.",
+            "    Caches a script for EVALSHA, and returns its SHA-1 digest.",
         ],
     )
 }
@@ -167,43 +167,40 @@ const SCRIPT: &[CommandSpec] = &[
     row::scripting("load", 3, flags!(NOSCRIPT | STALE), script_load)
         .secrets(Secrets::At(|argv| secrets::of_script(argv, 2)))
         .since("2.6.0")
-        .summary("Caches a script for EVALSHA, and tells its digest.")
-        .complexity("O(N) with N being the length in bytes of the script body.")
+        .summary("Caches a script for EVALSHA, and returns its SHA-1 digest.")
+        .complexity("O(B) to compile B bytes.")
         .syntax("script")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::scripting("show", 3, flags!(NOSCRIPT | STALE), script_show)
         .since("8.0.0")
-        .summary("Shows the text of a script.")
-        .complexity("O(1).")
+        .summary("Returns the source of a cached script.")
+        .complexity("O(B) for a script of B bytes.")
         .syntax("sha1"),
     row::scripting("exists", -3, flags!(NOSCRIPT), script_exists)
         .since("2.6.0")
-        .summary("Tells which scripts are cached.")
-        .complexity(
-            "O(N) with N being the number of scripts to check (so checking a single script is an O(1) \
-             operation).",
-        )
+        .summary("Checks which scripts are cached.")
+        .complexity("O(N) for N digests.")
         .syntax("sha1...")
         .tips(&[Tip::ToAllShards, Tip::AndOfReplies]),
     row::scripting("flush", -2, flags!(NOSCRIPT), script_flush)
         .since("2.6.0")
-        .summary("Forgets all scripts.")
-        .complexity("O(N) with N being the number of scripts in cache")
+        .summary("Empties the script cache.")
+        .complexity("O(N) for N cached scripts.")
         .syntax("[flush-type(ASYNC|SYNC)@6.2.0]")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), script_kill)
         .since("2.6.0")
-        .summary("Ends the script that runs.")
+        .summary("Stops the running script, unless it has written.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
     row::scripting("debug", 3, flags!(NOSCRIPT), script_debug)
         .since("3.2.0")
-        .summary("Switches the script debugger.")
+        .summary("Sets the debug mode for this connection's scripts.")
         .complexity("O(1)")
         .syntax("mode(YES|SYNC|NO)"),
     row::scripting("help", 2, flags!(LOADING | STALE), script_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -218,7 +215,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .secrets(Secrets::At(|argv| secrets::of_script(argv, 1)))
     .since("2.6.0")
     .summary("Runs a Lua script.")
-    .complexity("Depends on the script that is executed.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("script numkeys:integer [key:key...] [arg...]"),
     row::scripting(
         "evalsha",
@@ -228,8 +225,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | UPDATE))])
     .since("2.6.0")
-    .summary("Runs a script by its digest.")
-    .complexity("Depends on the script that is executed.")
+    .summary("Runs a cached Lua script by its SHA-1 digest.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("sha1 numkeys:integer [key:key...] [arg...]"),
     row::scripting(
         "eval_ro",
@@ -240,8 +237,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
     .secrets(Secrets::At(|argv| secrets::of_script(argv, 1)))
     .since("7.0.0")
-    .summary("Runs a script that only reads.")
-    .complexity("Depends on the script that is executed.")
+    .summary("Runs a read-only Lua script.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("script numkeys:integer [key:key...] [arg...]"),
     row::scripting(
         "evalsha_ro",
@@ -251,8 +248,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
     .since("7.0.0")
-    .summary("Runs a script that only reads, by its digest.")
-    .complexity("Depends on the script that is executed.")
+    .summary("Runs a cached read-only Lua script by its SHA-1 digest.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("sha1 numkeys:integer [key:key...] [arg...]"),
-    row::container("script", flags!(), SCRIPT).since("2.6.0").summary("Scripts kept by the server."),
+    row::container("script", flags!(), SCRIPT).since("2.6.0").summary("Manages the script cache."),
 ];

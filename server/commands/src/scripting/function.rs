@@ -248,23 +248,23 @@ fn function_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     help(
         cx,
         &[
-            "LOAD [REPLACE] <FUNCTION CODE>",
-            "    Adds the library the code names in its first line.",
-            "DELETE <LIBRARY NAME>",
-            "    Deletes a library with its functions.",
-            "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
-            "    Shows libraries: name, engine, functions, and their code if that is asked for.",
+            "LOAD [REPLACE] <code>",
+            "    Loads a library. The first line of the code has its name.",
+            "DELETE <library>",
+            "    Deletes a library and its functions.",
+            "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
+            "    Returns the libraries and their functions, and with WITHCODE their source.",
             "STATS",
-            "    Shows the function that is running, if one is slow, and how much each engine holds.",
+            "    Returns the running function, and the number of libraries and functions.",
             "KILL",
-            "    Ends the function that is running, unless it has written.",
+            "    Stops the running function, unless it has written.",
             "FLUSH [ASYNC|SYNC]",
             "    Deletes all libraries.",
             "DUMP",
-            "    Returns all libraries as one value for FUNCTION RESTORE.",
-            "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
-            "    Adds the libraries of such a value: after deleting all others, or beside them, where one of the same",
-            "    name is an error unless it is to be replaced.",
+            "    Returns all libraries in serialized form.",
+            "RESTORE <payload> [FLUSH|APPEND|REPLACE]",
+            "    Loads the libraries from FUNCTION DUMP. If a name exists, APPEND fails and REPLACE overwrites it.",
+            "    FLUSH first deletes all libraries.",
         ],
     )
 }
@@ -274,50 +274,50 @@ const FUNCTION: &[CommandSpec] = &[
         .secrets(Secrets::At(|argv| secrets::of_script(argv, argv.len() - 1)))
         .since("7.0.0")
         .summary("Loads a library of Lua functions.")
-        .complexity("O(1) (considering compilation time is redundant)")
+        .complexity("O(B) to compile B bytes, plus the time that the library's top level runs.")
         .syntax("[REPLACE] function-code")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::scripting("delete", 3, flags!(NOSCRIPT | WRITE | EXCLUSIVE), delete)
         .since("7.0.0")
-        .summary("Removes a library.")
+        .summary("Deletes a library and its functions.")
         .complexity("O(1)")
         .syntax("library-name")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::scripting("flush", -2, flags!(NOSCRIPT | WRITE | EXCLUSIVE), flush)
         .since("7.0.0")
-        .summary("Removes all libraries.")
-        .complexity("O(N) where N is the number of functions deleted")
+        .summary("Deletes all libraries.")
+        .complexity("O(N) for N functions.")
         .syntax("[flush-type(ASYNC|SYNC)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::scripting("list", -2, flags!(NOSCRIPT), list)
         .since("7.0.0")
-        .summary("Shows libraries.")
-        .complexity("O(N) where N is the number of functions")
+        .summary("Returns the libraries and their functions.")
+        .complexity("O(N) for N functions.")
         .syntax("[LIBRARYNAME=library-name-pattern] [WITHCODE]")
         .tips(&[Tip::NondeterministicOrder]),
     row::scripting("dump", 2, flags!(NOSCRIPT), dump)
         .since("7.0.0")
-        .summary("Serializes all libraries.")
-        .complexity("O(N) where N is the number of functions"),
+        .summary("Returns all libraries in serialized form.")
+        .complexity("O(B) for B bytes of source."),
     row::scripting("restore", -3, flags!(NOSCRIPT | WRITE | DENYOOM | EXCLUSIVE), restore)
         .since("7.0.0")
-        .summary("Brings serialized libraries back.")
-        .complexity("O(N) where N is the number of functions on the payload")
+        .summary("Loads the libraries that FUNCTION DUMP has serialized.")
+        .complexity("One FUNCTION LOAD for each library.")
         .syntax("serialized-value [policy(FLUSH|APPEND|REPLACE)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::scripting("stats", 2, flags!(NOSCRIPT | ALLOW_BUSY | CHANGES_NOTHING), stats)
         .since("7.0.0")
-        .summary("Shows what runs, and which engines there are.")
+        .summary("Returns the running function, and the number of libraries and functions.")
         .complexity("O(1)")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), kill)
         .since("7.0.0")
-        .summary("Ends the function that runs.")
+        .summary("Stops the running function, unless it has written.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
     row::scripting("help", 2, flags!(LOADING | STALE), function_help)
         .since("7.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -333,7 +333,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | UPDATE))])
     .since("7.0.0")
     .summary("Calls a function.")
-    .complexity("Depends on the function that is executed.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("function numkeys:integer [key:key...] [arg...]"),
     row::scripting(
         "fcall_ro",
@@ -343,8 +343,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
     .since("7.0.0")
-    .summary("Calls a function that only reads.")
-    .complexity("Depends on the function that is executed.")
+    .summary("Calls a read-only function.")
+    .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("function numkeys:integer [key:key...] [arg...]"),
-    row::container("function", flags!(), FUNCTION).since("7.0.0").summary("Libraries of functions."),
+    row::container("function", flags!(), FUNCTION).since("7.0.0").summary("Manages libraries of functions."),
 ];

@@ -421,8 +421,8 @@ impl<'r, 'c> Run<'r, 'c> {
         let task = self.task;
         let kill = if task.is_eval() { "SCRIPT KILL" } else { "FUNCTION KILL" };
         log::warning(&format!(
-            "Slow script detected: still in execution after {} milliseconds. You can try killing the script using the \
-             {kill} command. Script name is: {}.",
+            "Slow script detected: still in execution after {} milliseconds. {kill} stops it, unless it has \
+             written. Script name is: {}.",
             elapsed.as_millis(),
             task.name()
         ));

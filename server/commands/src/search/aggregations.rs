@@ -142,7 +142,7 @@ const CURSOR: &[CommandSpec] = &[
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")
         .summary("Returns the next rows of an aggregation.")
-        .complexity("O(N) where N is the number of returned rows")
+        .complexity("O(N) for N returned rows.")
         .syntax("index cursor [MAXIDLE=milliseconds:integer] [COUNT=rows:integer]"),
     row::search("del", 4, flags!(READONLY), delete_cursor)
         .acl(acl!(SEARCH | READ))
@@ -154,7 +154,7 @@ const CURSOR: &[CommandSpec] = &[
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")
         .summary("Deletes the cursors that were idle for too long.")
-        .complexity("O(N) where N is the number of cursors")
+        .complexity("O(N) for N cursors.")
         .syntax("index cursor"),
 ];
 
@@ -163,13 +163,15 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")
         .summary("Groups, transforms and sorts the matches of a query.")
-        .complexity("O(N) where N is the number of matches")
+        .complexity("O(N) for N matches.")
         .syntax(syntax::AGGREGATE),
     row::search("ft.hybrid", -7, flags!(READONLY | WALKS), hybrid)
         .acl(acl!(SEARCH | READ))
         .since("8.4.0")
         .summary("Combines the rankings of a text search and a vector search.")
-        .complexity("O(N) where N is the number of matches")
+        .complexity("O(N) for N matches.")
         .syntax(syntax::HYBRID),
-    row::container("ft.cursor", flags!(), CURSOR).since("1.1.0").summary("The cursors of aggregations."),
+    row::container("ft.cursor", flags!(), CURSOR)
+        .since("1.1.0")
+        .summary("Reads and deletes the cursors of aggregations."),
 ];

@@ -110,21 +110,21 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .all_keys(key!(ACCESS))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
-        .summary("An internal command, with which a node asks for the part of a shard in a search.")
-        .complexity("O(N) where N is the number of matches")
+        .summary("Runs one shard's part of a search for another node (internal).")
+        .complexity("O(N) for N matches.")
         .syntax("argument..."),
     row::search("ft._merge", 2, flags!(WRITE | EXCLUSIVE), merge_catalog)
         .all_keys(key!(UPDATE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
-        .summary("An internal command, which brings the definitions of indexes to other nodes.")
-        .complexity("O(N) where N is the number of indexes")
+        .summary("Sends index definitions to another node (internal).")
+        .complexity("O(N) for N indexes.")
         .syntax("catalog"),
     row::search("ft._purge", 2, flags!(WRITE | EXCLUSIVE), purge)
         .all_keys(key!(DELETE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("8.2.0")
-        .summary("An internal command, which deletes the keys of an index on one shard.")
-        .complexity("O(N) where N is the number of keys in the index")
+        .summary("Deletes the keys of an index on one shard (internal).")
+        .complexity("O(N) for N keys in the index.")
         .syntax("index"),
 ];

@@ -159,7 +159,7 @@ const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec
         .all_keys(key!(UPDATE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("2.0.0")
-        .summary("An internal command, with which Redis replicates a change of an index.")
+        .summary("Applies an index change from the replication stream of Redis (internal).")
         .complexity("O(1)")
         .syntax("argument...")
 }
@@ -178,18 +178,18 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("2.0.0")
-        .summary("Removes an index, and with DD its keys.")
-        .complexity("O(1), or O(N) with DD, where N is the number of keys in the index")
+        .summary("Deletes an index, and with DD also its keys.")
+        .complexity("O(1), or O(N) with DD for N keys in the index.")
         .syntax("index [DD] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.drop", -2, flags!(WRITE | EXCLUSIVE), drop_with_keys)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("1.0.0")
-        .summary("Removes an index, and without KEEPDOCS its keys.")
-        .complexity("O(N) where N is the number of keys in the index")
+        .summary("Deletes an index, and without KEEPDOCS also its keys.")
+        .complexity("O(N) for N keys in the index.")
         .syntax("index [KEEPDOCS] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.aliasadd", 3, flags!(WRITE | EXCLUSIVE), aliasadd)
         .since("1.0.0")
-        .summary("Gives an index another name.")
+        .summary("Adds an alias for an index.")
         .complexity("O(1)")
         .syntax("alias index"),
     row::search("ft.aliasupdate", 3, flags!(WRITE | EXCLUSIVE), |cx, args| set_alias(cx, args, true))
@@ -205,13 +205,13 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.aliaslist", 2, flags!(READONLY), aliaslist)
         .since("8.10.0")
         .summary("Lists the aliases of an index.")
-        .complexity("O(N) where N is the number of aliases")
+        .complexity("O(N) for N aliases.")
         .syntax("index"),
     row::search("ft._list", 1, flags!(READONLY), list)
         .acl(acl!(SEARCH | ADMIN | SLOW))
         .since("2.0.0")
         .summary("Lists the indexes.")
-        .complexity("O(N) where N is the number of indexes"),
+        .complexity("O(N) for N indexes."),
     logged("ft._createifnx", -5, |cx, args| as_logged(cx, args, create)),
     logged("ft._alterifnx", -5, |cx, args| as_logged(cx, args, alter)),
     logged("ft._dropindexifx", -2, |cx, args| as_logged(cx, args, dropindex)),

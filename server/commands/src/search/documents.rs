@@ -41,7 +41,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Reads hashes that have a prefix of an index.")
-        .complexity("O(N) where N is the number of their fields")
+        .summary("Returns hashes whose names have a prefix of an index.")
+        .complexity("O(N) for N fields.")
         .syntax("index key:key..."),
 ];

@@ -139,45 +139,45 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.search", -3, flags!(READONLY | WALKS), search)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Finds the keys of an index that match a query.")
-        .complexity("O(N) where N is the number of matches")
+        .summary("Returns the documents that match a query.")
+        .complexity("O(N) for N matches.")
         .syntax(syntax::SEARCH),
     row::search("ft.explain", -3, flags!(READONLY | WALKS), explain::<false>)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Shows how a query is read. It takes the options of FT.SEARCH.")
-        .complexity("O(N) where N is the length of the query")
+        .summary("Returns the parsed form of a query. It takes the options of FT.SEARCH.")
+        .complexity("O(L) for a query of L bytes.")
         .syntax("index query [search-option...]"),
     row::search("ft.explaincli", -3, flags!(READONLY | WALKS), explain::<true>)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Shows how a query is read, as a list of lines.")
-        .complexity("O(N) where N is the length of the query")
+        .summary("Returns the parsed form of a query, as a list of lines.")
+        .complexity("O(L) for a query of L bytes.")
         .syntax("index query [search-option...]"),
     row::search("ft.profile", -5, flags!(READONLY | WALKS), profile)
         .acl(acl!(SEARCH | READ))
         .since("2.2.0")
-        .summary("Runs a query with the options of its command, and tells what each shard has done.")
-        .complexity("O(N) where N is the number of matches")
+        .summary("Runs a query, and returns its results with a profile of each shard.")
+        .complexity("O(N) for N matches.")
         .syntax("index command(SEARCH|AGGREGATE|HYBRID) [LIMITED] QUERY=argument..."),
     row::search("ft.tagvals", 3, flags!(READONLY | WALKS), tag_values)
         .acl(acl!(SEARCH | READ | SLOW | DANGEROUS))
         .since("1.0.0")
         .summary("Returns the distinct tags of a field.")
-        .complexity("O(N) where N is the number of tags")
+        .complexity("O(N) for N tags.")
         .syntax("index field"),
     row::search("ft.spellcheck", -3, flags!(READONLY | WALKS), spell_check)
         .acl(acl!(SEARCH | READ))
         .since("1.4.0")
         .summary("Suggests corrections for the unknown words of a query.")
-        .complexity("O(N) where N is the number of words in the index")
+        .complexity("O(N) for N words in the index.")
         .syntax(
             "index query [DISTANCE=edits:integer] [TERMS=terms{use(INCLUDE|EXCLUDE) dict}+...] \
              [DIALECT=dialect:integer]",
         ),
     row::search("ft.info", 2, flags!(READONLY | WALKS), info)
         .since("1.0.0")
-        .summary("Tells the definition and the figures of an index.")
+        .summary("Returns the definition and the statistics of an index.")
         .complexity("O(1)")
         .syntax("index"),
 ];

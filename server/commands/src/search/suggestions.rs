@@ -226,27 +226,27 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .acl(acl!(SEARCH | WRITE))
         .since("1.0.0")
         .summary("Adds a suggestion, or changes its score.")
-        .complexity("O(log N) where N is the number of suggestions")
+        .complexity("O(log N) for N suggestions.")
         .syntax("key:key string score [INCR] [PAYLOAD=payload]"),
     keyed("ft.sugdel", 3, flags!(WRITE), sugdel)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .acl(acl!(SEARCH | WRITE))
         .since("1.0.0")
         .summary("Removes a suggestion.")
-        .complexity("O(log N) where N is the number of suggestions")
+        .complexity("O(log N) for N suggestions.")
         .syntax("key:key string"),
     keyed("ft.sugget", -3, flags!(READONLY), sugget)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
         .summary("Returns the best suggestions for a prefix.")
-        .complexity("O(N) where N is the number of suggestions with the prefix")
+        .complexity("O(N) for N suggestions with the prefix.")
         .syntax("key:key prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX=max]"),
     keyed("ft.suglen", 2, flags!(READONLY), suglen)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Tells the number of suggestions.")
+        .summary("Returns the number of suggestions.")
         .complexity("O(1)")
         .syntax("key:key"),
 ];

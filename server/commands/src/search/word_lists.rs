@@ -61,30 +61,30 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     })
     .since("1.2.0")
     .summary("Adds terms to a group of synonyms.")
-    .complexity("O(N) where N is the number of synonyms")
+    .complexity("O(N) for N synonyms.")
     .syntax("index group [SKIPINITIALSCAN] term..."),
     row::search("ft.syndump", 2, flags!(READONLY), syndump)
         .acl(acl!(SEARCH | READ))
         .since("1.2.0")
         .summary("Lists the synonyms of an index with their groups.")
-        .complexity("O(N) where N is the number of synonyms")
+        .complexity("O(N) for N synonyms.")
         .syntax("index"),
     row::search("ft.dictadd", -3, flags!(WRITE | DENYOOM | EXCLUSIVE), |cx, args| {
         change_dictionary(cx, args, true)
     })
     .since("1.4.0")
     .summary("Adds terms to a dictionary.")
-    .complexity("O(N) where N is the number of terms in the dictionary")
+    .complexity("O(N) for N terms in the dictionary.")
     .syntax("dict term..."),
     row::search("ft.dictdel", -3, flags!(WRITE | EXCLUSIVE), |cx, args| change_dictionary(cx, args, false))
         .since("1.4.0")
         .summary("Removes terms from a dictionary.")
-        .complexity("O(N) where N is the number of terms in the dictionary")
+        .complexity("O(N) for N terms in the dictionary.")
         .syntax("dict term..."),
     row::search("ft.dictdump", 2, flags!(READONLY), dictdump)
         .acl(acl!(SEARCH | READ))
         .since("1.4.0")
         .summary("Lists the terms of a dictionary.")
-        .complexity("O(N) where N is the number of terms in the dictionary")
+        .complexity("O(N) for N terms in the dictionary.")
         .syntax("dict"),
 ];

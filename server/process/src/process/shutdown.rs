@@ -82,7 +82,7 @@ impl Attempt<'_> {
             }
             Err(reason) => {
                 log::warning(&reason);
-                log::warning("Errors trying to shut down the server. Check the logs for more information.");
+                log::warning("Errors trying to shut down the server. It keeps running.");
                 server.data.busy().set_ending(false);
                 drop(exclusive);
                 self.give_up();

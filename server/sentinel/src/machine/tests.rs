@@ -403,8 +403,8 @@ fn check_quorum_counts_sentinels_that_are_up() {
     assert_eq!(text(&bench), Ok(ok.to_owned()));
     bench.dead.extend(["10.0.1.1".to_owned(), "10.0.1.2".to_owned()]);
     bench.pass(7000);
-    let error = "NOQUORUM 1 usable Sentinels. Not enough available Sentinels to reach the specified quorum for this \
-                 master. Not enough available Sentinels to reach the majority and authorize a failover";
+    let error = "NOQUORUM 1 usable Sentinels. That is below the quorum of this master. That is not the \
+        majority that a failover needs";
     assert_eq!(text(&bench), Ok(error.to_owned()));
     assert_eq!(bench.machine.check_quorum("x"), Err(CommandError::UnknownMaster));
 }

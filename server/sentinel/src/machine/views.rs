@@ -41,13 +41,13 @@ impl fmt::Display for QuorumCheck {
         }
         write!(f, "NOQUORUM {} usable Sentinels. ", self.usable)?;
         if !self.has_quorum {
-            f.write_str("Not enough available Sentinels to reach the specified quorum for this master")?;
+            f.write_str("That is below the quorum of this master")?;
         }
         if !self.has_quorum && !self.has_majority {
             f.write_str(". ")?;
         }
         if !self.has_majority {
-            f.write_str("Not enough available Sentinels to reach the majority and authorize a failover")?;
+            f.write_str("That is not the majority that a failover needs")?;
         }
         Ok(())
     }

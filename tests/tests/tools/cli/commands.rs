@@ -160,7 +160,15 @@ fn the_debugger_steps_through_a_script() {
     let server = Server::start(Kind::Balas, &[]);
     let script = server.folder.file("script.lua");
     std::fs::write(&script, "local a = redis.call('ping')\nreturn 1 + 1\n").unwrap();
-    assert_like_stock(server.port, &format!("--ldb-sync-mode --eval {script}"), "step\ne 2 + 3\ncontinue\n");
+    let [stock, balas] = [Kind::Stock, Kind::Balas].map(|kind| {
+        let args = ["--ldb-sync-mode", "--eval", &script];
+        let (code, output, errors) =
+            finish(program(kind, server.port).args(args), b"step\ne 2 + 3\ncontinue\n");
+        let (introduction, session) = output.split_once("\n\n").expect("an empty line");
+        assert!(introduction.starts_with("Lua debugging session started"), "{output}");
+        (code, session.to_owned(), errors)
+    });
+    assert_eq!(balas, stock);
 }
 
 #[test]

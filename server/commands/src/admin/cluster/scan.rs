@@ -136,7 +136,7 @@ pub(super) const CLUSTERSCAN: CommandSpec =
         .keys(&[KeySpec::index(1).flags(key!(NOT_KEY))])
         .acl(acl!(KEYSPACE))
         .since("9.1.0")
-        .summary("Walks through the keys of the whole cluster.")
-        .complexity("O(N) where N is the number of elements returned.")
+        .summary("Iterates over the keys of the whole cluster.")
+        .complexity("O(COUNT) per call. Empty slots are skipped.")
         .syntax("cursor [MATCH=match-pattern:pattern] [COUNT=count:integer] [TYPE=type] [SLOT=slot:integer]")
         .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]);

@@ -154,19 +154,13 @@ fn slot_stats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub(super) const SLOT_STATS: CommandSpec = row::cluster(
-    "slot-stats",
-    -4,
-    flags!(LOADING | STALE | WALKS),
-    slot_stats,
-)
-.since("8.0.0")
-.summary("Shows how much each slot of this shard is used.")
-.complexity(
-    "O(N) where N is the total number of slots based on arguments. O(N*log(N)) with ORDERBY subcommand.",
-)
-.syntax(
-    "filter(SLOTSRANGE=slotsrange{start-slot:integer end-slot:integer}|\
+pub(super) const SLOT_STATS: CommandSpec =
+    row::cluster("slot-stats", -4, flags!(LOADING | STALE | WALKS), slot_stats)
+        .since("8.0.0")
+        .summary("Returns usage statistics for the slots of this shard.")
+        .complexity("O(S) for S slots, or O(S log S) with ORDERBY.")
+        .syntax(
+            "filter(SLOTSRANGE=slotsrange{start-slot:integer end-slot:integer}|\
          ORDERBY=orderby{metric [LIMIT=limit:integer] [order(ASC|DESC)]})",
-)
-.tips(&[Tip::NondeterministicOutput, Tip::ToAllShards]);
+        )
+        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards]);

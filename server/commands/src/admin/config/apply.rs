@@ -178,9 +178,8 @@ fn check_memory(config: &Config, data: &Dataset, maxmemory_bytes: u64) {
     let used_bytes = data.counted_bytes();
     if store::exceeds(used_bytes, maxmemory_bytes) {
         log::warning(&format!(
-            "WARNING: the new maxmemory value set via CONFIG SET ({maxmemory_bytes}) is smaller than the \
-             current memory usage ({used_bytes}). This will result in key eviction and/or the inability to \
-             accept new write commands depending on the maxmemory-policy."
+            "WARNING: the new maxmemory value set via CONFIG SET ({maxmemory_bytes}) is below the \
+             {used_bytes} bytes in use. Until the data fits, maxmemory-policy evicts keys or refuses writes."
         ));
         data.eviction().set_unfinished(true);
     }

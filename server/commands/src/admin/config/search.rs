@@ -53,17 +53,16 @@ const fn subcommand(name: &'static str, handler: Handler) -> CommandSpec {
 }
 
 const CONFIG: &[CommandSpec] = &[
-    subcommand("get", |cx, args| get(cx, args, false))
-        .summary("Shows parameters of search.")
-        .syntax("option"),
+    subcommand("get", |cx, args| get(cx, args, false)).summary("Returns search parameters.").syntax("option"),
     subcommand("help", |cx, args| get(cx, args, true))
-        .summary("Shows parameters of search with their directives.")
+        .summary("Returns search parameters with their directives.")
         .syntax("option"),
     subcommand("set", set)
         .acl(acl!(SEARCH | ADMIN | DANGEROUS))
-        .summary("Changes a parameter of search.")
+        .summary("Changes a search parameter.")
         .syntax("option value"),
 ];
 
-pub(crate) const COMMANDS: &[CommandSpec] =
-    &[row::container("ft.config", flags!(), CONFIG).since("1.0.0").summary("The parameters of search.")];
+pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("ft.config", flags!(), CONFIG)
+    .since("1.0.0")
+    .summary("Reads and changes search parameters.")];

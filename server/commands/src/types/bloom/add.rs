@@ -215,19 +215,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(WRITES)
         .since("1.0.0")
         .summary("Adds an item to a Bloom filter.")
-        .complexity("O(k), where k is the number of hash functions")
+        .complexity("O(H*L) for H hash functions and L layers.")
         .syntax("key:key item"),
     row::bloom("bf.madd", -3, flags!(WRITE | DENYOOM), madd)
         .keys(WRITES)
         .since("1.0.0")
         .summary("Adds items to a Bloom filter.")
-        .complexity("O(k * n), where k is the number of hash functions and n is the number of items")
+        .complexity("O(M*H*L) for M items, H hash functions and L layers.")
         .syntax("key:key item..."),
     row::bloom("bf.insert", -4, flags!(WRITE | DENYOOM), insert)
         .keys(WRITES)
         .since("1.0.0")
         .summary("Adds items to a Bloom filter, with options for a new one.")
-        .complexity("O(k * n), where k is the number of hash functions and n is the number of items")
+        .complexity("O(M*H*L) for M items, H hash functions and L layers.")
         .syntax(
             "key:key [CAPACITY=capacity:integer] [ERROR=error:double] [EXPANSION=expansion:integer] [NOCREATE] \
              [NONSCALING] ITEMS item...",

@@ -55,12 +55,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the next chunk of a Bloom filter.")
-        .complexity("O(n), where n is the capacity")
+        .complexity("O(B) for a chunk of B bytes.")
         .syntax("key:key iterator:integer"),
     row::bloom("bf.loadchunk", 4, flags!(WRITE | DENYOOM), loadchunk)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.0.0")
         .summary("Stores a chunk that BF.SCANDUMP has returned.")
-        .complexity("O(n), where n is the capacity")
+        .complexity("O(B) for a chunk of B bytes.")
         .syntax("key:key iterator:integer data"),
 ];

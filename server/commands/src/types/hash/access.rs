@@ -164,8 +164,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hsetex", -6, flags!(WRITE | DENYOOM | FAST), hsetex)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.0.0")
-        .summary("Sets fields of a hash and when they expire.")
-        .complexity("O(N) where N is the number of fields being set.")
+        .summary("Sets hash fields and their expiry.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax(
             "key:key [key-condition(NX|XX)] [condition(FNX|FXX)] [expiration(EX=seconds:integer|\
              PX=milliseconds:integer|EXAT=unix-time-seconds:unix-time|PXAT=unix-time-milliseconds:unix-time|\
@@ -174,8 +174,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hgetex", -5, flags!(WRITE | FAST), hgetex)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("8.0.0")
-        .summary("Reads fields of a hash and changes when they expire.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns hash fields, and changes their expiry.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax(
             "key:key [expiration(EX=seconds:integer|PX=milliseconds:integer|EXAT=unix-time-seconds:unix-time|\
              PXAT=unix-time-milliseconds:unix-time|PERSIST)] FIELDS=fields{numfields:integer field...}",
@@ -183,7 +183,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hgetdel", -5, flags!(WRITE | FAST), hgetdel)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("8.0.0")
-        .summary("Reads fields of a hash and removes them.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns hash fields and deletes them.")
+        .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
 ];

@@ -70,22 +70,22 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hexpire", -6, flags!(WRITE | FAST), hexpire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire after a number of seconds.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Sets the time to live of hash fields in seconds.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax("key:key seconds:integer [condition(NX|XX|GT|LT)] FIELDS=fields{numfields:integer field...}"),
     row::hash("hpexpire", -6, flags!(WRITE | FAST), hpexpire)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire after a number of milliseconds.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Sets the time to live of hash fields in milliseconds.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax(
             "key:key milliseconds:integer [condition(NX|XX|GT|LT)] FIELDS=fields{numfields:integer field...}",
         ),
     row::hash("hexpireat", -6, flags!(WRITE | FAST), hexpireat)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire at a Unix time in seconds.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Sets the Unix time in seconds at which hash fields expire.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax(
             "key:key unix-time-seconds:unix-time [condition(NX|XX|GT|LT)] \
              FIELDS=fields{numfields:integer field...}",
@@ -93,8 +93,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("hpexpireat", -6, flags!(WRITE | FAST), hpexpireat)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Lets fields expire at a Unix time in milliseconds.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Sets the Unix time in milliseconds at which hash fields expire.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax(
             "key:key unix-time-milliseconds:unix-time [condition(NX|XX|GT|LT)] \
              FIELDS=fields{numfields:integer field...}",
@@ -102,33 +102,33 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hash("httl", -5, flags!(READONLY | FAST), httl)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the seconds fields have left.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns the time to live of hash fields in seconds.")
+        .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}")
         .tips(&[Tip::NondeterministicOutput]),
     row::hash("hpttl", -5, flags!(READONLY | FAST), hpttl)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the milliseconds fields have left.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns the time to live of hash fields in milliseconds.")
+        .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}")
         .tips(&[Tip::NondeterministicOutput]),
     row::hash("hexpiretime", -5, flags!(READONLY | FAST), hexpiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the Unix time in seconds at which fields expire.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns the Unix time in seconds at which hash fields expire.")
+        .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
     row::hash("hpexpiretime", -5, flags!(READONLY | FAST), hpexpiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
-        .summary("Tells the Unix time in milliseconds at which fields expire.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Returns the Unix time in milliseconds at which hash fields expire.")
+        .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
     row::hash("hpersist", -5, flags!(WRITE | FAST), hpersist)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("7.4.0")
-        .summary("Takes the expiry of fields away.")
-        .complexity("O(N) where N is the number of specified fields")
+        .summary("Removes the expiry of hash fields.")
+        .complexity("O(F log E) for F fields, in a hash with E expiring fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}"),
 ];

@@ -125,32 +125,24 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(WRITES)
         .since("1.0.0")
         .summary("Appends values to the JSON arrays at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key path value..."),
     row::json("json.arrinsert", -5, flags!(WRITE | DENYOOM), arrinsert)
         .keys(WRITES)
         .since("1.0.0")
         .summary("Inserts values into the JSON arrays at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key path index:integer value..."),
     row::json("json.arrpop", -2, flags!(WRITE), arrpop)
         .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Removes and returns an element of the JSON arrays at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [FORMAT=format(STRINGS|EXPAND1|EXPAND)] [place{path [index:integer]}]"),
     row::json("json.arrtrim", 5, flags!(WRITE), arrtrim)
         .keys(WRITES)
         .since("1.0.0")
-        .summary("Keeps only a range of the JSON arrays at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .summary("Trims the JSON arrays at a path to a range.")
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key path start:integer stop:integer"),
 ];

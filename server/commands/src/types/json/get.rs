@@ -138,9 +138,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the values at paths in a JSON document.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax(
             "key:key [INDENT=indent] [NEWLINE=newline] [SPACE=space] [NOESCAPE] \
              [FORMAT=format(STRING|EXPAND1|EXPAND)] [path...]",
@@ -150,8 +148,6 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .finder_of_all(keys_of_mget)
         .since("1.0.0")
         .summary("Returns the values at a path in several JSON documents.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key... path"),
 ];

@@ -154,8 +154,8 @@ fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
 fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.flag("HELP") {
         cx.reply.array(2);
-        cx.reply.text("MEMORY <key> [path] - reports memory usage");
-        cx.reply.text("HELP                - this message");
+        cx.reply.text("MEMORY <key> [path] - Returns the memory usage of the values at a path.");
+        cx.reply.text("HELP - Lists the subcommands.");
         return Ok(());
     }
     if !args.flag("MEMORY") {
@@ -178,56 +178,50 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.type", -2, flags!(READONLY), type_of)
         .keys(READS)
         .since("1.0.0")
-        .summary("Tells the types of the JSON values at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Returns the types of the JSON values at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
     row::json("json.resp", -2, flags!(READONLY), resp)
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the JSON values at a path as nested arrays.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
     row::json("json.strlen", -2, flags!(READONLY), strlen)
         .keys(READS)
         .since("1.0.0")
-        .summary("Tells the lengths of the JSON strings at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Returns the lengths of the JSON strings at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
     row::json("json.arrlen", -2, flags!(READONLY), arrlen)
         .keys(READS)
         .since("1.0.0")
-        .summary("Tells the lengths of the JSON arrays at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Returns the lengths of the JSON arrays at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
     row::json("json.objlen", -2, flags!(READONLY), objlen)
         .keys(READS)
         .since("1.0.0")
-        .summary("Counts the members of the JSON objects at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Returns the number of members in the JSON objects at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
     row::json("json.objkeys", -2, flags!(READONLY), objkeys)
         .keys(READS)
         .since("1.0.0")
-        .summary("Lists the names in the JSON objects at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .summary("Returns the member names of the JSON objects at a path.")
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
     row::json("json.arrindex", -4, flags!(READONLY), arrindex)
         .keys(READS)
         .since("1.0.0")
-        .summary("Finds a value in the JSON arrays at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .summary("Returns the index of a value in the JSON arrays at a path.")
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
         // Stock has no key here, so clients send the command to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Tells the memory of the JSON values at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Returns the memory usage of the JSON values at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("subcommand(MEMORY=memory{key:key [path]}|HELP)"),
 ];

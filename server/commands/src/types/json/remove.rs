@@ -62,24 +62,18 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(WRITES)
         .since("1.0.0")
         .summary("Deletes the JSON values at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
     row::json("json.forget", -2, flags!(WRITE), del)
         .keys(WRITES)
         .since("1.0.0")
         .summary("Deletes the JSON values at a path, like JSON.DEL.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
     row::json("json.clear", -2, flags!(WRITE), clear)
         .keys(WRITES)
         .since("2.0.0")
         .summary("Empties the JSON containers at a path, and sets the numbers to 0.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
 ];

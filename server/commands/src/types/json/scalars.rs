@@ -112,33 +112,31 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.numincrby", 4, flags!(WRITE), numincrby)
         .keys(READS_AND_WRITES)
         .since("1.0.0")
-        .summary("Adds to the JSON numbers at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .summary("Increments the JSON numbers at a path.")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key path value:double"),
     row::json("json.nummultby", 4, flags!(WRITE), nummultby)
         .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Multiplies the JSON numbers at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key path value:double"),
     row::json("json.numpowby", 4, flags!(WRITE), numpowby)
         .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Raises the JSON numbers at a path to a power.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key path value:double"),
     row::json("json.strappend", -3, flags!(WRITE | DENYOOM), strappend)
         .keys(WRITES)
         .since("1.0.0")
         .summary("Appends to the JSON strings at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path] value"),
     row::json("json.toggle", 3, flags!(WRITE), toggle)
         .keys(READS_AND_WRITES)
         .since("2.0.0")
         .summary("Negates the JSON booleans at a path.")
-        .complexity("O(N), where N is the number of values that the path visits")
+        .complexity("O(V) for V values that the path visits.")
         .syntax("key:key path"),
 ];

@@ -204,9 +204,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(WRITES)
         .since("1.0.0")
         .summary("Sets the JSON values at a path, or creates a document.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax(
             "key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)] \
              [FORMAT=format(JSON|STRING)]",
@@ -215,16 +213,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW | UPDATE))])
         .since("2.6.0")
         .summary("Sets JSON values in several documents.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("triplet{key:key path value}..."),
     row::json("json.merge", -4, flags!(WRITE | DENYOOM), merge)
         .keys(WRITES)
         .since("2.6.0")
         .summary("Applies a merge patch to the JSON values at a path.")
-        .complexity(
-            "O(N + M), where N is the number of values that the path visits and M is the size of the values",
-        )
+        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key path value [FORMAT=format(JSON|STRING)]"),
 ];

@@ -377,115 +377,88 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::list("lpush", -3, flags!(WRITE | DENYOOM | FAST), lpush)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("1.0.0")
-        .summary("Adds elements at the front.")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-             arguments.",
-        )
+        .summary("Inserts elements at the head of a list.")
+        .complexity("O(M) for M new elements.")
         .syntax("key:key element..."),
     row::list("rpush", -3, flags!(WRITE | DENYOOM | FAST), rpush)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("1.0.0")
-        .summary("Adds elements at the end.")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-             arguments.",
-        )
+        .summary("Inserts elements at the tail of a list.")
+        .complexity("O(M) for M new elements.")
         .syntax("key:key element..."),
     row::list("lpushx", -3, flags!(WRITE | DENYOOM | FAST), lpushx)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.2.0")
-        .summary("Adds elements at the front of a list that exists.")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-             arguments.",
-        )
+        .summary("Inserts elements at the head of a list, if it exists.")
+        .complexity("O(M) for M new elements.")
         .syntax("key:key element..."),
     row::list("rpushx", -3, flags!(WRITE | DENYOOM | FAST), rpushx)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.2.0")
-        .summary("Adds elements at the end of a list that exists.")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-             arguments.",
-        )
+        .summary("Inserts elements at the tail of a list, if it exists.")
+        .complexity("O(M) for M new elements.")
         .syntax("key:key element..."),
     row::list("lpop", -2, flags!(WRITE | FAST), lpop)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("1.0.0")
-        .summary("Pops elements from the front.")
-        .complexity("O(N) where N is the number of elements returned")
+        .summary("Removes and returns elements from the head of a list.")
+        .complexity("O(M) for M popped elements.")
         .syntax("key:key [count:integer@6.2.0]"),
     row::list("rpop", -2, flags!(WRITE | FAST), rpop)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("1.0.0")
-        .summary("Pops elements from the end.")
-        .complexity("O(N) where N is the number of elements returned")
+        .summary("Removes and returns elements from the tail of a list.")
+        .complexity("O(M) for M popped elements.")
         .syntax("key:key [count:integer@6.2.0]"),
     row::list("llen", 2, flags!(READONLY | FAST), llen)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.0.0")
-        .summary("Counts the elements of a list.")
+        .summary("Returns the length of a list.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::list("lindex", 3, flags!(READONLY), lindex)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Reads an element by its index.")
-        .complexity(
-            "O(N) where N is the number of elements to traverse to get to the element at index. This makes \
-             asking for the first or the last element of the list O(1).",
-        )
+        .summary("Returns the list element at an index.")
+        .complexity("O(D) at distance D from the nearer end. The search skips whole nodes.")
         .syntax("key:key index:integer"),
     row::list("lset", 4, flags!(WRITE | DENYOOM), lset)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.0.0")
-        .summary("Replaces an element.")
-        .complexity(
-            "O(N) where N is the length of the list. Setting either the first or the last element of the \
-             list is O(1).",
-        )
+        .summary("Sets the list element at an index.")
+        .complexity("O(D) at distance D from the nearer end. The search skips whole nodes.")
         .syntax("key:key index:integer element"),
     row::list("lrange", 4, flags!(READONLY), lrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Reads a range of elements.")
+        .summary("Returns a range of list elements.")
         .complexity(
-            "O(S+N) where S is the distance of start offset from HEAD for small lists, from nearest end \
-             (HEAD or TAIL) for large lists; and N is the number of elements in the specified range.",
+            "O(D+M) for M returned elements at distance D from the nearer end. The search skips whole nodes.",
         )
         .syntax("key:key start:integer stop:integer"),
     row::list("ltrim", 4, flags!(WRITE), ltrim)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.0.0")
-        .summary("Keeps only a range of elements.")
-        .complexity("O(N) where N is the number of elements to be removed by the operation.")
+        .summary("Trims a list to a range.")
+        .complexity("O(M) for M removed elements. Whole nodes are dropped without reading them.")
         .syntax("key:key start:integer stop:integer"),
     row::list("lrem", 4, flags!(WRITE), lrem)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.0.0")
-        .summary("Removes the elements that equal a value.")
-        .complexity("O(N+M) where N is the length of the list and M is the number of elements removed.")
+        .summary("Removes the list elements that equal a value.")
+        .complexity("O(N) for N compared elements. It stops after count matches.")
         .syntax("key:key count:integer element"),
     row::list("linsert", 5, flags!(WRITE | DENYOOM), linsert)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.2.0")
-        .summary("Adds an element next to the first one that equals the pivot.")
-        .complexity(
-            "O(N) where N is the number of elements to traverse before seeing the value pivot. This means \
-             that inserting somewhere on the left end on the list (head) can be considered O(1) and \
-             inserting somewhere on the right end (tail) is O(N).",
-        )
+        .summary("Inserts an element before or after the first match of a pivot.")
+        .complexity("O(N) for N elements between the head and the pivot.")
         .syntax("key:key where(BEFORE|AFTER) pivot element"),
     row::list("lpos", -3, flags!(READONLY), lpos)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.0.6")
-        .summary("Finds where elements are.")
-        .complexity(
-            "O(N) where N is the number of elements in the list, for the average case. When searching for \
-             elements near the head or the tail of the list, or when the MAXLEN option is provided, the \
-             command may run in constant time.",
-        )
+        .summary("Returns the indexes of matching list elements.")
+        .complexity("O(N) for N compared elements. It stops at MAXLEN, or when it has enough matches.")
         .syntax("key:key element [RANK=rank:integer] [COUNT=num-matches:integer] [MAXLEN=len:integer]"),
     row::list("lmove", 5, flags!(WRITE | DENYOOM), lmove)
         .keys(&[
@@ -493,7 +466,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).flags(key!(RW | INSERT)),
         ])
         .since("6.2.0")
-        .summary("Moves an element between lists.")
+        .summary("Moves an element from one list to another, and returns it.")
         .complexity("O(1)")
         .syntax("source:key destination:key#1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT)"),
     row::list("rpoplpush", 3, flags!(WRITE | DENYOOM), rpoplpush)
@@ -502,14 +475,14 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).flags(key!(RW | INSERT)),
         ])
         .since("1.2.0")
-        .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
-        .summary("Moves the last element to the front of another list.")
+        .deprecated("6.2.0", "`LMOVE` with `RIGHT LEFT`")
+        .summary("Moves the tail of a list to the head of another, and returns it.")
         .complexity("O(1)")
         .syntax("source:key destination:key#1"),
     row::list("lmpop", -4, flags!(WRITE), lmpop)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RW | ACCESS | DELETE))])
         .since("7.0.0")
-        .summary("Pops from the first list that has elements.")
-        .complexity("O(N+M) where N is the number of provided keys and M is the number of elements returned.")
+        .summary("Pops elements from the first non-empty list.")
+        .complexity("O(K+M) for K keys and M popped elements.")
         .syntax("numkeys:integer key:key... where(LEFT|RIGHT) [COUNT=count:integer]"),
 ];

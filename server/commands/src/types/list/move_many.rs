@@ -115,8 +115,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("lmovem", -5, flags!(WRITE | DENYOOM), lmovem)
         .keys(KEYS)
         .since("8.10.0")
-        .summary("Moves several elements between lists.")
-        .complexity("O(N) where N is the number of moved elements.")
+        .summary("Moves several elements from one list to another.")
+        .complexity("O(M) for M moved elements.")
         .syntax(
             "source:key destination:key#1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT) \
              [how-many{selector(COUNT=count:integer|EXACTLY=exactly:integer) ordering(OBO|BULK)}]",
@@ -124,8 +124,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("blmovem", -6, flags!(WRITE | DENYOOM | BLOCKING), blmovem)
         .keys(KEYS)
         .since("8.10.0")
-        .summary("Moves several elements between lists, waiting for them.")
-        .complexity("O(N) where N is the number of moved elements.")
+        .summary("Moves several elements from one list to another, or blocks until it can.")
+        .complexity("O(M) for M moved elements.")
         .syntax(
             "source:key destination:key#1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT) timeout:double \
              [how-many{selector(COUNT=count:integer|EXACTLY=exactly:integer) ordering(OBO|BULK)}]",

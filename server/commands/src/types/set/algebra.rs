@@ -332,24 +332,22 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sinter", -2, flags!(READONLY), sinter)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Intersects sets.")
-        .complexity(
-            "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
-        )
+        .summary("Returns the intersection of sets.")
+        .complexity("O(S*K): the S members of the smallest of K sets are looked up in the others.")
         .syntax("key:key...")
         .tips(&[Tip::NondeterministicOrder]),
     row::set("sunion", -2, flags!(READONLY), sunion)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Unites sets.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Returns the union of sets.")
+        .complexity("O(T) for T members in all sets together.")
         .syntax("key:key...")
         .tips(&[Tip::NondeterministicOrder]),
     row::set("sdiff", -2, flags!(READONLY), sdiff)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Subtracts sets.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Returns the members of the first set that are in none of the others.")
+        .complexity("O(T) at most, for T members in all sets together.")
         .syntax("key:key...")
         .tips(&[Tip::NondeterministicOrder]),
     row::set("sinterstore", -3, flags!(WRITE | DENYOOM), sinterstore)
@@ -358,10 +356,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS)),
         ])
         .since("1.0.0")
-        .summary("Intersects sets and stores the result.")
-        .complexity(
-            "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
-        )
+        .summary("Stores the intersection of sets in a key.")
+        .complexity("O(S*K): the S members of the smallest of K sets are looked up in the others.")
         .syntax("destination:key key:key#1..."),
     row::set("sunionstore", -3, flags!(WRITE | DENYOOM), sunionstore)
         .keys(&[
@@ -369,8 +365,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS)),
         ])
         .since("1.0.0")
-        .summary("Unites sets and stores the result.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Stores the union of sets in a key.")
+        .complexity("O(T) for T members in all sets together.")
         .syntax("destination:key key:key#1..."),
     row::set("sdiffstore", -3, flags!(WRITE | DENYOOM), sdiffstore)
         .keys(&[
@@ -378,27 +374,31 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS)),
         ])
         .since("1.0.0")
-        .summary("Subtracts sets and stores the result.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Stores the difference of sets in a key.")
+        .complexity("O(T) at most, for T members in all sets together.")
         .syntax("destination:key key:key#1..."),
     row::set("sintercard", -3, flags!(READONLY), sintercard)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("7.0.0")
-        .summary("Counts the members sets have in common.")
+        .summary("Returns the size of the intersection of sets.")
         .complexity(
-            "O(N*M) worst case where N is the cardinality of the smallest set and M is the number of sets.",
+            "O(S*K): the S members of the smallest of K sets are looked up in the others. LIMIT ends the \
+             search early.",
         )
         .syntax("numkeys:integer key:key... [LIMIT=limit:integer]"),
     row::set("sunioncard", -3, flags!(READONLY), sunioncard)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("8.10.0")
-        .summary("Counts the members that any of the sets has.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Returns the size of the union of sets.")
+        .complexity("O(T) for T members in all sets together. LIMIT ends the search early.")
         .syntax("numkeys:integer key:key... [APPROX] [LIMIT=limit:integer]"),
     row::set("sdiffcard", -3, flags!(READONLY), sdiffcard)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("8.10.0")
-        .summary("Counts the members that only the first set has.")
-        .complexity("O(N) where N is the total number of elements in all given sets.")
+        .summary("Returns the size of the difference of sets.")
+        .complexity(
+            "O(T) for T members in all sets together. With LIMIT, up to K lookups for each member of the \
+             first of K sets.",
+        )
         .syntax("numkeys:integer key:key... [LIMIT=limit:integer]"),
 ];

@@ -145,8 +145,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("saddex", -5, flags!(WRITE | DENYOOM | FAST), saddex)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Adds members to a set and sets when they expire.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Adds members to a set, and sets their expiry.")
+        .complexity(
+            "O(M log E) for M members and E expiring members. The first expiry converts the whole set.",
+        )
         .syntax(
             "key:key [condition(MNX|MXX)] [expiration(EX=seconds:integer|PX=milliseconds:integer|\
              EXAT=unix-time-seconds:unix-time|PXAT=unix-time-milliseconds:unix-time|KEEPTTL)] \
@@ -155,8 +157,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sexpire", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, Ex))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire after a number of seconds.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Sets the time to live of set members in seconds.")
+        .complexity(
+            "O(M log E) for M members and E expiring members. The first expiry converts the whole set.",
+        )
         .syntax(
             "key:key seconds:integer [condition(NX|XX|GT|LT)] \
              MEMBERS=members{nummembers:integer member...}",
@@ -164,8 +168,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("spexpire", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, Px))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire after a number of milliseconds.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Sets the time to live of set members in milliseconds.")
+        .complexity(
+            "O(M log E) for M members and E expiring members. The first expiry converts the whole set.",
+        )
         .syntax(
             "key:key milliseconds:integer [condition(NX|XX|GT|LT)] \
              MEMBERS=members{nummembers:integer member...}",
@@ -173,8 +179,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sexpireat", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, ExAt))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire at a Unix time in seconds.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Sets the Unix time in seconds at which set members expire.")
+        .complexity(
+            "O(M log E) for M members and E expiring members. The first expiry converts the whole set.",
+        )
         .syntax(
             "key:key unix-time-seconds:unix-time [condition(NX|XX|GT|LT)] \
              MEMBERS=members{nummembers:integer member...}",
@@ -182,8 +190,10 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("spexpireat", -6, flags!(WRITE | FAST), |cx, args| expire(cx, args, PxAt))
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Lets members expire at a Unix time in milliseconds.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Sets the Unix time in milliseconds at which set members expire.")
+        .complexity(
+            "O(M log E) for M members and E expiring members. The first expiry converts the whole set.",
+        )
         .syntax(
             "key:key unix-time-milliseconds:unix-time [condition(NX|XX|GT|LT)] \
              MEMBERS=members{nummembers:integer member...}",
@@ -191,33 +201,33 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::set("sttl", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, Ex))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the seconds members have left.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Returns the time to live of set members in seconds.")
+        .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}")
         .tips(&[Tip::NondeterministicOutput]),
     row::set("spttl", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, Px))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the milliseconds members have left.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Returns the time to live of set members in milliseconds.")
+        .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}")
         .tips(&[Tip::NondeterministicOutput]),
     row::set("sexpiretime", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, ExAt))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the Unix time in seconds at which members expire.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Returns the Unix time in seconds at which set members expire.")
+        .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
     row::set("spexpiretime", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, PxAt))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
-        .summary("Tells the Unix time in milliseconds at which members expire.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Returns the Unix time in milliseconds at which set members expire.")
+        .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
     row::set("spersist", -5, flags!(WRITE | FAST), spersist)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.12.0")
-        .summary("Takes the expiry of members away.")
-        .complexity("O(N) where N is the number of specified members")
+        .summary("Removes the expiry of set members.")
+        .complexity("O(M log E) for M members, in a set with E expiring members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}"),
 ];

@@ -224,60 +224,52 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("1.0.0")
         .summary("Adds members to a set.")
-        .complexity(
-            "O(1) for each element added, so O(N) to add N elements when the command is called with multiple \
-             arguments.",
-        )
+        .complexity("O(M) for M members.")
         .syntax("key:key member..."),
     row::set("srem", -3, flags!(WRITE | FAST), srem)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.0.0")
-        .summary("Removes members of a set.")
-        .complexity("O(N) where N is the number of members to be removed.")
+        .summary("Removes members from a set.")
+        .complexity("O(M) for M members.")
         .syntax("key:key member..."),
     row::set("sismember", 3, flags!(READONLY | FAST), sismember)
         .extra_option("XX")
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.0.0")
-        .summary("Tells whether a set has a member.")
+        .summary("Checks whether a value is a member of a set.")
         .complexity("O(1)")
         .syntax("key:key member [XX]"),
     row::set("smismember", -3, flags!(READONLY | FAST), smismember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Tells which members a set has.")
-        .complexity("O(N) where N is the number of elements being checked for membership")
+        .summary("Checks which values are members of a set.")
+        .complexity("O(M) for M values.")
         .syntax("key:key member..."),
     row::set("scard", 2, flags!(READONLY | FAST), scard)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.0.0")
-        .summary("Counts the members of a set.")
+        .summary("Returns the size of a set.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::set("smembers", 2, flags!(READONLY), smembers)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Lists the members of a set.")
-        .complexity("O(N) where N is the set cardinality.")
+        .summary("Returns all members of a set.")
+        .complexity("O(N) for N members.")
         .syntax("key:key")
         .tips(&[Tip::NondeterministicOrder]),
     row::set("spop", -2, flags!(WRITE | FAST), spop)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("1.0.0")
-        .summary("Picks members of a set at random, and removes them.")
-        .complexity(
-            "Without the count argument O(1), otherwise O(N) where N is the value of the passed count.",
-        )
+        .summary("Removes and returns random members of a set.")
+        .complexity("O(M) for M popped members.")
         .syntax("key:key [count:integer@3.2.0]")
         .tips(&[Tip::NondeterministicOutput]),
     row::set("srandmember", -2, flags!(READONLY), srandmember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
-        .summary("Picks members of a set at random.")
-        .complexity(
-            "Without the count argument O(1), otherwise O(N) where N is the absolute value of the passed \
-             count.",
-        )
+        .summary("Returns random members of a set.")
+        .complexity("O(M) for M returned members.")
         .syntax("key:key [count:integer@2.6.0]")
         .tips(&[Tip::NondeterministicOutput]),
     row::set("smove", 4, flags!(WRITE | FAST), smove)
@@ -292,11 +284,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::set("sscan", -3, flags!(READONLY), sscan)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.0")
-        .summary("Walks through a set.")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the \
-             cursor to return back to 0. N is the number of elements inside the collection.",
-        )
+        .summary("Iterates over the members of a set.")
+        .complexity("O(COUNT) per call. A small collection is returned in one call.")
         .syntax("key:key cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer]")
         .tips(&[Tip::NondeterministicOutput]),
 ];

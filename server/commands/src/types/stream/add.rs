@@ -355,10 +355,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xadd", -5, flags!(WRITE | DENYOOM | FAST), xadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Adds an entry to a stream.")
-        .complexity(
-            "O(1) when adding a new entry, O(N) when trimming where N being the number of entries evicted.",
-        )
+        .summary("Appends an entry to a stream, and optionally trims it.")
+        .complexity("O(log N) in a stream of N entries. Trimming costs as much as XTRIM.")
         .syntax(
             "key:key [NOMKSTREAM@6.2.0] [condition(KEEPREF|DELREF|ACKED)] \
              [idmp(IDMPAUTO=pid|IDMP=idmp{pid iid})@8.6.0] [trim{strategy(MAXLEN|MINID@6.2.0) \
@@ -369,17 +367,16 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xlen", 2, flags!(READONLY | FAST), xlen)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("5.0.0")
-        .summary("Counts the entries of a stream.")
+        .summary("Returns the number of entries in a stream.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::stream("xtrim", -4, flags!(WRITE), xtrim)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("5.0.0")
-        .summary("Removes the oldest entries.")
+        .summary("Deletes the oldest entries of a stream.")
         .complexity(
-            "O(N), with N being the number of evicted entries. Constant times are very small however, since \
-             entries are organized in macro nodes containing multiple entries that can be released with a \
-             single deallocation.",
+            "O(M) for M deleted entries. Whole nodes are dropped at once, unless DELREF or ACKED has to \
+             check the groups.",
         )
         .syntax(
             "key:key trim{strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|~=approximately:token)] \
@@ -389,8 +386,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xsetid", -3, flags!(WRITE | DENYOOM | FAST), xsetid)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Sets a stream's last ID.")
-        .complexity("O(1)")
+        .summary("Sets the last ID of a stream.")
+        .complexity("O(log N + G) for N entries and G groups.")
         .syntax(
             "key:key last-id [ENTRIESADDED=entries-added:integer@7.0.0] [MAXDELETEDID=max-deleted-id@7.0.0]",
         ),

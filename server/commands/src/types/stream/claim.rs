@@ -219,8 +219,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xclaim", -6, flags!(WRITE | FAST), xclaim)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Takes over pending entries.")
-        .complexity("O(log N) with N being the number of messages in the PEL of the consumer group.")
+        .summary("Transfers pending entries to another consumer.")
+        .complexity("O(M log N) for M IDs, with N entries in the stream or pending.")
         .syntax(
             "key:key group consumer min-idle-time id... [IDLE=ms:integer] \
              [TIME=unix-time-milliseconds:unix-time] [RETRYCOUNT=count:integer] [FORCE] [JUSTID] \
@@ -230,8 +230,11 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xautoclaim", -6, flags!(WRITE | FAST), xautoclaim)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("6.2.0")
-        .summary("Takes over entries that have been pending for long.")
-        .complexity("O(1) if COUNT is small.")
+        .summary("Transfers entries that have been pending too long to another consumer.")
+        .complexity(
+            "O(COUNT log N) with N entries in the stream or pending. It examines up to 10 times COUNT \
+             pending entries.",
+        )
         .syntax("key:key group consumer min-idle-time start [COUNT=count:integer] [JUSTID]")
         .tips(&[Tip::NondeterministicOutput]),
 ];

@@ -146,19 +146,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xdel", -3, flags!(WRITE | FAST), xdel)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("5.0.0")
-        .summary("Removes entries.")
-        .complexity("O(1) for each single item to delete in the stream, regardless of the stream size.")
+        .summary("Deletes entries from a stream.")
+        .complexity("O(M log N) for M IDs in a stream of N entries.")
         .syntax("key:key id..."),
     row::stream("xdelex", -5, flags!(WRITE | FAST), xdelex)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("8.2.0")
-        .summary("Removes entries, with regard to consumer groups.")
-        .complexity("O(1) for each single item to delete in the stream, regardless of the stream size.")
+        .summary("Deletes stream entries, with a policy for their references in consumer groups.")
+        .complexity("O(M log N) for M IDs in a stream of N entries. DELREF and ACKED also check each group.")
         .syntax("key:key [condition(KEEPREF|DELREF|ACKED)] IDS=ids{numids:integer id...}"),
     row::stream("xackdel", -6, flags!(WRITE | FAST), xackdel)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE | DELETE))])
         .since("8.2.0")
-        .summary("Acknowledges entries and removes them.")
-        .complexity("O(1) for each message ID processed.")
+        .summary("Acknowledges stream entries and deletes them.")
+        .complexity("O(M log N) for M IDs in a stream of N entries. DELREF and ACKED also check each group.")
         .syntax("key:key group [condition(KEEPREF|DELREF|ACKED)] IDS=ids{numids:integer id...}"),
 ];

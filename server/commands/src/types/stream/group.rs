@@ -7,8 +7,8 @@ use config::Identity;
 use keyspace::types::stream::Group as ConsumerGroup;
 
 const NO_KEY: ReplyError = ReplyError::of_state(
-    "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
-     option to create an empty stream automatically.",
+    "ERR The XGROUP subcommand requires the key to exist. XGROUP CREATE with MKSTREAM also creates the \
+     stream.",
 );
 
 /// The options of XGROUP CREATE and XGROUP SETID.
@@ -188,20 +188,17 @@ fn xgroup_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     help(
         cx,
         &[
-            "CREATE <key> <groupname> <id|$> [option]",
-            "    Makes a group that begins behind an entry. Options are:",
-            "    * MKSTREAM",
-            "      Make an empty stream where there is none.",
-            "    * ENTRIESREAD entries_read",
-            "      How many entries the group has read (for internal use).",
+            "CREATE <key> <groupname> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
+            "    Creates a consumer group that reads the entries after the ID. MKSTREAM creates the stream if it",
+            "    does not exist. ENTRIESREAD sets the number of entries that the group has read.",
             "CREATECONSUMER <key> <groupname> <consumer>",
-            "    Makes a consumer in a group.",
+            "    Creates a consumer in a group.",
             "DELCONSUMER <key> <groupname> <consumer>",
-            "    Removes a consumer and what it has not acknowledged.",
+            "    Deletes a consumer and its pending entries.",
             "DESTROY <key> <groupname>",
-            "    Removes a group.",
-            "SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]",
-            "    Sets where a group goes on, and how many entries it has read.",
+            "    Deletes a consumer group.",
+            "SETID <key> <groupname> <id|$> [ENTRIESREAD <count>]",
+            "    Sets the ID after which a consumer group continues reading.",
         ],
     )
 }
@@ -210,38 +207,38 @@ const XGROUP: &[CommandSpec] = &[
     row::stream("create", -5, flags!(WRITE | DENYOOM), xgroup_create)
         .keys(&[KeySpec::index(2).flags(key!(RW | INSERT))])
         .since("5.0.0")
-        .summary("Adds a consumer group to a stream.")
-        .complexity("O(1)")
+        .summary("Creates a consumer group.")
+        .complexity("O(log G) for G groups.")
         .syntax("key:key group id-selector(id|$=new-id:token) [MKSTREAM] [ENTRIESREAD=entries-read:integer]"),
     row::stream("setid", -5, flags!(WRITE), xgroup_setid)
         .keys(&[KeySpec::index(2).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Sets the ID after which a group reads on.")
-        .complexity("O(1)")
+        .summary("Sets the ID after which a consumer group continues reading.")
+        .complexity("O(log G) for G groups.")
         .syntax(
             "key:key group id-selector(id|$=new-id:token) [ENTRIESREAD=entriesread:integer/entries-read]",
         ),
     row::stream("destroy", 4, flags!(WRITE), xgroup_destroy)
         .keys(&[KeySpec::index(2).flags(key!(RW | DELETE))])
         .since("5.0.0")
-        .summary("Removes a group.")
-        .complexity("O(N) where N is the number of entries in the group's pending entries list (PEL).")
+        .summary("Deletes a consumer group.")
+        .complexity("O(P+C) to free P pending entries and C consumers.")
         .syntax("key:key group"),
     row::stream("createconsumer", 5, flags!(WRITE | DENYOOM), xgroup_createconsumer)
         .keys(&[KeySpec::index(2).flags(key!(RW | INSERT))])
         .since("6.2.0")
-        .summary("Adds a consumer to a group.")
-        .complexity("O(1)")
+        .summary("Creates a consumer in a group.")
+        .complexity("O(log C) for C consumers.")
         .syntax("key:key group consumer"),
     row::stream("delconsumer", 5, flags!(WRITE), xgroup_delconsumer)
         .keys(&[KeySpec::index(2).flags(key!(RW | DELETE))])
         .since("5.0.0")
-        .summary("Removes a consumer.")
-        .complexity("O(1)")
+        .summary("Deletes a consumer and its pending entries.")
+        .complexity("O(M log P) if the consumer has M of the group's P pending entries.")
         .syntax("key:key group consumer"),
     row::stream("help", 2, flags!(LOADING | STALE), xgroup_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
@@ -249,8 +246,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xack", -4, flags!(WRITE | FAST), xack)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")
-        .summary("Acknowledges entries.")
-        .complexity("O(1) for each message ID processed.")
+        .summary("Acknowledges pending entries of a consumer group.")
+        .complexity("O(M log P) for M IDs and P pending entries.")
         .syntax("key:key group id..."),
-    row::container("xgroup", flags!(), XGROUP).since("5.0.0").summary("Consumer groups."),
+    row::container("xgroup", flags!(), XGROUP).since("5.0.0").summary("Manages consumer groups."),
 ];

@@ -127,13 +127,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xcfgset", -2, flags!(WRITE | FAST), xcfgset)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.6.0")
-        .summary("Sets how long and how many messages a stream remembers to recognize duplicates.")
+        .summary("Sets how many message IDs a stream keeps to detect duplicates, and for how long.")
         .complexity("O(1)")
         .syntax("key:key [IDMP-DURATION=idmp-duration:integer] [IDMP-MAXSIZE=idmp-maxsize:integer]"),
     row::stream("xidmprecord", 5, flags!(WRITE | DENYOOM | FAST), xidmprecord)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("8.6.2")
-        .summary("Records which message of a producer an entry is (for internal use).")
+        .summary("Records the producer and the message ID of an entry (internal).")
         .complexity("O(1)")
         .syntax("key:key pid iid stream-id"),
 ];

@@ -203,11 +203,11 @@ fn xinfo_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         cx,
         &[
             "CONSUMERS <key> <groupname>",
-            "    The consumers of a group.",
+            "    Returns the consumers of a group.",
             "GROUPS <key>",
-            "    The groups of a stream.",
+            "    Returns the consumer groups of a stream.",
             "STREAM <key> [FULL [COUNT <count>]]",
-            "    What a stream is made of.",
+            "    Returns the length, IDs and other details of a stream.",
         ],
     )
 }
@@ -216,27 +216,28 @@ const XINFO: &[CommandSpec] = &[
     row::stream("stream", -3, flags!(READONLY), xinfo_stream)
         .keys(&[KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Shows the length, the IDs and other facts of a stream.")
-        .complexity("O(1)")
+        .summary("Returns the length, IDs and other details of a stream.")
+        .complexity("O(log N) for N entries. FULL adds each entry, group and consumer that it lists.")
         .syntax("key:key [full-block{FULL [COUNT=count:integer]}]"),
     row::stream("groups", 3, flags!(READONLY), xinfo_groups)
         .keys(&[KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Shows the groups of a stream.")
-        .complexity("O(1)")
+        .summary("Returns the consumer groups of a stream.")
+        .complexity("O(G) for G groups.")
         .syntax("key:key"),
     row::stream("consumers", 4, flags!(READONLY), xinfo_consumers)
         .keys(&[KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Shows the consumers of a group.")
-        .complexity("O(1)")
+        .summary("Returns the consumers of a group.")
+        .complexity("O(C) for C consumers.")
         .syntax("key:key group")
         .tips(&[Tip::NondeterministicOutput]),
     row::stream("help", 2, flags!(LOADING | STALE), xinfo_help)
         .since("5.0.0")
-        .summary("Explains the subcommands.")
+        .summary("Lists the subcommands.")
         .complexity("O(1)"),
 ];
 
-pub(super) const COMMANDS: &[CommandSpec] =
-    &[row::container("xinfo", flags!(), XINFO).since("5.0.0").summary("Facts about streams.")];
+pub(super) const COMMANDS: &[CommandSpec] = &[row::container("xinfo", flags!(), XINFO)
+    .since("5.0.0")
+    .summary("Inspects streams and consumer groups.")];

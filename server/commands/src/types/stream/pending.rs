@@ -106,12 +106,10 @@ fn xpending(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(super) const COMMANDS: &[CommandSpec] = &[row::stream("xpending", -3, flags!(READONLY), xpending)
     .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
     .since("5.0.0")
-    .summary("Shows entries not acknowledged yet.")
+    .summary("Returns the unacknowledged entries of a consumer group.")
     .complexity(
-        "O(N) with N being the number of elements returned, so asking for a small fixed number of \
-         entries per call is O(1). O(M), where M is the total number of entries scanned when used with \
-         the IDLE filter. When the command returns just the summary and the list of consumers is small, \
-         it runs in O(1) time; otherwise, an additional O(N) time for iterating every consumer.",
+        "O(log P + M) to examine M of P pending entries, including those that IDLE skips. The summary is \
+             O(C) for C consumers.",
     )
     .syntax("key:key group [filters{[IDLE=min-idle-time:integer@6.2.0] start end count:integer [consumer]}]")
     .tips(&[Tip::NondeterministicOutput])];

@@ -40,19 +40,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xrange", -4, flags!(READONLY), xrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Reads a range of entries.")
-        .complexity(
-            "O(N) with N being the number of elements being returned. If N is constant (e.g. always asking \
-             for the first 10 elements with COUNT), you can consider it O(1).",
-        )
+        .summary("Returns the stream entries in a range of IDs.")
+        .complexity("O(log N + M) to return M of N entries.")
         .syntax("key:key start end [COUNT=count:integer]"),
     row::stream("xrevrange", -4, flags!(READONLY), xrevrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Reads a range of entries backwards.")
-        .complexity(
-            "O(N) with N being the number of elements returned. If N is constant (e.g. always asking for the \
-             first 10 elements with COUNT), you can consider it O(1).",
-        )
+        .summary("Returns the stream entries in a range of IDs, newest first.")
+        .complexity("O(log N + M) to return M of N entries.")
         .syntax("key:key end start [COUNT=count:integer]"),
 ];

@@ -137,9 +137,8 @@ fn position(
             Ok(stream.and_then(|stream| stream.last_entry()?.id.previous()).unwrap_or(StreamId::MIN))
         }
         (&[symbol @ (b'$' | b'+')], true) => Err(stream_error(format_args!(
-            "The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of this \
-             consumer by specifying a proper ID, or use the > ID to get new messages. The {0} ID would just return \
-             an empty result set.",
+            "The {0} ID is meaningless in the context of XREADGROUP: pass > for new entries, or an ID for \
+             the consumer's pending entries after it.",
             char::from(symbol)
         ))),
         (b">", true) => Ok(NEW),
@@ -415,8 +414,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xread", -4, flags!(BLOCKING | READONLY), xread)
         .keys(&[KeySpec::keyword("STREAMS", 1).range(-1, 1, 2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Reads new entries of streams, and may wait for them.")
-        .without_complexity()
+        .summary("Returns the stream entries after given IDs, and optionally blocks for new ones.")
+        .complexity("O(log N + M) per stream, to return M of N entries.")
         .syntax(
             "[COUNT=count:integer] [MAXCOUNT=maxcount:integer@8.10.0] [MAXSIZE=maxsize:integer@8.10.0] \
              [BLOCK=milliseconds:integer] STREAMS=streams{key:key... id...}",
@@ -424,12 +423,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::stream("xreadgroup", -7, flags!(BLOCKING | WRITE), xreadgroup)
         .keys(&[KeySpec::keyword("STREAMS", 4).range(-1, 1, 2).flags(key!(RO | ACCESS))])
         .since("5.0.0")
-        .summary("Reads new entries for a consumer of a group.")
+        .summary("Returns stream entries for a consumer of a group, and optionally blocks for new ones.")
         .complexity(
-            "For each stream mentioned: O(M) with M being the number of elements returned. If M is constant \
-             (e.g. always asking for the first 10 elements with COUNT), you can consider it O(1). On the \
-             other side when XREADGROUP blocks, XADD will pay the O(N) time in order to serve the N clients \
-             blocked on the stream getting new data.",
+            "O(log N + M log P) per stream, to deliver M of N entries in a group with P pending entries.",
         )
         .syntax(
             "GROUP=group-block{group consumer} [COUNT=count:integer] [MAXCOUNT=maxcount:integer@8.10.0] \

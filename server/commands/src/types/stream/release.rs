@@ -64,6 +64,6 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(super) const COMMANDS: &[CommandSpec] = &[row::stream("xnack", -7, flags!(WRITE | FAST), xnack)
     .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
     .since("8.8.0")
-    .summary("Gives pending entries back to their group, so that any consumer can claim them at once.")
-    .complexity("O(1) for each message ID processed.")
+    .summary("Releases pending entries, so that any consumer can claim them immediately.")
+    .complexity("O(M log P) for M IDs and P pending entries.")
     .syntax("key:key group mode(SILENT|FAIL|FATAL) IDS=ids{numids:integer id...} [RETRYCOUNT=count:integer] [FORCE]")];

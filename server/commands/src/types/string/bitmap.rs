@@ -275,7 +275,7 @@ enum Op {
 impl Field {
     fn parse(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Field, ReplyError> {
         const TYPE: ReplyError = ReplyError::fixed(
-            "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
+            "ERR Invalid bitfield type. Signed types are i1 to i64, and unsigned types are u1 to u63.",
         );
         let (signed, width) = match args.bytes()? {
             [b'i', width @ ..] => (true, width),
@@ -440,35 +440,35 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitcount", -2, flags!(READONLY), bitcount)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.6.0")
-        .summary("Counts the bits set in a string.")
-        .complexity("O(N)")
+        .summary("Returns the number of set bits in a string.")
+        .complexity("O(B) for a range of B bytes.")
         .syntax("key:key [range{start:integer [end-unit-block{end:integer [unit(BYTE|BIT)@7.0.0]}]}]"),
     row::bitmap("bitpos", -3, flags!(READONLY), bitpos)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.7")
-        .summary("Finds the first bit set or clear.")
-        .complexity("O(N)")
+        .summary("Returns the offset of the first 0 or 1 bit in a string.")
+        .complexity("O(B) for B bytes up to that bit.")
         .syntax(
             "key:key bit:integer [range{start:integer [end-unit-block{end:integer [unit(BYTE|BIT)@7.0.0]}]}]",
         ),
     row::bitmap("getbit", 3, flags!(READONLY | FAST), getbit)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.2.0")
-        .summary("Reads a bit of a string.")
+        .summary("Returns the bit at an offset in a string.")
         .complexity("O(1)")
         .syntax("key:key offset:integer"),
     row::bitmap("setbit", 4, flags!(WRITE | DENYOOM), setbit)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("2.2.0")
-        .summary("Sets or clears a bit of a string.")
-        .complexity("O(1)")
+        .summary("Sets or clears the bit at an offset in a string.")
+        .complexity("O(1), plus the zeros that extend the string up to the offset.")
         .syntax("key:key offset:integer value:integer"),
     row::bitmap("bitfield", -2, flags!(WRITE | DENYOOM), bitfield)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE | ACCESS | VARIABLE_FLAGS))])
         .variable_flags(bitfield_key_flags)
         .since("3.2.0")
-        .summary("Reads and changes integers of any width within a string.")
-        .complexity("O(1) for each subcommand specified")
+        .summary("Gets, sets and increments integers of any width within a string.")
+        .complexity("O(N) for N operations.")
         .syntax(
             "key:key [operation(GET=get-block{encoding offset:integer}|write{[OVERFLOW=overflow-block(WRAP|\
              SAT|FAIL)] write-operation(SET=set-block{encoding offset:integer value:integer}|\
@@ -477,8 +477,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitfield_ro", -2, flags!(READONLY | FAST), bitfield_ro)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.0.0")
-        .summary("Reads integers of any width within a string.")
-        .complexity("O(1) for each subcommand specified")
+        .summary("Returns integers of any width from a string.")
+        .complexity("O(N) for N operations.")
         .syntax("key:key [GET=get-block{encoding offset:integer}+...]"),
 ];
 

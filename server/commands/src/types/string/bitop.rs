@@ -187,19 +187,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitop", -4, flags!(WRITE | DENYOOM), bitop)
         .keys(KEYS)
         .since("2.6.0")
-        .summary("Combines strings bit by bit and stores the result.")
-        .complexity("O(N)")
+        .summary("Stores the result of a bitwise operation on strings.")
+        .complexity("O(K*B) for K strings of up to B bytes.")
         .syntax(SYNTAX),
     row::bitmap("bitroarop", -4, flags!(WRITE | DENYOOM), bitroarop)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Internal: BITOP in the replication stream or the AOF of Redis.")
-        .complexity("O(N)")
+        .summary("Applies BITOP from the replication stream or the AOF of Redis (internal).")
+        .complexity("O(K*B) for K strings of up to B bytes.")
         .syntax(SYNTAX),
     row::bitmap("bitconvert", 2, flags!(WRITE | DENYOOM), bitconvert)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("8.12.0")
-        .summary("Internal: creates an empty bitmap, unless the key exists.")
+        .summary("Creates an empty bitmap, unless the key exists (internal).")
         .complexity("O(1)")
         .syntax("key:key"),
 ];

@@ -132,15 +132,15 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("digest", 2, flags!(READONLY | FAST), digest)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.4.0")
-        .summary("Tells the XXH3 hash of a string.")
-        .complexity("O(N) where N is the length of the string value.")
+        .summary("Returns the XXH3 hash of a string.")
+        .complexity("O(B) for a string of B bytes.")
         .syntax("key:key"),
     row::string("delex", -2, flags!(WRITE | FAST), delex)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE | VARIABLE_FLAGS))])
         .variable_flags(delex_key_flags)
         .since("8.4.0")
-        .summary("Removes a key if its value or digest meets a condition.")
-        .complexity("O(1) for IFEQ/IFNE, O(N) for IFDEQ/IFDNE where N is the length of the string value.")
+        .summary("Deletes a key if its value or digest meets a condition.")
+        .complexity("O(B) to compare or hash B bytes.")
         .syntax(
             "key:key [condition(IFEQ=ifeq-value|IFNE=ifne-value|IFDEQ=ifdeq-digest:integer|\
              IFDNE=ifdne-digest:integer)]",
@@ -148,7 +148,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("delifeq", 3, flags!(WRITE | FAST), delifeq)
         .keys(&[KeySpec::index(1).flags(key!(RM | DELETE))])
         .since("9.0.0")
-        .summary("Removes a string if it has a given value.")
-        .complexity("O(1)")
+        .summary("Deletes a string if it equals a given value.")
+        .complexity("O(B) to compare B bytes.")
         .syntax("key:key value"),
 ];

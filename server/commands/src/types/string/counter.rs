@@ -67,31 +67,31 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("incr", 2, flags!(WRITE | DENYOOM | FAST), incr)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Adds one to an integer.")
+        .summary("Increments an integer by one.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::string("decr", 2, flags!(WRITE | DENYOOM | FAST), decr)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Takes one from an integer.")
+        .summary("Decrements an integer by one.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::string("incrby", 3, flags!(WRITE | DENYOOM | FAST), incrby)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Adds a number to an integer.")
+        .summary("Increments an integer by a given amount.")
         .complexity("O(1)")
         .syntax("key:key increment:integer"),
     row::string("decrby", 3, flags!(WRITE | DENYOOM | FAST), decrby)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.0.0")
-        .summary("Takes a number from an integer.")
+        .summary("Decrements an integer by a given amount.")
         .complexity("O(1)")
         .syntax("key:key decrement:integer"),
     row::string("incrbyfloat", 3, flags!(WRITE | DENYOOM | FAST), incrbyfloat)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("2.6.0")
-        .summary("Adds a number to a floating-point number.")
+        .summary("Increments a number by a floating-point amount.")
         .complexity("O(1)")
         .syntax("key:key increment:double"),
 ];

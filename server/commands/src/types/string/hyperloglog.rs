@@ -246,16 +246,15 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::hyperloglog("pfadd", -2, flags!(WRITE | DENYOOM | FAST), pfadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.8.9")
-        .summary("Lets a HyperLogLog count elements.")
-        .complexity("O(1) to add every element.")
+        .summary("Adds elements to a HyperLogLog.")
+        .complexity("O(M) for M elements.")
         .syntax("key:key [element...]"),
     row::hyperloglog("pfcount", -2, flags!(READONLY | MAY_REPLICATE), pfcount)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RW | ACCESS))])
         .since("2.8.9")
-        .summary("Estimates how many elements HyperLogLogs have seen.")
+        .summary("Estimates the number of distinct elements in one or more HyperLogLogs.")
         .complexity(
-            "O(1) with a very small average constant time when called with a single key. O(N) with N being \
-             the number of keys, and much bigger constant times, when called with multiple keys.",
+            "One pass over 16,384 registers per key. For a single key, the result is cached until it changes.",
         )
         .syntax("key:key..."),
     row::hyperloglog("pfmerge", -2, flags!(WRITE | DENYOOM), pfmerge)
@@ -264,19 +263,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS)),
         ])
         .since("2.8.9")
-        .summary("Merges HyperLogLogs.")
-        .complexity("O(N) to merge N HyperLogLogs, but with high constant times.")
+        .summary("Merges HyperLogLogs into one key.")
+        .complexity("One pass over 16,384 registers per key.")
         .syntax("destkey:key [sourcekey:key#1...]"),
     row::hyperloglog("pfdebug", 3, flags!(WRITE | DENYOOM | ADMIN), pfdebug)
         .keys(&[KeySpec::index(2).flags(key!(RW | ACCESS))])
         .since("2.8.9")
         .internal()
-        .summary("Tools for tests of HyperLogLogs.")
-        .complexity("N/A")
+        .summary("Inspects the encoding of a HyperLogLog, for tests.")
+        .complexity("At most one pass over 16,384 registers.")
         .syntax("subcommand key:key"),
     row::hyperloglog("pfselftest", 1, flags!(ADMIN | CHANGES_NOTHING), pfselftest)
         .since("2.8.9")
         .internal()
-        .summary("Tests HyperLogLogs.")
-        .complexity("N/A"),
+        .summary("Runs a self-test of the HyperLogLog code.")
+        .complexity("A fixed amount of work, which does not depend on the dataset."),
 ];

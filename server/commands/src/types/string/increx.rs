@@ -247,7 +247,7 @@ pub(super) const COMMANDS: &[CommandSpec] =
     &[row::string("increx", -2, flags!(WRITE | DENYOOM | FAST), increx)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("8.8.0")
-        .summary("Adds to a number within bounds, and changes when it expires.")
+        .summary("Increments a number within bounds, and changes its expiry.")
         .complexity("O(1)")
         .syntax(
             "key:key [increment(BYFLOAT=float:double|BYINT=integer:integer)] [SATURATE] [LBOUND=lowerbound] \

@@ -157,6 +157,6 @@ fn reply_matches(reply: &mut Reply<'_>, runs: &[Run], len: u32, options: &Option
 pub(super) const COMMANDS: &[CommandSpec] = &[row::string("lcs", -3, flags!(READONLY), lcs)
     .keys(&[KeySpec::index(1).range(1, 1, 0).flags(key!(RO | ACCESS))])
     .since("7.0.0")
-    .summary("Finds the longest common subsequence of two strings.")
-    .complexity("O(N*M) where N and M are the lengths of s1 and s2, respectively")
+    .summary("Returns the longest common subsequence of two strings.")
+    .complexity("O(A*B) time and memory for strings of A and B bytes.")
     .syntax("key1:key key2:key [LEN] [IDX] [MINMATCHLEN=min-match-len:integer] [WITHMATCHLEN]")];

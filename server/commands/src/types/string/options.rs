@@ -199,8 +199,8 @@ fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::string("msetex", -4, flags!(WRITE | DENYOOM), msetex)
     .keys(&[KeySpec::index(1).keynum(0, 1, 2).flags(key!(OW | UPDATE))])
     .since("8.4.0")
-    .summary("Sets several strings and when they expire.")
-    .complexity("O(N) where N is the number of keys to set.")
+    .summary("Sets several keys to strings, with a common expiry.")
+    .complexity("O(K) for K keys.")
     .syntax(
         "numkeys:integer data{key:key value}... [condition(NX|XX)] \
          [expiration(EX=seconds:integer|PX=milliseconds:integer|EXAT=unix-time-seconds:unix-time|\

@@ -89,48 +89,32 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::string("append", 3, flags!(WRITE | DENYOOM | FAST), append)
         .keys(&[KeySpec::index(1).flags(key!(RW | INSERT))])
         .since("2.0.0")
-        .summary("Adds to the end of a string.")
-        .complexity(
-            "O(1). The amortized time complexity is O(1) assuming the appended value is small and the \
-             already present value is of any size, since the dynamic string library used by Redis will \
-             double the free space available on every reallocation.",
-        )
+        .summary("Appends bytes to a string.")
+        .complexity("O(B) amortized for B appended bytes.")
         .syntax("key:key value"),
     row::string("strlen", 2, flags!(READONLY | FAST), strlen)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("2.2.0")
-        .summary("Tells the length of a string.")
+        .summary("Returns the length of a string.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::string("setrange", 4, flags!(WRITE | DENYOOM), setrange)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("2.2.0")
-        .summary("Writes bytes into a string, from an offset on.")
-        .complexity(
-            "O(1), not counting the time taken to copy the new string in place. Usually, this string is very \
-             small so the amortized complexity is O(1). Otherwise, complexity is O(M) with M being the \
-             length of the value argument.",
-        )
+        .summary("Overwrites part of a string, starting at an offset.")
+        .complexity("O(B) for B written bytes, including the zeros that extend the string up to the offset.")
         .syntax("key:key offset:integer value"),
     row::string("getrange", 4, flags!(READONLY), getrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.4.0")
-        .summary("Reads a part of a string.")
-        .complexity(
-            "O(N) where N is the length of the returned string. The complexity is ultimately determined by \
-             the returned length, but because creating a substring from an existing string is very cheap, it \
-             can be considered O(1) for small strings.",
-        )
+        .summary("Returns a substring.")
+        .complexity("O(B) for B returned bytes.")
         .syntax("key:key start:integer end:integer"),
     row::string("substr", 4, flags!(READONLY), getrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .deprecated("2.0.0", "`GETRANGE`")
-        .summary("Reads a part of a string.")
-        .complexity(
-            "O(N) where N is the length of the returned string. The complexity is ultimately determined by \
-             the returned length, but because creating a substring from an existing string is very cheap, it \
-             can be considered O(1) for small strings.",
-        )
+        .summary("Returns a substring.")
+        .complexity("O(B) for B returned bytes.")
         .syntax("key:key start:integer end:integer"),
 ];

@@ -315,11 +315,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zunion", -3, flags!(READONLY), zunion)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Unites sorted sets.")
-        .complexity(
-            "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M being the \
-             number of elements in the resulting sorted set.",
-        )
+        .summary("Returns the union of sorted sets.")
+        .complexity("O(T + R log R) to read T members and sort the R results.")
         .syntax(
             "numkeys:integer key:key... [WEIGHTS=weight:integer...] [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)] \
              [WITHSCORES]",
@@ -327,10 +324,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zinter", -3, flags!(READONLY), zinter)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Intersects sorted sets.")
+        .summary("Returns the intersection of sorted sets.")
         .complexity(
-            "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of \
-             input sorted sets and M being the number of elements in the resulting sorted set.",
+            "O(S*K + R log R) to look up the S members of the smallest of K sets, and sort the R results.",
         )
         .syntax(
             "numkeys:integer key:key... [WEIGHTS=weight:integer...] [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)] \
@@ -339,11 +335,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zdiff", -3, flags!(READONLY), zdiff)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Subtracts sorted sets.")
-        .complexity(
-            "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the \
-             size of the first set, and K is the size of the result set.",
-        )
+        .summary("Returns the members of the first sorted set that are in none of the others.")
+        .complexity("O(T + R log R) to read T members and sort the R results.")
         .syntax("numkeys:integer key:key... [WITHSCORES]"),
     row::sorted_set("zunionstore", -4, flags!(WRITE | DENYOOM), zunionstore)
         .keys(&[
@@ -351,11 +344,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS)),
         ])
         .since("2.0.0")
-        .summary("Unites sorted sets and stores the result.")
-        .complexity(
-            "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, and M being the \
-             number of elements in the resulting sorted set.",
-        )
+        .summary("Stores the union of sorted sets in a key.")
+        .complexity("O(T + R log R) to read T members and sort the R results.")
         .syntax(
             "destination:key numkeys:integer key:key#1... [WEIGHTS=weight:integer...] \
              [AGGREGATE=aggregate(SUM|MIN|MAX|COUNT@8.8.0)]",
@@ -366,10 +356,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS)),
         ])
         .since("2.0.0")
-        .summary("Intersects sorted sets and stores the result.")
+        .summary("Stores the intersection of sorted sets in a key.")
         .complexity(
-            "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the number of \
-             input sorted sets and M being the number of elements in the resulting sorted set.",
+            "O(S*K + R log R) to look up the S members of the smallest of K sets, and sort the R results.",
         )
         .syntax(
             "destination:key numkeys:integer key:key#1... [WEIGHTS=weight:integer...] \
@@ -381,19 +370,16 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).keynum(0, 1, 1).flags(key!(RO | ACCESS)),
         ])
         .since("6.2.0")
-        .summary("Subtracts sorted sets and stores the result.")
-        .complexity(
-            "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N is the \
-             size of the first set, and K is the size of the result set.",
-        )
+        .summary("Stores the difference of sorted sets in a key.")
+        .complexity("O(T + R log R) to read T members and sort the R results.")
         .syntax("destination:key numkeys:integer key:key#1..."),
     row::sorted_set("zintercard", -3, flags!(READONLY), zintercard)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RO | ACCESS))])
         .since("7.0.0")
-        .summary("Counts the members sorted sets have in common.")
+        .summary("Returns the size of the intersection of sorted sets.")
         .complexity(
-            "O(N*K) worst case with N being the smallest input sorted set, K being the number of input \
-             sorted sets.",
+            "O(S*K): the S members of the smallest of K sets are looked up in the others. LIMIT ends the \
+             search early.",
         )
         .syntax("numkeys:integer key:key... [LIMIT=limit:integer]"),
 ];

@@ -216,8 +216,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zadd", -4, flags!(WRITE | DENYOOM | FAST), zadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.2.0")
-        .summary("Adds members with scores.")
-        .complexity("O(log(N)) for each item added, where N is the number of elements in the sorted set.")
+        .summary("Sets the scores of sorted set members, and adds those that are new.")
+        .complexity("O(M log N) for M members in a sorted set of N.")
         .syntax(
             "key:key [condition(NX|XX)@3.0.2] [comparison(GT|LT)@6.2.0] [CH=change:token@3.0.2] \
              [INCR=increment:token@3.0.2] data{score:double member}...",
@@ -225,46 +225,43 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zincrby", 4, flags!(WRITE | DENYOOM | FAST), zincrby)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | UPDATE))])
         .since("1.2.0")
-        .summary("Adds to a member's score.")
-        .complexity("O(log(N)) where N is the number of elements in the sorted set.")
+        .summary("Increments the score of a member.")
+        .complexity("O(log N) in a sorted set of N members.")
         .syntax("key:key increment:integer member"),
     row::sorted_set("zrem", -3, flags!(WRITE | FAST), zrem)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.2.0")
-        .summary("Removes members of a sorted set.")
-        .complexity(
-            "O(M*log(N)) with N being the number of elements in the sorted set and M the number of elements \
-             to be removed.",
-        )
+        .summary("Removes members from a sorted set.")
+        .complexity("O(M log N) for M members in a sorted set of N.")
         .syntax("key:key member..."),
     row::sorted_set("zscore", 3, flags!(READONLY | FAST), zscore)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.2.0")
-        .summary("Tells a member's score.")
+        .summary("Returns the score of a member.")
         .complexity("O(1)")
         .syntax("key:key member"),
     row::sorted_set("zmscore", -3, flags!(READONLY | FAST), zmscore)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Tells the scores of members.")
-        .complexity("O(N) where N is the number of members being requested.")
+        .summary("Returns the scores of several members.")
+        .complexity("O(M) for M members.")
         .syntax("key:key member..."),
     row::sorted_set("zcard", 2, flags!(READONLY | FAST), zcard)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.2.0")
-        .summary("Counts the members of a sorted set.")
+        .summary("Returns the size of a sorted set.")
         .complexity("O(1)")
         .syntax("key:key"),
     row::sorted_set("zrank", -3, flags!(READONLY | FAST), zrank)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")
-        .summary("Tells a member's rank.")
-        .complexity("O(log(N))")
+        .summary("Returns the rank of a member, counted from the lowest score.")
+        .complexity("O(log N) in a sorted set of N members.")
         .syntax("key:key member [WITHSCORE]"),
     row::sorted_set("zrevrank", -3, flags!(READONLY | FAST), zrevrank)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")
-        .summary("Tells a member's rank from the highest score.")
-        .complexity("O(log(N))")
+        .summary("Returns the rank of a member, counted from the highest score.")
+        .complexity("O(log N) in a sorted set of N members.")
         .syntax("key:key member [WITHSCORE]"),
 ];

@@ -129,7 +129,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("bzmove", -5, flags!(WRITE | DENYOOM | BLOCKING), bzmove)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Moves the lowest or highest members to another sorted set, waiting for one.")
+        .summary("Moves the lowest or highest members to another sorted set, or blocks until there is one.")
         .complexity(COMPLEXITY)
         .syntax("source:key destination:key#1 where(MIN|MAX) timeout:double [COUNT=count:integer]"),
     row::sorted_set("zmovemember", -6, flags!(WRITE | DENYOOM), zmovemember)

@@ -257,67 +257,52 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zpopmin", -2, flags!(WRITE | FAST), zpopmin)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the members with the lowest scores.")
-        .complexity(
-            "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of \
-             elements popped.",
-        )
+        .summary("Removes and returns the members with the lowest scores.")
+        .complexity("O(log N + M) to pop M of N members.")
         .syntax("key:key [count:integer]"),
     row::sorted_set("zpopmax", -2, flags!(WRITE | FAST), zpopmax)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the members with the highest scores.")
-        .complexity(
-            "O(log(N)*M) with N being the number of elements in the sorted set, and M being the number of \
-             elements popped.",
-        )
+        .summary("Removes and returns the members with the highest scores.")
+        .complexity("O(log N + M) to pop M of N members.")
         .syntax("key:key [count:integer]"),
     row::sorted_set("zmpop", -4, flags!(WRITE), zmpop)
         .keys(&[KeySpec::index(1).keynum(0, 1, 1).flags(key!(RW | ACCESS | DELETE))])
         .since("7.0.0")
-        .summary("Pops from the first sorted set that has members.")
-        .complexity(
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in \
-             the sorted set, and M being the number of elements popped.",
-        )
+        .summary("Pops members from the first non-empty sorted set.")
+        .complexity("O(K + log N + M) to check K keys and pop M of N members.")
         .syntax("numkeys:integer key:key... where(MIN|MAX) [COUNT=count:integer]"),
     row::sorted_set("zrandmember", -2, flags!(READONLY), zrandmember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Picks members of a sorted set at random.")
-        .complexity("O(N) where N is the number of members returned")
+        .summary("Returns random members of a sorted set.")
+        .complexity("O(M log N) to pick M of N members by rank.")
         .syntax("key:key [options{count:integer [WITHSCORES]}]")
         .tips(&[Tip::NondeterministicOutput]),
     row::sorted_set("zscan", -3, flags!(READONLY), zscan)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.0")
-        .summary("Walks through a sorted set.")
-        .complexity(
-            "O(1) for every call. O(N) for a complete iteration, including enough command calls for the \
-             cursor to return back to 0. N is the number of elements inside the collection.",
-        )
+        .summary("Iterates over the members and scores of a sorted set.")
+        .complexity("O(COUNT) per call. A small collection is returned in one call.")
         .syntax("key:key cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer] [NOSCORES]")
         .tips(&[Tip::NondeterministicOutput]),
     row::sorted_set("bzpopmin", -3, flags!(WRITE | FAST | BLOCKING), bzpopmin)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the member with the lowest score, waiting for one.")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .summary("Pops the member with the lowest score, or blocks until there is one.")
+        .complexity("O(K + log N) for K keys and N members.")
         .syntax("key:key... timeout:double"),
     row::sorted_set("bzpopmax", -3, flags!(WRITE | FAST | BLOCKING), bzpopmax)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the member with the highest score, waiting for one.")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .summary("Pops the member with the highest score, or blocks until there is one.")
+        .complexity("O(K + log N) for K keys and N members.")
         .syntax("key:key... timeout:double"),
     row::sorted_set("bzmpop", -5, flags!(WRITE | BLOCKING), bzmpop)
         .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | DELETE))])
         .since("7.0.0")
-        .summary("Pops from the first sorted set with members, waiting for one.")
-        .complexity(
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the number of elements in \
-             the sorted set, and M being the number of elements popped.",
-        )
+        .summary("Pops members from the first non-empty sorted set, or blocks until there is one.")
+        .complexity("O(K + log N + M) to check K keys and pop M of N members.")
         .syntax("timeout:double numkeys:integer key:key... where(MIN|MAX) [COUNT=count:integer]"),
 ];
 

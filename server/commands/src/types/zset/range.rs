@@ -262,23 +262,20 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zcount", 4, flags!(READONLY | FAST), zcount)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")
-        .summary("Counts the members within a range of scores.")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .summary("Returns the number of members in a score range.")
+        .complexity("O(log N) for N members, whatever the size of the range.")
         .syntax("key:key min:double max:double"),
     row::sorted_set("zlexcount", 4, flags!(READONLY | FAST), zlexcount)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.9")
-        .summary("Counts the members within a lexical range.")
-        .complexity("O(log(N)) with N being the number of elements in the sorted set.")
+        .summary("Returns the number of members in a lexicographic range.")
+        .complexity("O(log N) for N members, whatever the size of the range.")
         .syntax("key:key min max"),
     row::sorted_set("zrange", -4, flags!(READONLY), zrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.2.0")
-        .summary("Reads a range of members.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             returned.",
-        )
+        .summary("Returns the members in a range of ranks, scores or names.")
+        .complexity("O(log N + M) to return M of N members. A LIMIT offset is free.")
         .syntax(
             "key:key start stop [sortby(BYSCORE|BYLEX)@6.2.0] [REV@6.2.0] \
              [LIMIT=limit{offset:integer count:integer}@6.2.0] [WITHSCORES] [XX]",
@@ -286,23 +283,16 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zrevrange", -4, flags!(READONLY), zrevrange)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.2.0")
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
-        .summary("Reads a range of members, highest scores first.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             returned.",
-        )
+        .deprecated("6.2.0", "`ZRANGE` with `REV`")
+        .summary("Returns the members in a rank range, highest score first.")
+        .complexity("O(log N + M) to return M of N members.")
         .syntax("key:key start:integer stop:integer [WITHSCORES] [XX]"),
     row::sorted_set("zrangebyscore", -4, flags!(READONLY), zrangebyscore)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.5")
-        .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument")
-        .summary("Reads the members within a range of scores.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you \
-             can consider it O(log(N)).",
-        )
+        .deprecated("6.2.0", "`ZRANGE` with `BYSCORE`")
+        .summary("Returns the members in a score range.")
+        .complexity("O(log N + M) to return M of N members. A LIMIT offset is free.")
         .syntax(
             "key:key min:double max:double [WITHSCORES@2.0.0] \
              [LIMIT=limit{offset:integer count:integer}] [XX]",
@@ -310,46 +300,31 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zrevrangebyscore", -4, flags!(READONLY), zrevrangebyscore)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.2.0")
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
-        .summary("Reads the members within a range of scores, highest first.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you \
-             can consider it O(log(N)).",
-        )
+        .deprecated("6.2.0", "`ZRANGE` with `REV BYSCORE`")
+        .summary("Returns the members in a score range, highest score first.")
+        .complexity("O(log N + M) to return M of N members. A LIMIT offset is free.")
         .syntax(
             "key:key max:double min:double [WITHSCORES] [LIMIT=limit{offset:integer count:integer}] [XX]",
         ),
     row::sorted_set("zrangebylex", -4, flags!(READONLY), zrangebylex)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.9")
-        .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
-        .summary("Reads a lexical range of members.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you \
-             can consider it O(log(N)).",
-        )
+        .deprecated("6.2.0", "`ZRANGE` with `BYLEX`")
+        .summary("Returns the members in a lexicographic range.")
+        .complexity("O(log N + M) to return M of N members. A LIMIT offset is free.")
         .syntax("key:key min max [LIMIT=limit{offset:integer count:integer}] [XX]"),
     row::sorted_set("zrevrangebylex", -4, flags!(READONLY), zrevrangebylex)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.9")
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
-        .summary("Reads a lexical range of members backwards.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             being returned. If M is constant (e.g. always asking for the first 10 elements with LIMIT), you \
-             can consider it O(log(N)).",
-        )
+        .deprecated("6.2.0", "`ZRANGE` with `REV BYLEX`")
+        .summary("Returns the members in a lexicographic range, in reverse order.")
+        .complexity("O(log N + M) to return M of N members. A LIMIT offset is free.")
         .syntax("key:key max min [LIMIT=limit{offset:integer count:integer}] [XX]"),
     row::sorted_set("zrangestore", -5, flags!(WRITE | DENYOOM), zrangestore)
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE)), KeySpec::index(2).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Writes what ZRANGE would return to another key.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             stored into the destination key.",
-        )
+        .summary("Stores the result of ZRANGE in a key.")
+        .complexity("O(log N + M) to copy M of N members.")
         .syntax(
             "dst:key src:key#1 min max [sortby(BYSCORE|BYLEX)] [REV] \
              [LIMIT=limit{offset:integer count:integer}]",
@@ -357,28 +332,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zremrangebyrank", 4, flags!(WRITE), zremrangebyrank)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("2.0.0")
-        .summary("Removes a range of ranks.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             removed by the operation.",
-        )
+        .summary("Removes the members in a rank range.")
+        .complexity("O(log N + M) to remove M of N members.")
         .syntax("key:key start:integer stop:integer"),
     row::sorted_set("zremrangebyscore", 4, flags!(WRITE), zremrangebyscore)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("1.2.0")
-        .summary("Removes the members within a range of scores.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             removed by the operation.",
-        )
+        .summary("Removes the members in a score range.")
+        .complexity("O(log N + M) to remove M of N members.")
         .syntax("key:key min:double max:double"),
     row::sorted_set("zremrangebylex", 4, flags!(WRITE), zremrangebylex)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("2.8.9")
-        .summary("Removes a lexical range of members.")
-        .complexity(
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the number of elements \
-             removed by the operation.",
-        )
+        .summary("Removes the members in a lexicographic range.")
+        .complexity("O(log N + M) to remove M of N members.")
         .syntax("key:key min max"),
 ];

@@ -130,8 +130,8 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::geo("geoadd", -5, flags!(WRITE | DENYOOM), geoadd)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("3.2.0")
-        .summary("Adds members with their positions.")
-        .complexity("O(log(N)) for each item added, where N is the number of elements in the sorted set.")
+        .summary("Adds members with their coordinates to a geospatial index.")
+        .complexity("O(M log N) for M members in a sorted set of N.")
         .syntax(
             "key:key [condition(NX|XX)@6.2.0] [CH=change:token@6.2.0] \
              data{longitude:double latitude:double member}...",
@@ -139,19 +139,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::geo("geodist", -4, flags!(READONLY), geodist)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("3.2.0")
-        .summary("Tells the distance between two members.")
+        .summary("Returns the distance between two members.")
         .complexity("O(1)")
         .syntax("key:key member1 member2 [unit(M|KM|FT|MI)]"),
     row::geo("geohash", -2, flags!(READONLY), geohash)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("3.2.0")
-        .summary("Tells the geohashes of members.")
-        .complexity("O(1) for each member requested.")
+        .summary("Returns the geohashes of members.")
+        .complexity("O(M) for M members.")
         .syntax("key:key [member...]"),
     row::geo("geopos", -2, flags!(READONLY), geopos)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("3.2.0")
-        .summary("Tells the positions of members.")
-        .complexity("O(1) for each member requested.")
+        .summary("Returns the coordinates of members.")
+        .complexity("O(M) for M members.")
         .syntax("key:key [member...]"),
 ];

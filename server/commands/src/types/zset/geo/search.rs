@@ -369,10 +369,10 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::geo("geosearch", -7, flags!(READONLY), geosearch)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
-        .summary("Finds members within a circle, a box or a polygon.")
+        .summary("Returns the members within a circle, a box or a polygon.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the \
-             shape provided as the filter and M is the number of items inside the shape",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "key:key [from(FROMMEMBER=member|FROMLONLAT=fromlonlat{longitude:double latitude:double})] \
@@ -387,8 +387,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("6.2.0")
         .summary("Stores the members within a circle, a box or a polygon.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around the \
-             shape provided as the filter and M is the number of items inside the shape",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "destination:key source:key#1 [from(FROMMEMBER=member|\
@@ -407,11 +407,11 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         ])
         .finder(repeated_destination::<6>)
         .since("3.2.0")
-        .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
-        .summary("Finds members around a position, and may store them.")
+        .deprecated("6.2.0", "`GEOSEARCH` or `GEOSEARCHSTORE` with `BYRADIUS`")
+        .summary("Returns or stores the members within a radius of a position.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area \
-             delimited by center and radius and M is the number of items inside the index.",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "key:key longitude:double latitude:double radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] \
@@ -421,11 +421,11 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::geo("georadius_ro", -6, flags!(READONLY), georadius_ro)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("3.2.10")
-        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")
-        .summary("Finds members around a position.")
+        .deprecated("6.2.0", "`GEOSEARCH` with `BYRADIUS`")
+        .summary("Returns the members within a radius of a position.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area \
-             delimited by center and radius and M is the number of items inside the index.",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "key:key longitude:double latitude:double radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] \
@@ -439,14 +439,11 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         ])
         .finder(repeated_destination::<5>)
         .since("3.2.0")
-        .deprecated(
-            "6.2.0",
-            "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
-        )
-        .summary("Finds members around a member, and may store them.")
+        .deprecated("6.2.0", "`GEOSEARCH` or `GEOSEARCHSTORE` with `BYRADIUS FROMMEMBER`")
+        .summary("Returns or stores the members within a radius of another member.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area \
-             delimited by center and radius and M is the number of items inside the index.",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "key:key member radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
@@ -456,11 +453,11 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::geo("georadiusbymember_ro", -5, flags!(READONLY), georadiusbymember_ro)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("3.2.10")
-        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")
-        .summary("Finds members around a member.")
+        .deprecated("6.2.0", "`GEOSEARCH` with `BYRADIUS FROMMEMBER`")
+        .summary("Returns the members within a radius of another member.")
         .complexity(
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area \
-             delimited by center and radius and M is the number of items inside the index.",
+            "O(log N + C) if C of N members lie in the geohash cells around the area, plus sorting the \
+             matches if requested.",
         )
         .syntax(
             "key:key member radius:double unit(M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
