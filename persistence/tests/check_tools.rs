@@ -111,6 +111,17 @@ fn without_garbage(text: &str) -> String {
     text.lines().map(|text| line(text) + "\n").collect()
 }
 
+/// Removes the explanations that Balas words differently: the advice for an invalid file, and what follows the
+/// offset of an impossible length.
+fn without_explanations(text: &str) -> String {
+    let line = |line: &str| match (line.split_once(" is not valid."), line.split_once(": ")) {
+        (Some((file, _)), _) => format!("{file} is not valid."),
+        (_, Some((offset, error))) if error.ends_with(" range") => format!("{offset}: range"),
+        _ => line.to_owned(),
+    };
+    text.lines().map(|text| line(text) + "\n").collect()
+}
+
 #[test]
 fn aof_reports_and_truncated_files_are_those_of_redis() {
     let folder = TempFolder::new();
@@ -135,7 +146,8 @@ fn aof_reports_and_truncated_files_are_those_of_redis() {
             let their_file = fs::read(&file).unwrap();
             let story = format!("{sample:?} {flags:?} {answer:?}");
             let ours = String::from_utf8(ours).unwrap();
-            assert_eq!(without_garbage(&ours), without_garbage(&theirs), "{story}");
+            let [ours, theirs] = [ours, theirs].map(|text| without_explanations(&without_garbage(&text)));
+            assert_eq!(ours, theirs, "{story}");
             assert_eq!((code, our_file), (their_code, their_file), "{story}");
         }
     }
@@ -174,8 +186,8 @@ fn reports_of_multi_part_aofs_are_those_of_redis() {
             // Redis 7.0 prints the name of the base without its folder, and Redis 7.2 with it.
             let path = format!("RDB file {}", folder.join("b").display());
             assert_eq!(
-                String::from_utf8_lossy(&ours).replace(&path, "RDB file b"),
-                theirs.replace(&path, "RDB file b")
+                without_explanations(&String::from_utf8_lossy(&ours)).replace(&path, "RDB file b"),
+                without_explanations(&theirs).replace(&path, "RDB file b")
             );
             assert_eq!(code, their_code);
         }

@@ -1,5 +1,6 @@
 //! How Balas presents itself: as Redis, or as Valkey.
 
+use balas_tests::compare::without_advice;
 use balas_tests::folder::TempFolder;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -54,7 +55,8 @@ fn as_valkey_it_answers_like_valkey() {
             let mut replies = Vec::from(FIELDS.map(|field| server.info(field)));
             replies.extend_from_slice(&client.call(&["HELLO"]).texts()[..4]);
             replies.push(client.ask(&["EVAL", SCRIPT, "0"]));
-            replies.extend(COMMANDS.split(", ").map(|line| client.call_line(line).to_string()));
+            replies
+                .extend(COMMANDS.split(", ").map(|line| without_advice(&client.call_line(line)).to_string()));
             replies
         });
         assert_eq!(balas, stock);
