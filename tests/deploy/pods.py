@@ -28,7 +28,7 @@ class Namespace(ExitStack):
         self.zones = zones or {}
         self.secret = {"password": PASSWORD}
         self.pods: list[Pod] = []
-        for name in ["bin", "balas", "balas-tls"]:
+        for name in ["bin", "balas", "balas-job", "balas-tls"]:
             (self.folder / name).mkdir()
         for name in ["balas", "redis-server", "redis-cli"]:
             (self.folder / "bin" / name).symlink_to(BALAS)
@@ -40,14 +40,18 @@ class Namespace(ExitStack):
     def apply(self, release: Release) -> None:
         """Updates the files, and starts the pods that are missing."""
         self.release = release
-        for name, text in release.files.items():
-            (self.folder / "balas" / name).write_text(self.localize(text))
+        for mount, files in [("balas", release.files), ("balas-job", release.job_files)]:
+            for name, text in files.items():
+                (self.folder / "new").write_text(self.localize(text))
+                (self.folder / "new").rename(self.folder / mount / name)
         first = len(self.pods)
         self.pods += [Pod(self, n) for n in range(first, release.find("StatefulSet")["spec"]["replicas"])]
         for pod in self.pods[first:]:
             pod.start()
 
     def localize(self, text: str) -> str:
+        for pod in self.pods:
+            text = text.replace(f"{pod.name}.cache-balas-nodes:6379", pod.address)
         return text.replace("/etc/balas", f"{self.folder}/balas")
 
     def environment(self, container: Any, fields: dict[str, str]) -> dict[str, str]:
@@ -67,15 +71,14 @@ class Namespace(ExitStack):
         self.callback(process.kill)
         return process
 
-    def start_job(self) -> Process:
+    def start_job(self, name: str = "job") -> Process:
         (container,) = self.release.job["spec"]["template"]["spec"]["containers"]
-        addresses = {f"{pod.name}.cache-balas-nodes:6379": pod.address for pod in self.pods}
-        command = [addresses.get(word, word) for word in container["args"]]
-        (self.folder / "job.log").unlink(missing_ok=True)
-        return self.spawn(command, self.environment(container, {}), self.folder / "job.log")
+        command = list(map(self.localize, container["command"] + container["args"]))
+        (self.folder / f"{name}.log").unlink(missing_ok=True)
+        return self.spawn(command, self.environment(container, {}), self.folder / f"{name}.log")
 
-    def job_log(self) -> str:
-        return (self.folder / "job.log").read_text()
+    def job_log(self, name: str = "job") -> str:
+        return (self.folder / f"{name}.log").read_text()
 
     def run_job(self) -> None:
         """Runs the job, and waits until all pods are ready."""
@@ -83,6 +86,8 @@ class Namespace(ExitStack):
         try:
             job.wait(PATIENCE_SECONDS)
         finally:
+            # The children end with the container.
+            job.kill()
             assert job.returncode == 0, self.job_log()
         for pod in self.pods:
             wait_until(f"{pod.name} is ready", pod.is_ready)
@@ -91,8 +96,6 @@ class Namespace(ExitStack):
         """Runs the container of the CronJob, with a folder in place of the bucket."""
         (container,) = self.release.backup_pod["spec"]["containers"]
         env = self.environment(container, {})
-        for pod in self.pods:
-            env["NODES"] = env["NODES"].replace(f"{pod.name}.cache-balas-nodes:6379", pod.address)
         return run(*(word.replace("s3:/", str(self.folder)) for word in container["args"]), env=env)
 
     def shards(self) -> list[list["Pod"]]:

@@ -2,7 +2,6 @@
 
 import json
 import os
-from pathlib import Path
 from typing import Any
 
 import yaml
@@ -17,8 +16,8 @@ BALAS = os.environ["BALAS_BIN"]
 class Release:
     """The objects of the release `cache` in the namespace `shop`."""
 
-    def __init__(self, chart: Path = CHART, /, **values: Any) -> None:
-        command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(chart), "-n", "shop", "-f", "-"]
+    def __init__(self, **values: Any) -> None:
+        command = [os.environ.get("BALAS_HELM", "helm"), "template", "cache", str(CHART), "-n", "shop", "-f", "-"]
         output = run(*command, stdin=json.dumps(values).encode()) + "\n"
         self.objects: list[Any] = [found for found in yaml.safe_load_all(output) if found]
 
@@ -39,5 +38,13 @@ class Release:
         return self.find("CronJob")["spec"]["jobTemplate"]["spec"]["template"]
 
     @property
+    def config_map(self) -> str:
+        return str(self.pod["spec"]["volumes"][0]["configMap"]["name"])
+
+    @property
     def files(self) -> dict[str, str]:
-        return dict(self.find("ConfigMap")["data"])
+        return dict(self.find("ConfigMap", self.config_map)["data"])
+
+    @property
+    def job_files(self) -> dict[str, str]:
+        return dict(self.find("ConfigMap", "cache-balas-job")["data"])

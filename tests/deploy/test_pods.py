@@ -138,9 +138,20 @@ class Pods(unittest.TestCase):
         del namespace.pods[6:]
         self.expect_shards(namespace, 3)
 
-    def test_a_cluster_without_replicas_grows(self) -> None:
+    def test_a_cluster_without_replicas_grows_by_one_job_at_a_time(self) -> None:
         namespace = self.install("abcd", config=CONFIG, replicasPerMaster=0)
         namespace.apply(Release(config=CONFIG, replicasPerMaster=0, masters=4))
+        namespace.pods[3].process.kill()
+        outdated = namespace.start_job("outdated")
+        wait_until("the job waits for the pod", lambda: "Waiting" in namespace.job_log("outdated"))
+        second = namespace.start_job()
+        wait_until("a second job waits for the first", lambda: "another job" in namespace.job_log())
+        namespace.apply(Release(config=CONFIG, replicasPerMaster=0, masters=4, image={"tag": "new"}))
+        for job in [outdated, second]:
+            self.assertEqual(job.wait(PATIENCE_SECONDS), 0)
+            job.kill()
+        self.assertIn("has replaced this job", namespace.job_log("outdated"))
+        namespace.pods[3].start()
         namespace.run_job()
         self.assertIn("cluster_size:4", namespace.pods[3].cli("cluster", "info"))
         self.assertEqual(self.ask_for_each_key(namespace.pods, "get {0}"), KEYS)
@@ -253,15 +264,14 @@ class Pods(unittest.TestCase):
     def test_a_pod_stops_only_when_its_shard_can_do_without_it(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
         (master, replica), (second, second_replica), (third, third_replica) = namespace.shards()
-        for pod in [master, replica]:
-            self.assertEqual(pod.start_stop_hook().wait(PATIENCE_SECONDS), 0)
-            self.assertNotIn("The pod is to stop", pod.log())
+        self.assertEqual(replica.start_stop_hook().wait(PATIENCE_SECONDS), 0)
+        self.assertNotIn("The pod is to stop", replica.log())
 
-        # A master waits for its replica, and serves meanwhile.
+        # A master waits for its replica, also before that gets SIGTERM, and serves meanwhile.
         increased = [str(int(key) + 1) for key in KEYS]
-        replica.process.kill()
         hook = master.start_stop_hook()
         wait_until("the master waits", master.is_waiting_to_stop)
+        replica.process.kill()
         self.assertEqual(self.ask_for_each_key([master, second, third], "incr {0}"), increased)
         self.assertIsNone(hook.poll())
         replica.start()
@@ -272,6 +282,20 @@ class Pods(unittest.TestCase):
         master, replica = replica, master
         replica.start()
         wait_until("the former master is ready", replica.is_ready)
+
+        # Of two pods that are deleted together, one stays until the other is back.
+        hooks = {pod: pod.start_stop_hook() for pod in [master, replica]}
+        wait_until("one may stop", lambda: any(hook.poll() == 0 for hook in hooks.values()))
+        first, last = sorted(hooks, key=lambda pod: hooks[pod].poll() is None)
+        wait_until("the other waits", last.is_waiting_to_stop)
+        self.assertTrue(first.process.stop())
+        self.assertIsNone(hooks[last].poll())
+        first.start()
+        self.assertEqual(hooks[last].wait(PATIENCE_SECONDS), 0)
+        self.assertTrue(last.process.stop())
+        last.start()
+        wait_until("both are ready", lambda: first.is_ready() and last.is_ready())
+        master, replica = first, last
 
         # A replica waits while it has the only copy.
         second.process.kill()

@@ -67,13 +67,15 @@ metrics:
     # Further fields of the endpoint, such as interval and basicAuth. With TLS, scheme and tlsConfig have defaults.
     endpoint: {}
 
-# A CronJob that runs `balas backup`. With networkPolicy, allow the store in its extraEgress.
+# A CronJob that runs `balas backup`, and from which you make the job of a restore. With networkPolicy, allow the store in its extraEgress.
 backup:
   # s3://BUCKET/PREFIX. There are no backups if it is empty.
   url: ""
   # Tells these backups from others with the same URL. NAMESPACE/NAME if empty.
   series: ""
   schedule: "0 3 * * *"
+  # Makes no regular backups, as during a restore. Jobs can still be made from the CronJob.
+  suspend: false
   # A backup stays if it is one of the `keep` newest, or younger than `keepFor`, such as 30d. With 0 and "", all stay.
   keep: 7
   keepFor: ""
@@ -120,8 +122,9 @@ resources:
     memory: 128Mi
 
 # How long a pod that is to stop waits for the other nodes of its shard to be ready. 0 turns the wait off.
-shardWaitSeconds: 86400
+shardWaitSeconds: 540
 # The time for the handover to a replica, and for saving the data. The grace period of a pod is the sum of both.
+# Node autoscalers allow 600 seconds by default.
 terminationGracePeriodSeconds: 60
 
 # For all objects and pods.

@@ -1,11 +1,27 @@
 # shellcheck shell=sh
-# What ready.sh and stop.sh have in common. They run in the container of a node.
+# What the scripts of the nodes and of the job have in common.
 
 # Sends a command to the host $1 and the port $2, and prints the reply, or nothing after a timeout.
 ask() {
     host=$1 port=$2
     shift 2
     timeout 4 redis-cli -h "$host" -p "$port" "$@" 2>/dev/null | tr -d '\r'
+}
+
+# Succeeds if the reply $1 says that the settings of the node forbid the command.
+is_refusal() {
+    case $1 in
+    *NOPERM* | *'unknown command'*) return 0 ;;
+    *) return 1 ;;
+    esac
+}
+
+# Starts a subscriber of the channel $3 on the host $1 and the port $2. It outlasts the script, and ends with the node or at SIGKILL.
+# Prints its process ID, and then the confirmation or the error.
+# shellcheck disable=SC2016
+subscribe() {
+    (sh -c 'trap "" TERM; echo $$; exec redis-cli "$@"' sh -h "$1" -p "$2" subscribe "$3" </dev/null 2>/dev/null &) |
+        timeout 10 sh -c 'read -r id && echo "$id" && read -r reply && echo "$reply" && [ "$reply" = subscribe ] && head -n 2'
 }
 
 # Asks the HTTP port of this node for the path $2, for at most $1 seconds. The option -T crashes the wget of Debian's BusyBox.

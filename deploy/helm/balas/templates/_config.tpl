@@ -30,6 +30,20 @@ tls-cluster yes
 {{- end }}
 {{- end }}
 
+{{/* The files of the nodes' ConfigMap, as JSON. */}}
+{{- define "balas.files" -}}
+{{- $files := dict "redis.conf" (print (include "balas.config" . | trim) "\n") }}
+{{- range list "common.sh" "ready.sh" "stop.sh" }}
+{{- $_ := set $files . ($.Files.Get (print "scripts/" .)) }}
+{{- end }}
+{{- toJson $files }}
+{{- end }}
+
+{{/* Other files get another ConfigMap, so that they reach a pod only together with the pod template that names it. */}}
+{{- define "balas.configMapName" -}}
+{{- include "balas.name" . }}-conf-{{ include "balas.files" . | sha256sum | trunc 8 }}
+{{- end }}
+
 {{/* The last value of each directive in the text of a redis.conf, as JSON, with the defaults that the checks need. */}}
 {{- define "balas.directives" -}}
 {{- $names := dict "dir" "." "dbfilename" "dump.rdb" "appenddirname" "appendonlydir" "appendfilename" "appendonly.aof" "cluster-config-file" "nodes.conf" }}

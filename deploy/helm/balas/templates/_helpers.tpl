@@ -79,7 +79,7 @@ metadata:
 spec:
   {{- include "balas.pod" . | nindent 2 }}
   restartPolicy: Never
-  # A job can be interrupted at any time, and must not run beside that of the next upgrade.
+  # A job can be interrupted at any time, and that of the next upgrade waits for its end.
   terminationGracePeriodSeconds: 1
   {{- with dig "nodeAffinity" nil (.Values.affinity | default dict) }}
   affinity:

@@ -13,6 +13,9 @@ metadata:
   {{- include "balas.metadata" (dict "root" . "labels" (dict "app.kubernetes.io/component" "job")) | nindent 2 }}
 spec:
   schedule: {{ quote $backup.schedule }}
+  {{- if $backup.suspend }}
+  suspend: true
+  {{- end }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -25,17 +28,26 @@ spec:
           containers:
             - name: backup
               {{- include "balas.container" . | nindent 14 }}
+              # A job that is made from this one can run another command, such as a restore, with the variable BALAS_COMMAND.
               # The tool needs the address of one pod. That of the service leads to another pod with each connection.
               # A pod for which the cluster is down is the last choice, because it may have missed a failover.
               args:
                 - sh
                 - -c
                 - |
+                  set -f
+                  case ${BALAS_COMMAND-} in
+                  '' | 'restore '*) ;;
+                  *) exec balas $BALAS_COMMAND ;;
+                  esac
                   for state in ok fail; do
                     for node in $NODES; do
                       case $(timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info) in
                       *cluster_known_nodes:1[!0-9]*) ;;
-                      *cluster_state:$state*cluster_size:[1-9]*) exec balas backup "$node" "$@" ;;
+                      *cluster_state:$state*cluster_size:[1-9]*)
+                        [ -z "${BALAS_COMMAND-}" ] || exec balas $BALAS_COMMAND "$node"
+                        exec balas backup "$node" "$@"
+                        ;;
                       esac
                     done
                   done

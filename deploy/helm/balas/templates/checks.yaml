@@ -16,17 +16,16 @@
 {{- fail "auth.newPassword has a line feed, which would be a part of the password. Write its file with printf %s." }}
 {{- end }}
 
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
-{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
+{{- $installed := include "balas.installed" . | fromJson }}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "balas.secretName" .) }}
-{{- $before := dig "data" "rotation" "" $files }}
+{{- $before := get $installed "rotation" }}
 {{- $old := dig "data" "password" "" $secret | b64dec }}
 {{- $new := dig "data" "new-password" "" $secret | b64dec }}
 {{- $given := ternary $auth dict (empty $auth.existingSecret) }}
 {{- $next := $given.password | default $old }}
 
 {{- /* During each step of a rotation, the old and the new pods must accept each other. */}}
-{{- if and $files (or $before $auth.rotation) }}
+{{- if and $installed (or $before $auth.rotation) }}
 {{- if and (not $before) (eq (toString $auth.rotation) "switch") }}
 {{- fail "The running pods do not accept the new password. Upgrade with auth.rotation=add first." }}
 {{- end }}
@@ -44,11 +43,33 @@
 {{- end }}
 
 {{- if $installed }}
-{{- $container := first $installed.spec.template.spec.containers }}
-{{- $oldCount := int $installed.spec.replicas }}
+{{- $set := $installed.statefulSet }}
+{{- $container := first $set.spec.template.spec.containers }}
+{{- $oldMasters := int $installed.masters }}
+{{- $oldReplicas := int $installed.replicasPerMaster }}
+{{- $oldCount := mul $oldMasters (add1 $oldReplicas) | max $set.spec.replicas | int }}
 {{- $count := include "balas.nodeCount" . | int }}
-{{- $oldConfig := dig "data" "redis.conf" "" $files | include "balas.directives" | fromJson }}
+{{- $oldConfig := include "balas.directives" $installed.config | fromJson }}
 {{- $newConfig := include "balas.config" . | include "balas.directives" | fromJson }}
+
+{{- /* Kubernetes would refuse the StatefulSet, but only after Helm has changed the other objects. */}}
+{{- with $installed.record.values }}
+{{- range list . (include "balas.checksums" $.Values | fromJson) | include "balas.differences" | fromJsonArray }}
+{{- if hasPrefix "storage." . }}
+{{- fail (printf "%s cannot change after the installation. To enlarge the volumes, keep the value, and edit their claims." .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* A job of release 0.3 does not notice its successor, and Helm deletes none of a failed revision. */}}
+{{- if include "balas.hasFailed" . }}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
+{{- $isForm := hasPrefix (print (include "balas.name" $) "-form-") .metadata.name }}
+{{- if and $isForm (dig "status" "active" 0 .) (not (first .spec.template.spec.containers).command) }}
+{{- fail (printf "The job of a failed upgrade still runs. Wait for it, or run 'kubectl delete job %s -n %s'." .metadata.name .metadata.namespace) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- /* A secret that does not exist yet, or has been deleted, cannot be compared. */}}
 {{- range $container.env }}
@@ -71,18 +92,19 @@
 {{- end }}
 
 {{- if gt $oldCount $count }}
+{{- if lt (int $set.spec.replicas) $count }}
+{{- fail (printf "This would remove stopped pods that may have slots. Scale the StatefulSet back to %d pods, and run 'balas cluster remove-node' for those that go." $oldCount) }}
+{{- end }}
 {{- if not .Values.allowFewerPods }}
 {{- fail "This would remove pods that may have slots. Run 'balas cluster remove-node' for them, then set allowFewerPods=true." }}
 {{- end }}
 {{- /* Helm can reuse the value of an earlier upgrade, which confirms nothing. A pod that has left the cluster is not ready. */}}
-{{- if and (eq (dig "data" "allow-fewer-pods" "" $files) "true") (gt (dig "status" "readyReplicas" 0 $installed | int) $count) }}
+{{- if and $installed.allowFewerPods (gt (dig "status" "readyReplicas" 0 $set | int) $count) }}
 {{- fail "This would remove pods that are still in the cluster. Run 'balas cluster remove-node' for them, and wait until they are not ready." }}
 {{- end }}
 {{- end }}
 
 {{- /* The job changes the shards while the pods are replaced, and a master that lacks replicas takes neither writes nor slots. */}}
-{{- $oldMasters := dig "data" "masters" .Values.masters $files | int }}
-{{- $oldReplicas := sub (div $oldCount $oldMasters) 1 }}
 {{- $oldMinimum := include "balas.minReplicas" $oldConfig | int }}
 {{- $newMinimum := include "balas.minReplicas" $newConfig | int }}
 {{- if and (gt (int .Values.masters) $oldMasters) (lt (int .Values.replicasPerMaster) $oldMinimum) }}

@@ -1,7 +1,6 @@
 {{- /* Refuses the changes that can cause an outage or lose data, until they are confirmed. */}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "balas.name" .) }}
-{{- $files := lookup "v1" "ConfigMap" .Release.Namespace (include "balas.name" .) }}
-{{- $old := include "balas.directives" (dig "data" "redis.conf" "" $files) | fromJson }}
+{{- $installed := include "balas.installed" . | fromJson }}
+{{- $old := get $installed "config" | include "balas.directives" | fromJson }}
 {{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
 {{- $risks := list }}
 
@@ -15,7 +14,7 @@
 {{- $_ := set $needed "bind" `(.*[\s"'])?-?(\*|0\.0\.0\.0)([\s"'].*)?` }}
 {{- $_ := set $needed "cluster-seeds" (printf `.*%s-nodes.*` (include "balas.name" .)) }}
 {{- /* Other values of these can work, such as a file in the image. So only a change of a running release is a risk. */}}
-{{- if $files }}
+{{- if $installed.config }}
 {{- $mounted := list }}
 {{- range .Values.extraVolumeMounts }}
 {{- $mounted = append $mounted (print (toString .mountPath | clean | lower | regexQuoteMeta) "(/.*)?") }}
@@ -32,11 +31,21 @@
 {{- end }}
 {{- end }}
 
-{{- if and $installed $files }}
-{{- $pod := $installed.spec.template.spec }}
+{{- /* Volumes outlast `helm uninstall`. */}}
+{{- $claim := printf "data-%s-%s" (include "balas.name" .) (include "balas.nodeCount" .) }}
+{{- if and (not $installed) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim) }}
+{{- $risks = append $risks (printf "The volume %s of an earlier installation would have no pod, and may have slots." $claim) }}
+{{- end }}
+
+{{- if $installed.config }}
+{{- $risks = include "balas.unfinishedRisks" (list . $installed) | fromJsonArray | concat $risks }}
+{{- $pod := $installed.statefulSet.spec.template.spec }}
 {{- $container := first $pod.containers }}
-{{- $oldReplicas := sub (div $installed.spec.replicas ($files.data.masters | default .Values.masters)) 1 | max 0 }}
+{{- $oldReplicas := int $installed.replicasPerMaster }}
 {{- $replicas := int .Values.replicasPerMaster }}
+{{- /* A replica that the last upgrade has added is not ready until it has the data. */}}
+{{- $hasCopies := and (min $oldReplicas $replicas) $installed.isReady }}
+{{- $addReplicas := "Add replicas first, in an upgrade of its own, and wait until all pods are ready." }}
 
 {{- /* The directives that must not change, each with the effect of a change. */}}
 {{- $fixed := dict "dir" "New pods would not find their data." "cluster-config-file" "New pods would forget their cluster." }}
@@ -53,14 +62,15 @@
 {{- if and (contains "failover" (get $old "shutdown-on-sigterm")) (not (contains "failover" (get $new "shutdown-on-sigterm"))) }}
 {{- $_ := set $fixed "shutdown-on-sigterm" "Masters would stop without a handover." }}
 {{- end }}
-{{- else }}
+{{- end }}
+{{- if not $hasCopies }}
 {{- /* A pod with save points writes a dump when it stops. An AOF can be left over from an earlier configuration. */}}
 {{- $sources := list "appendonly" "appenddirname" "appendfilename" }}
 {{- if eq $new.appendonly "no" }}
 {{- $sources = ternary (list "appendonly") (list "dbfilename") (or (empty $old.save) (contains "nosave" (get $old "shutdown-on-sigterm"))) }}
 {{- end }}
 {{- range $sources }}
-{{- $_ := set $fixed . "New pods could load old data, or none. Add replicas first, in an upgrade of its own." }}
+{{- $_ := set $fixed . (print "New pods could load old data, or none. " $addReplicas) }}
 {{- end }}
 {{- end }}
 {{- range $name, $effect := $fixed }}
@@ -69,8 +79,12 @@
 {{- end }}
 {{- end }}
 
-{{- if and (gt (include "balas.minReplicas" $new | int) $replicas) (le (include "balas.minReplicas" $old | int) $oldReplicas) }}
+{{- $oldMinimum := include "balas.minReplicas" $old | int }}
+{{- $newMinimum := include "balas.minReplicas" $new | int }}
+{{- if and (gt $newMinimum $replicas) (le $oldMinimum $oldReplicas) }}
 {{- $risks = append $risks "config requires more replicas than replicasPerMaster, so no write could succeed." }}
+{{- else if and (gt $newMinimum $oldMinimum) (not $installed.isReady) }}
+{{- $risks = append $risks "Writes would need more replicas, but not all pods are ready." }}
 {{- end }}
 
 {{- $hostname := print "$(POD_NAME)." (include "balas.nodeDomain" .) }}
@@ -82,8 +96,8 @@
 {{- range list $container.volumeMounts .Values.extraVolumeMounts }}
 {{- $mounts = append $mounts (regexFindAll (printf `"/data/%s/?"` (regexQuoteMeta $new.appenddirname)) (toJson .) -1 | len) }}
 {{- end }}
-{{- if and (ne (first $mounts) (last $mounts)) (not (min $oldReplicas $replicas)) }}
-{{- $risks = append $risks "extraVolumeMounts moves the AOF to another volume. Add replicas first, in an upgrade of its own." }}
+{{- if and (ne (first $mounts) (last $mounts)) (not $hasCopies) }}
+{{- $risks = append $risks (print "extraVolumeMounts moves the AOF to another volume. " $addReplicas) }}
 {{- end }}
 
 {{- range $volume := $pod.volumes }}
@@ -102,7 +116,7 @@
 {{- end }}
 
 {{- /* Helm can reuse values, so a code holds only for these risks and this state of the release. */}}
-{{- $code := print $risks (dig "metadata" "generation" 0 $installed) | sha256sum | trunc 6 | print "risk-" }}
+{{- $code := print $risks (dig "statefulSet" "metadata" "generation" 0 $installed) | sha256sum | trunc 6 | print "risk-" }}
 {{- if and $risks (ne (toString .Values.confirmUpgrade) $code) }}
 {{- fail (printf "These values can cause an outage or lose data. %s To use them anyway, set confirmUpgrade=%s" (join " " $risks) $code) }}
 {{- end }}

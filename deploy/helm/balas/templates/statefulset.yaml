@@ -1,6 +1,5 @@
 {{- $selector := dict "matchLabels" (include "balas.nodeSelector" . | fromYaml) }}
-{{- $annotations := dict "checksum/config" (include "balas.config" . | sha256sum) }}
-{{- $annotations = merge $annotations (.Values.podAnnotations | default dict) }}
+{{- $annotations := merge dict (.Values.podAnnotations | default dict) }}
 {{- if and .Values.metrics.annotations (not .Values.metrics.serviceMonitor.enabled) }}
 {{- $scheme := ternary "https" "http" (not (empty .Values.tls.enabled)) }}
 {{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121" "prometheus.io/scheme" $scheme) }}
@@ -9,7 +8,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "balas.name" . }}
-  {{- include "balas.metadata" (dict "root" .) | nindent 2 }}
+  {{- include "balas.metadata" (dict "root" . "annotations" (dict "balas/record" (include "balas.record" .))) | nindent 2 }}
 spec:
   serviceName: {{ include "balas.name" . }}-nodes
   replicas: {{ include "balas.nodeCount" . }}
@@ -118,7 +117,7 @@ spec:
       volumes:
         - name: config
           configMap:
-            name: {{ include "balas.name" . }}
+            name: {{ include "balas.configMapName" . }}
         {{- if .Values.tls.enabled }}
         {{- include "balas.tlsVolume" . | nindent 8 }}
         {{- end }}
