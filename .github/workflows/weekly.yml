@@ -29,6 +29,8 @@ jobs:
             command: .ci/in-container tests/install/run git crates
           - name: containers
             command: tests/containers/run
+          - name: chart
+            command: .ci/in-container tests/deploy/kubernetes/run
           - name: redis-suite
             command: .ci/in-container tests/redis-suite/run target/redis
             evidence: target/redis-suite
