@@ -54,7 +54,7 @@ class Cluster(Deployment):
         self.expect_confirmed_writes("node-1")
 
     def up(self) -> None:
-        self.compose("up", "-d")
+        self.compose("up", "--wait" if self.engine.program == "docker" else "-d")
         expect("the exit code of init", self.engine.run("wait", self.container("init"), timeout=400), "0")
         self.wait_for_health(NODES)
 

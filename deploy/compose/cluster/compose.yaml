@@ -1,7 +1,7 @@
 # A cluster of three masters and three replicas, which forms itself. docs/tasks/containers.md describes it.
 #
 #     export REDIS_PASSWORD=…
-#     docker compose up -d
+#     docker compose up --wait
 #     docker compose exec node-1 redis-cli -c set greeting hello
 
 x-balas: &balas
@@ -9,7 +9,7 @@ x-balas: &balas
   user: redis
   read_only: true
   cap_drop: [ALL]
-  environment:
+  environment: &environment
     REDISCLI_AUTH: ${REDIS_PASSWORD:?choose a password}
 
 x-node: &node
@@ -75,6 +75,17 @@ services:
   init:
     <<: *balas
     command: balas-form-cluster 1 node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379 node-6:6379
+    environment:
+      <<: *environment
+      BALAS_FORM_TIMEOUT: ${BALAS_FORM_TIMEOUT:-240}
+
+  # Does nothing. `up --wait` takes the end of `init` for a failure, unless a running service depends on it.
+  formed:
+    <<: *balas
+    command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
+    depends_on:
+      init:
+        condition: service_completed_successfully
 
 volumes:
   node-1:
