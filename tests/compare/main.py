@@ -63,6 +63,7 @@ def arguments() -> argparse.Namespace:
     add = parser.add_argument_group("clusters and Sentinel groups under faults").add_argument
     add("--faults", action="store_true", help="compare these with Valkey, instead of one server under pressure")
     add("--restarts", action="store_true", help="with --faults: draw only stops and starts of a whole deployment")
+    add("--operators", action="store_true", help="with --faults: draw only changes and clones of data directories")
     add("--sync", action="store_true", help="check `replication-mode sync`, beside `async` and Valkey with WAIT")
     add("--migrate", action="store_true", help="check atomic slot migration, among Balas and Valkey nodes")
     add("--life", action="store_true", help="check the operations of the manual, on clusters with any features")
@@ -80,6 +81,9 @@ def arguments() -> argparse.Namespace:
         parser.error("--life takes none of --sync, --migrate, --only and --peer")
     if options.restarts and (not options.faults or options.sync or options.migrate or options.life):
         parser.error("--restarts needs --faults, and takes none of --sync, --migrate and --life")
+    other_kinds = options.restarts or options.sync or options.migrate or options.life
+    if options.operators and (not options.faults or other_kinds or options.mix_with):
+        parser.error("--operators needs --faults, and takes none of --restarts, --sync, --migrate, --life, --mix-with")
     options.faults |= options.sync or options.migrate or options.life
     of_faults = [options.jobs is not None, options.only, options.mix_with, options.logs, options.requirements]
     if any(of_faults) and not options.faults:

@@ -73,7 +73,7 @@ def form(stage: Stage) -> None:
         )
     )
     wait_until_passes(lambda: check(stage))
-    for shard in deployment.shards:
+    for shard in deployment.shards[1:] if deployment.is_unused else deployment.shards:
         _write_old_keys(deployment, shard)
 
 

@@ -9,6 +9,8 @@ from comparison import Difference, NoReference
 from faults import trial
 from faults.full_restart import FullRestart
 from faults.measures import CRASHES, Measure, measures
+from faults.operator_actions import OperatorAction
+from faults.operator_measures import operator_measures
 from faults.outcome import Outcome
 from faults.restart_measures import restart_measures
 from faults.sandbox import NoStart, Order, Sandboxes
@@ -51,6 +53,8 @@ class Comparison:
         schedule = self.ours.schedule
         if restart := FullRestart.of(schedule):
             rows = restart_measures(schedule.deployment, restart, self.ours.program.is_balas)
+        elif action := OperatorAction.of(schedule):
+            rows = operator_measures(schedule.deployment, action, self.ours.program.is_balas)
         else:
             rows = measures(schedule)
         return [row for row in rows if row.is_quick or not self.is_quick]

@@ -78,6 +78,10 @@ class Deployment:
     has_audience: bool = False
     # Whether each start of a Sentinel has its first file, and so a new ID.
     resets_sentinel_config: bool = False
+    # Whether the first shard gets no old keys, and no writes until the faults have ended.
+    is_unused: bool = False
+    # Further hosts, from x0 on. They are no part of the deployment, and only a fault starts them.
+    clones: tuple[str, ...] = ()
 
     @property
     def shards(self) -> list[Shard]:
@@ -126,7 +130,7 @@ class Deployment:
             lines += ["cluster-enabled yes", f"cluster-node-timeout {1000 * self.timeout_seconds}"]
             # Each host stays in its shard.
             lines += [f"cluster-migration-barrier {len(self.servers)}"]
-        elif host != "a0":
+        elif host != "a0" and host not in self.clones:
             lines += [f"replicaof {address_of('a0')} {SERVER_PORT}"]
         if self.proxy:
             lines += [f"{'cluster' if self.is_cluster else 'replica'}-announce-ip {address_of(host)}"]
@@ -141,6 +145,7 @@ class Deployment:
             *([f"min-sync-replicas {self.min_sync_replicas}"] if self.min_sync_replicas else []),
             *(["servers start with their first configuration"] if self.resets_config else []),
             *(["Sentinels start with their first configuration"] if self.resets_sentinel_config else []),
+            *(["shard a has never had a key"] if self.is_unused else []),
             *(["subscribers"] if self.has_audience else []),
             *([f"a proxy {self.proxy.value}"] if self.proxy else []),
             *([f"{mixed_program} on {' '.join(self.mixed_hosts)}"] if self.mixed_hosts else []),
@@ -149,7 +154,7 @@ class Deployment:
 
 
 def _number_of(host: str) -> int:
-    return 10 * (1 + "abcs".index(host[0])) + int(host[1:])
+    return 10 * (1 + "abcsx".index(host[0])) + int(host[1:])
 
 
 def address_of(host: str) -> str:

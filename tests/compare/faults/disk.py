@@ -5,7 +5,7 @@ import shutil
 import struct
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -71,8 +71,10 @@ class Disk:
             if is_full:
                 self._fill()
 
-    def delete(self, *patterns: str) -> None:
+    def delete(self, *patterns: str, keeps: Collection[str] = ()) -> None:
         for path in [path for pattern in patterns for path in self.directory.glob(pattern)]:
+            if path.name in keeps:
+                continue
             if path.is_dir():
                 shutil.rmtree(path)
             else:

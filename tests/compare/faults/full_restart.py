@@ -99,10 +99,10 @@ class FullRestart(Fault):
     def __str__(self) -> str:
         parts = [
             *(f"{host} has had a full sync" for host in self.synced_replicas),
-            f"stop {_describe(self.stops)}",
+            f"stop {describe_steps(self.stops)}",
             *([f"{self.host} loses its data files"] if self.empties_master else []),
-            f"after {self.seconds:g} s start {_describe(self.starts)}",
-            *([f"wait for writes; start {_describe(self.late_starts)}"] if self.late_starts else []),
+            f"after {self.seconds:g} s start {describe_steps(self.starts)}",
+            *([f"wait for writes; start {describe_steps(self.late_starts)}"] if self.late_starts else []),
         ]
         return "; ".join(parts)
 
@@ -112,38 +112,33 @@ class FullRestart(Fault):
         return max(sum(stop.gap for stop in self.stops), sum(start.gap + start.load_seconds for start in self.starts))
 
     def prepare(self, stage: Stage) -> None:
-        self._wait_for_writes(stage, UNCHANGED_KEYS)
+        wait_for_writes(stage, self.host, UNCHANGED_KEYS)
         for replica in self.synced_replicas:
             Restart(replica, 0, End.STOP, Return.WITHOUT_DATA).perform(stage)
         wait_until_passes(lambda: administration.check(stage))
         for start in (*self.starts, *self.late_starts):
             if start.load_seconds:
                 self._save_large_keys(stage, start.host)
-        self._wait_for_writes(stage, LAST_WRITES)
+        wait_for_writes(stage, self.host, LAST_WRITES)
 
     def perform(self, stage: Stage) -> None:
         record = stage.restart
         record.first_stop = stage.journal.now()
         with ThreadPoolExecutor(2 * len(stage.hosts)) as pool:
-            _perform_steps(stage, pool, self.stops)
+            perform_steps(stage, pool, self.stops)
             record.promoted = _promoted_replicas(stage)
             stage.journal.note(f"all hosts are down; promoted: {' '.join(record.promoted) or 'none'}")
             if self.empties_master:
                 stage.hosts[self.host].note_data_loss()
                 stage.hosts[self.host].disk.delete(*DATA_FILES)
             time.sleep(self.seconds)
-            _perform_steps(stage, pool, self.starts)
+            perform_steps(stage, pool, self.starts)
             if self.late_starts:
                 record.masters_stayed_down = not _masters_serve(stage)
                 logs = (host.log.read_text(errors="replace") for host in stage.hosts.values())
                 record.names_missing_nodes = any(line in log for log in logs for line in ADVICE_LINES)
-                _perform_steps(stage, pool, self.late_starts)
+                perform_steps(stage, pool, self.late_starts)
         record.end = stage.journal.now()
-
-    def _wait_for_writes(self, stage: Stage, count: int) -> None:
-        writes = next(writer.writes for writer in stage.writers if writer.host == self.host)
-        goal = len(writes) + count
-        wait_until_passes(lambda: require(len(writes) >= goal, f"{self.host} acknowledges no writes"))
 
     def _save_large_keys(self, stage: Stage, host: str) -> None:
         """Puts them into a snapshot, because `key-load-delay` does not slow down the commands of Balas' AOF."""
@@ -161,11 +156,17 @@ class FullRestart(Fault):
         wait_until_passes(lambda: require(is_saved(), f"{host} does not rewrite its AOF"))
 
 
-def _describe(steps: Sequence[Stop | Start]) -> str:
+def wait_for_writes(stage: Stage, host: str, count: int) -> None:
+    writes = next(writer.writes for writer in stage.writers if writer.host == host)
+    goal = len(writes) + count
+    wait_until_passes(lambda: require(len(writes) >= goal, f"{host} acknowledges no writes"))
+
+
+def describe_steps(steps: Sequence[Stop | Start]) -> str:
     return "".join(f", {step.gap:g} s, {step}" if step.gap else f" {step}" for step in steps).lstrip(", ")
 
 
-def _perform_steps(stage: Stage, pool: ThreadPoolExecutor, steps: Sequence[Stop | Start]) -> None:
+def perform_steps(stage: Stage, pool: ThreadPoolExecutor, steps: Sequence[Stop | Start]) -> None:
     """Returns when all steps are done, and slow loading has ended."""
     begun: list[Future[None]] = []
     loads: list[Future[None]] = []

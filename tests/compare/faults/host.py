@@ -13,12 +13,13 @@ from harness.process import Process
 # Longer than the default of `shutdown-timeout`.
 GRACE_SECONDS = 12
 RESTART_SECONDS = 1
+CONFIG_FILE = "server.conf"
 
 
 class Host:
     def __init__(self, name: str, program: Path, deployment: Deployment, disk: Disk, log: Path, journal: Journal):
-        self.name, self.disk, self.log = name, disk, log
-        self._program, self._deployment, self._journal = program, deployment, journal
+        self.name, self.program, self.disk, self.log = name, program, disk, log
+        self._deployment, self._journal = deployment, journal
         # Held by the fault that controls the process.
         self.control = threading.Lock()
         # The moments at which it has lost what it had in memory, without a file that has it all.
@@ -33,12 +34,12 @@ class Host:
 
     def start(self, *options: str) -> None:
         is_sentinel = self.name in SENTINELS
-        config = self.disk.directory / "server.conf"
+        config = self.disk.directory / CONFIG_FILE
         resets_config = self._deployment.resets_sentinel_config if is_sentinel else self._deployment.resets_config
         if resets_config or not config.exists():
             self.disk.write(config, "\n".join([*self._deployment.config(self.name), ""]))
         role = ["--sentinel"] if is_sentinel else []
-        command = ["env", *self.disk.environment, str(self._program), str(config), *role, *options]
+        command = ["env", *self.disk.environment, str(self.program), str(config), *role, *options]
         self._process = Process(command, self.disk.directory, self.log, network=self.name)
         self._journal.note(f"{self.name} starts")
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from faults.administration import OLD_KEYS
 from faults.history import Operation
+from faults.operator_record import OperatorRecord
 from faults.restart_record import RestartRecord
 from faults.stage import Flushed
 from faults.writer import Write
@@ -96,3 +97,5 @@ class Outcome:
     # These two are empty without a full restart.
     restart: RestartRecord
     undone_changes: list[Write]
+    # Empty without an operator's action.
+    operator: OperatorRecord

@@ -53,7 +53,7 @@ QUICK = [
 ]
 
 
-def _deployment(rng: Random) -> Deployment:
+def draw_deployment(rng: Random) -> Deployment:
     is_cluster = rng.random() < 0.45
     return Deployment(
         is_cluster,
@@ -67,7 +67,7 @@ def _deployment(rng: Random) -> Deployment:
     )
 
 
-def _sequence(rng: Random, deployment: Deployment, hosts: list[str]) -> list[tuple[str, float]]:
+def draw_sequence(rng: Random, deployment: Deployment, hosts: list[str]) -> list[tuple[str, float]]:
     """Returns the hosts in any order, each with its gap. Scripts often go by role, and so do half of the orders."""
     hosts = rng.sample(hosts, len(hosts))
     if rng.random() < 0.5:
@@ -90,13 +90,13 @@ def _restart(rng: Random, deployment: Deployment) -> FullRestart:
     late = [host for host in deployment.servers if host not in deployment.masters] if rng.random() < 0.2 else []
 
     def starts(hosts: list[str]) -> tuple[Start, ...]:
-        return tuple(Start(host, gap, load_seconds.get(host, 0)) for host, gap in _sequence(rng, deployment, hosts))
+        return tuple(Start(host, gap, load_seconds.get(host, 0)) for host, gap in draw_sequence(rng, deployment, hosts))
 
     return FullRestart(
         seconds=round(rng.uniform(0, LONGEST_GAP_SECONDS if rng.random() < 0.1 else 0.5), 2),
         stops=tuple(
             Stop(host, gap, End.KILL if rng.random() < killed_share else End.STOP)
-            for host, gap in _sequence(rng, deployment, deployment.hosts)
+            for host, gap in draw_sequence(rng, deployment, deployment.hosts)
         ),
         starts=starts([host for host in deployment.hosts if host not in late]),
         late_starts=starts(late) if late else (),
@@ -107,7 +107,7 @@ def _restart(rng: Random, deployment: Deployment) -> FullRestart:
 
 def draw(seed: int, is_mixed: bool) -> Schedule:
     rng = Random(seed)
-    deployment = _deployment(rng)
+    deployment = draw_deployment(rng)
     faults = ((round(rng.random(), 2), _restart(rng, deployment)),)
     if is_mixed:
         hosts = rng.sample(deployment.hosts, rng.randint(1, len(deployment.hosts) // 2))

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from comparison import Difference, NoReference, Results
-from faults import catalog, restart_catalog
+from faults import catalog, operator_catalog, restart_catalog
 from faults.comparison import Comparison
 from faults.disk import build_library
 from faults.full_restart import FullRestart
@@ -23,8 +23,8 @@ from harness.process import ToolFailure
 
 Item = TypeVar("Item")
 
-# Without `--restarts`, the multiples of this number draw a full restart.
-SEEDS_PER_RESTART = 5
+# Of so many seeds in a row, one draws a full restart and one an operator's action, unless an option chooses the kind.
+SEED_CYCLE = 5
 
 
 @dataclass(frozen=True)
@@ -36,6 +36,22 @@ class Job:
     start: float
 
 
+def _draw(options: argparse.Namespace, seed: int) -> Schedule:
+    is_mixed = options.mixed is not None
+    if options.operators or (seed % SEED_CYCLE == 1 and not options.restarts and not is_mixed):
+        return operator_catalog.draw(seed)
+    draw = restart_catalog.draw if options.restarts or seed % SEED_CYCLE == 0 else catalog.draw
+    return draw(seed, is_mixed)
+
+
+def _quick_schedules(options: argparse.Namespace) -> list[Schedule]:
+    if options.restarts:
+        return restart_catalog.QUICK
+    if options.operators:
+        return operator_catalog.QUICK
+    return catalog.QUICK + restart_catalog.QUICK + operator_catalog.QUICK
+
+
 def _jobs(options: argparse.Namespace, seeds: Iterator[int]) -> Iterator[Job]:
     stock, library = options.stock[0], build_library()
 
@@ -45,15 +61,15 @@ def _jobs(options: argparse.Namespace, seeds: Iterator[int]) -> Iterator[Job]:
         has_release = FullRestart.of(schedule) and schedule.deployment.mixed_hosts
         release = Order(schedule, options.mixed, options.mixed, library) if has_release else None
         repeat = ["--restarts", *repeat] if options.restarts else repeat
+        repeat = ["--operators", *repeat] if options.operators else repeat
         return Job(title, repeat, Comparison(ours, theirs, options.quick, release), time.monotonic())
 
     if options.quick:
-        schedules = restart_catalog.QUICK if options.restarts else catalog.QUICK + restart_catalog.QUICK
+        schedules = _quick_schedules(options)
         yield from (job(f"quick {number}", ["--quick"], fixed) for number, fixed in enumerate(schedules, 1))
         return
     for seed in seeds:
-        draw = restart_catalog.draw if options.restarts or seed % SEEDS_PER_RESTART == 0 else catalog.draw
-        schedule = draw(seed, options.mixed is not None)
+        schedule = _draw(options, seed)
         if options.only in (None, "cluster" if schedule.deployment.is_cluster else "sentinel"):
             yield job(f"seed {seed}", ["--seed", str(seed)], schedule)
 

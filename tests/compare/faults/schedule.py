@@ -32,6 +32,10 @@ class Fault(ABC):
     def perform(self, stage: Stage) -> None:
         """Causes the fault, waits, and repairs it. Each fault has a thread of its own."""
 
+    def observe(self, stage: Stage) -> None:
+        """Runs at the end, when the deployment has recovered or its time for that is over."""
+        return
+
 
 @dataclass(frozen=True)
 class Schedule:

@@ -1,6 +1,7 @@
 """Everything that a fault can act on."""
 
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from faults.audience import Audience
 from faults.deployment import Deployment, Shard
@@ -9,6 +10,7 @@ from faults.host import Host
 from faults.journal import Journal
 from faults.membership import Membership
 from faults.network import Network
+from faults.operator_record import OperatorRecord
 from faults.proxy import Proxy
 from faults.restart_record import RestartRecord
 from faults.writer import Writer
@@ -31,6 +33,7 @@ class Stage:
     proxy: Proxy | None
     hosts: dict[str, Host]
     writers: list[Writer]
+    mixed_program: Path
     # Of the shards whose history is recorded.
     histories: dict[Shard, History] = field(default_factory=dict)
     memberships: dict[Shard, Membership] = field(default_factory=dict)
@@ -40,6 +43,7 @@ class Stage:
     audience: Audience = field(default_factory=Audience)
     removed_sentinel: str | None = None
     restart: RestartRecord = field(default_factory=RestartRecord)
+    operator: OperatorRecord = field(default_factory=OperatorRecord)
 
     def present(self, hosts: list[str] | tuple[str, ...]) -> list[str]:
         """Returns those of the hosts that are not gone for good."""

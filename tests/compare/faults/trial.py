@@ -22,7 +22,7 @@ from faults.outcome import Outcome, ShardOutcome
 from faults.proxy import Proxy
 from faults.registers import RegisterClients
 from faults.sandbox import NoStart, Order
-from faults.schedule import Fault
+from faults.schedule import Fault, Schedule
 from faults.stage import Stage
 from faults.writer import Write, Writer
 from harness.waiting import ServerFailure, require, wait_until_passes
@@ -52,7 +52,7 @@ def build_stage(order: Order) -> Stage:
     library = folder / "disk.so"
     library.write_bytes(order.disk_library)
     hosts = {}
-    for name in deployment.hosts:
+    for name in [*deployment.hosts, *deployment.clones]:
         network.plug(name)
         program = order.mixed_program if name in deployment.mixed_hosts else order.program
         disk = Disk(folder / name, library, deployment.disk_bytes)
@@ -65,7 +65,10 @@ def build_stage(order: Order) -> Stage:
     for shard in deployment.shards:
         kind = ChangingWriter if FullRestart.of(order.schedule) and shard == deployment.shards[0] else Writer
         writers += [kind(host, shard, deployment.replication, journal) for host in shard.hosts]
-    return Stage(deployment, journal, network, proxy, hosts, writers)
+    for writer in writers:
+        if deployment.is_unused and writer.shard == deployment.shards[0]:
+            writer.may_write.clear()
+    return Stage(deployment, journal, network, proxy, hosts, writers, order.mixed_program.path)
 
 
 def _record_history(stage: Stage, shard: Shard) -> None:
@@ -149,7 +152,7 @@ def logs_of(stage: Stage) -> dict[str, str]:
     return logs | {"journal": str(stage.journal)}
 
 
-def _settle(stage: Stage) -> Outcome:
+def _settle(stage: Stage, schedule: Schedule) -> Outcome:
     data: dict[Shard, list[tuple[int, list[str]]]] = {}
     undone: list[Write] = []
     disorder, end = None, 0.0
@@ -174,6 +177,8 @@ def _settle(stage: Stage) -> Outcome:
     except ServerFailure as failure:
         disorder, end = str(failure), stage.journal.now()
         stage.journal.note(f"no recovery: {disorder}")
+    for _, fault in schedule.faults:
+        fault.observe(stage)
 
     def outcome_of(shard: Shard) -> ShardOutcome:
         writes = [write for writer in stage.writers if writer.shard == shard for write in writer.writes]
@@ -190,7 +195,9 @@ def _settle(stage: Stage) -> Outcome:
     crashes = sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
     messages = stage.audience.repeated(), stage.audience.missed()
     returned_sentinels = 0 if disorder else administration.know_removed(stage)
-    return Outcome(shards, disorder, crashes, logs, *messages, returned_sentinels, stage.restart, undone)
+    return Outcome(
+        shards, disorder, crashes, logs, *messages, returned_sentinels, stage.restart, undone, stage.operator
+    )
 
 
 def run(order: Order) -> Outcome | NoStart:
@@ -214,4 +221,4 @@ def run(order: Order) -> Outcome | NoStart:
         return NoStart(str(failure), logs_of(stage))
     for thread in [in_thread(partial(_perform, stage, *timed)) for timed in order.schedule.faults]:
         thread.join()
-    return _settle(stage)
+    return _settle(stage, order.schedule)
