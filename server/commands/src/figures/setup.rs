@@ -20,6 +20,11 @@ figures! {
         /// Such as `75%`, or empty. CONFIG GET shows only the bytes.
         maxmemory_percentage: String = config.maxmemory_percent().map(|n| format!("{n}%")).unwrap_or_default();
         index_digests: String = index_digests(&source.server.data.indexes().current().catalog);
+        /// On a Sentinel, the original names of the commands in `sentinel rename-command`.
+        sentinel_renamed_commands: Option<String> = source.server.sentinel.as_ref().map(|sentinel| {
+            let names = sentinel.call(|machine, _| machine.renamed_commands());
+            Vec::from_iter(names.iter().map(|name| safe_name(name.as_bytes()))).join(" ")
+        });
     }
 }
 

@@ -30,6 +30,13 @@ const ANSWER_MS: i64 = 200;
 /// How long a master may wait for the replica to which it hands over its role. Meanwhile, writes are paused.
 const HANDOVER_MS: i64 = 10_000;
 
+/// The name of a command with its subcommand, before any `rename-command`, and its arguments.
+type Command<'a> = (&'static str, &'a [&'a str]);
+
+const REWRITE: Command<'_> = ("CONFIG REWRITE", &[]);
+const KILL_NORMAL: Command<'_> = ("CLIENT KILL", &["TYPE", "normal"]);
+const KILL_PUBSUB: Command<'_> = ("CLIENT KILL", &["TYPE", "pubsub"]);
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
     WaitStart,
@@ -126,6 +133,10 @@ impl Master {
 
     fn abort_failover(&mut self, cx: &mut Cx<'_>, channel: &'static str) {
         self.profile.warn(cx, channel, Subject::Master);
+        if self.is_coordinated() && channel != "-failover-abort-not-elected" {
+            // The master still serves. If it fails next, its failover must not wait for twice the `failover-timeout`.
+            self.failover_started_ms = None;
+        }
         self.failover = None;
     }
 
@@ -306,7 +317,8 @@ impl Master {
 
     /// The master has refused to hand over its role.
     pub(super) fn failover_refused(&mut self, cx: &mut Cx<'_>) {
-        self.server.link.send(cx, Expected::Ignored, &[self.profile.options.command("CLIENT"), "UNPAUSE"]);
+        let unpause = [self.profile.options.command("CLIENT"), "UNPAUSE"];
+        self.server.link.send(cx, Expected::Logged("CLIENT UNPAUSE"), &unpause);
         // The replica may be the master already, through the command of an earlier leader.
         if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
@@ -327,9 +339,15 @@ impl Master {
             }
             FailoverKind::Automatic | FailoverKind::Forced => options.failover_timeout_ms,
         };
-        if cx.steady_ms - failover.stage_since_ms > timeout_ms {
-            self.abort_failover(cx, "-failover-abort-slave-timeout");
+        if cx.steady_ms - failover.stage_since_ms <= timeout_ms {
+            return;
         }
+        if self.is_coordinated() && matches!(failover.stage, Stage::WaitPromotion(_)) {
+            // A replica can stall after it has confirmed all writes. The master would hold its writes until it answers.
+            self.server.link.send(cx, Expected::Abort, &[options.command("FAILOVER"), "ABORT"]);
+            self.server.request_info(cx, options.command("INFO"));
+        }
+        self.abort_failover(cx, "-failover-abort-slave-timeout");
     }
 
     /// The selected replica reports that it is a master, so the other Sentinels can be told.
@@ -442,43 +460,36 @@ impl Server {
             Some(master) => (cx.hosts.shown(&master.host).to_owned(), master.port.to_string()),
             None => ("NO".to_owned(), "ONE".to_owned()),
         };
-        let name = |command| profile.options.command(command);
-        let client = name("CLIENT");
-        let commands: [&[&str]; 4] = [
-            &[name("SLAVEOF"), &host, &port],
-            &[name("CONFIG"), "REWRITE"],
-            &[client, "KILL", "TYPE", "normal"],
-            &[client, "KILL", "TYPE", "pubsub"],
-        ];
-        self.send_transaction(cx, profile, &commands, Expected::Ignored)
+        let commands = [("SLAVEOF", &[&*host, &port][..]), REWRITE, KILL_NORMAL, KILL_PUBSUB];
+        self.send_transaction(
+            cx,
+            profile,
+            &commands,
+            Expected::Logged("a part of the transaction with SLAVEOF"),
+        )
     }
 
     /// Tells the master to hand over its role. Clients stay paused until [`Self::end_handover`], because their writes would
     /// only cause errors.
     fn send_failover(&mut self, cx: &mut Cx<'_>, profile: &Profile, to: &Address) -> bool {
-        let name = |command| profile.options.command(command);
         // The master knows a replica only by the name or address that the replica announces.
         let announced = self.info.replicas.iter().find(|replica| cx.hosts.are_same(replica, to));
         let host = announced.map_or(cx.hosts.shown(&to.host), |replica| &replica.host).to_owned();
         let (port, time) = (to.port.to_string(), HANDOVER_MS.to_string());
-        let commands: [&[&str]; 2] = [
-            &[name("CLIENT"), "PAUSE", &time, "WRITE"],
-            &[name("FAILOVER"), "TO", &host, &port, "TIMEOUT", &time],
-        ];
+        let commands: [Command<'_>; 2] =
+            [("CLIENT PAUSE", &[&time, "WRITE"]), ("FAILOVER", &["TO", &host, &port, "TIMEOUT", &time])];
         self.send_transaction(cx, profile, &commands, Expected::Handover)
     }
 
     /// Stores the new role of a server after a handover, and disconnects its clients.
     fn end_handover(&mut self, cx: &mut Cx<'_>, profile: &Profile) {
-        let name = |command| profile.options.command(command);
-        let client = name("CLIENT");
-        let commands: [&[&str]; 4] = [
-            &[name("CONFIG"), "REWRITE"],
-            &[client, "KILL", "TYPE", "normal"],
-            &[client, "KILL", "TYPE", "pubsub"],
-            &[client, "UNPAUSE"],
-        ];
-        self.send_transaction(cx, profile, &commands, Expected::Ignored);
+        let commands = [REWRITE, KILL_NORMAL, KILL_PUBSUB, ("CLIENT UNPAUSE", &[])];
+        self.send_transaction(
+            cx,
+            profile,
+            &commands,
+            Expected::Logged("a part of the transaction after FAILOVER"),
+        );
     }
 
     /// Sends commands in MULTI and EXEC. Returns false if there is no connection. `expected` is for the reply to EXEC.
@@ -486,12 +497,15 @@ impl Server {
         &mut self,
         cx: &mut Cx<'_>,
         profile: &Profile,
-        commands: &[&[&str]],
+        commands: &[Command<'_>],
         expected: Expected,
     ) -> bool {
-        let name = |command| profile.options.command(command);
-        self.link.send(cx, Expected::Ignored, &[name("MULTI")])
-            && commands.iter().all(|command| self.link.send(cx, Expected::Ignored, command))
-            && self.link.send(cx, expected, &[name("EXEC")])
+        let mut send = |(name, arguments): &Command<'_>, expected| {
+            let mut words = Vec::from_iter(name.split(' ').chain(arguments.iter().copied()));
+            words[0] = profile.options.command(words[0]);
+            self.link.send(cx, expected, &words)
+        };
+        [("MULTI", &[][..])].iter().chain(commands).all(|command| send(command, Expected::Logged(command.0)))
+            && send(&("EXEC", &[]), expected)
     }
 }

@@ -1,6 +1,7 @@
 //! The connections to one instance, and when it last answered.
 
 use super::event::{Action, Cx, LinkId, Purpose};
+use super::refusals::Refusals;
 use crate::address::Address;
 use protocol::link::{Endpoints, LinkEnd, is_evidence};
 use std::collections::VecDeque;
@@ -17,7 +18,8 @@ const MAX_PENDING: usize = 100;
 /// What the machine does with a reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
-    Ignored,
+    /// The reply to the command with this name, which is only logged if it is an error.
+    Logged(&'static str),
     /// The reply to SUBSCRIBE. After an error, the connection is useless.
     Subscribed,
     Ping,
@@ -26,9 +28,30 @@ pub(super) enum Expected {
     WatchState,
     /// The reply to the transaction with FAILOVER.
     Handover,
+    /// The reply to FAILOVER ABORT. An error is normal, because the master has usually given up by itself.
+    Abort,
     /// The reply to SENTINEL IS-MASTER-DOWN-BY-ADDR about the master with this name.
     Opinion(String),
 }
+
+impl Expected {
+    /// Returns the name of the command for the log.
+    pub(super) fn command(&self) -> &'static str {
+        match self {
+            Expected::Logged(command) => command,
+            Expected::Subscribed => "SUBSCRIBE",
+            Expected::Ping => "PING",
+            Expected::Info => "INFO",
+            Expected::WatchState => "PUBLISH",
+            Expected::Handover => "the transaction with FAILOVER",
+            Expected::Abort => "FAILOVER ABORT",
+            Expected::Opinion(_) => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
+        }
+    }
+}
+
+/// The name in the log for the commands with which each connection begins.
+pub(super) const GREETING: Expected = Expected::Logged("AUTH or CLIENT SETNAME");
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -64,6 +87,7 @@ pub(super) struct Link {
     pub evidence_ms: Option<i64>,
     /// The first refusal since the last connection was established.
     refused_ms: Option<i64>,
+    pub refusals: Refusals,
 }
 
 impl Link {
@@ -81,6 +105,7 @@ impl Link {
             lost_ms: None,
             evidence_ms: None,
             refused_ms: None,
+            refusals: Refusals::default(),
         }
     }
 
@@ -220,7 +245,7 @@ impl Link {
     /// Sends the first commands on a subscription. The last one is SUBSCRIBE.
     pub(super) fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
         let Some(connection) = &mut self.subscription else { return };
-        connection.expected.extend(vec![Expected::Ignored; commands.len() - 1]);
+        connection.expected.extend(vec![GREETING; commands.len() - 1]);
         connection.expected.push_back(Expected::Subscribed);
         cx.out.extend(commands.into_iter().map(|command| Action::Send { link: connection.id, command }));
     }

@@ -34,6 +34,7 @@ mod monitor;
 mod names;
 mod operator;
 mod profile;
+mod refusals;
 mod report;
 mod selection;
 mod set;

@@ -5,7 +5,7 @@ use super::early::VOTE_BINDS_MS;
 use super::event::{Action, Cx, LinkId, LogLevel, Purpose};
 use super::failover::{Failover, Stage};
 use super::instance::{Master, Server};
-use super::link::{Expected, Link};
+use super::link::{Expected, GREETING, Link};
 use super::profile::{Profile, Subject};
 use super::{Machine, Owner, Peer, Shared};
 use crate::address::Address;
@@ -64,7 +64,7 @@ impl Machine {
             Purpose::Commands => {
                 for command in &first {
                     let words: Vec<&str> = command.iter().map(String::as_str).collect();
-                    link.send(cx, Expected::Ignored, &words);
+                    link.send(cx, GREETING, &words);
                 }
                 link.ping(cx, &ping);
                 if let Some(server) = self.server_mut(&owner) {
@@ -390,7 +390,8 @@ impl Announcement<'_> {
             config_epoch: self.config_epoch,
         };
         let publish = options.map_or("PUBLISH", |options| options.command("PUBLISH"));
-        let is_sent = link.send(cx, Expected::Ignored, &[publish, Hello::CHANNEL, &hello.to_string()]);
+        let is_sent =
+            link.send(cx, Expected::Logged("PUBLISH"), &[publish, Hello::CHANNEL, &hello.to_string()]);
         if is_sent {
             *published_ms = Some(cx.steady_ms);
         }

@@ -5,6 +5,7 @@ use super::failover::{Failover, Stage};
 use super::instance::{Master, Reconfiguration, Replica, Vote};
 use super::link::Expected;
 use super::profile::Subject;
+use super::refusals::first_error;
 use super::{Action, Machine, Owner, Shared};
 use crate::address::Address;
 use crate::info::{Info, Role};
@@ -14,12 +15,19 @@ use crate::settings::is_sentinel_id;
 impl Machine {
     pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: Reply) {
         let Some(expected) = self.link_mut(id).and_then(|link| link.take_expected(id)) else { return };
-        if expected == Expected::Ignored {
+        let is_refused = first_error(&reply).is_some();
+        if matches!(expected, Expected::Logged(_)) && !is_refused {
             return;
         }
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
+        if is_refused && expected != Expected::Abort {
+            let instance = self.describe(&owner);
+            self.link_mut(id)
+                .into_iter()
+                .for_each(|link| link.refusals.note(cx, &instance, expected.command(), &reply));
+        }
         match expected {
-            Expected::Ignored => {}
+            Expected::Logged(_) | Expected::Abort => {}
             Expected::Subscribed => {
                 if let (Reply::Error(_), Some(link)) = (reply, self.link_mut(id)) {
                     link.close_subscription(cx);
@@ -57,11 +65,6 @@ impl Machine {
             Expected::Handover => {
                 let Owner::Master(name) = &owner else { return };
                 let Some(master) = self.masters.get_mut(name) else { return };
-                let is_error = |reply: &Reply| matches!(reply, Reply::Error(_));
-                let is_refused = match &reply {
-                    Reply::Array(replies) => replies.iter().any(is_error),
-                    reply => is_error(reply),
-                };
                 if is_refused {
                     master.failover_refused(cx);
                 }
@@ -74,6 +77,21 @@ impl Machine {
                     master.decide(cx, &mut self.shared);
                 }
             }
+        }
+    }
+
+    /// Returns the name of an instance in the log.
+    fn describe(&self, owner: &Owner) -> String {
+        match owner {
+            Owner::Master(name) => match self.masters.get(name) {
+                Some(master) => format!("The master {} of {name}", master.profile.address),
+                None => format!("The master of {name}"),
+            },
+            Owner::Replica(name, address) => format!("The replica {address} of {name}"),
+            Owner::Sentinel(id) => match self.shared.peers.get(id) {
+                Some(peer) => format!("The Sentinel {}", peer.address),
+                None => format!("The Sentinel {id}"),
+            },
         }
     }
 
@@ -106,7 +124,7 @@ impl Machine {
         };
         if busy && server.down.is_down && !server.script_killed {
             server.script_killed = true;
-            server.link.send(cx, Expected::Ignored, &[script, "KILL"]);
+            server.link.send(cx, Expected::Logged("SCRIPT KILL"), &[script, "KILL"]);
         }
     }
 }

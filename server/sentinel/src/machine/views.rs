@@ -7,6 +7,7 @@ use super::link::Link;
 use super::{CommandError, Machine, Peer};
 use crate::address::Address;
 use crate::info::Role;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The names and values that describe an instance, in the order of Redis. All values are bulk strings.
@@ -101,6 +102,14 @@ impl Machine {
         };
         let selected = self.masters.iter().filter(|(name, _)| is_selected(name));
         selected.map(|(name, master)| (name.clone(), servers(master))).collect()
+    }
+
+    /// Returns the original names of the commands that `sentinel rename-command` renames for any master.
+    pub fn renamed_commands(&self) -> BTreeSet<String> {
+        self.masters
+            .values()
+            .flat_map(|master| master.profile.options.renamed_commands.keys().cloned())
+            .collect()
     }
 
     /// Returns the names of the masters.

@@ -24,6 +24,19 @@ fn a_replica_that_has_just_stopped_answering_is_not_chosen() {
 }
 
 #[test]
+fn a_handover_that_takes_too_long_is_aborted_on_the_master_too() {
+    let mut bench = Bench::new();
+    bench.pass(12_000);
+    start_handover(&mut bench);
+    bench.pass(12_000);
+    assert_eq!(failover_commands(&bench).last(), Some(&&format!("{MASTER} FAILOVER ABORT")));
+    // A failure of the master does not wait for the end of `failover-timeout`.
+    bench.dead.insert(MASTER.to_owned());
+    bench.pass(9000);
+    assert_eq!(bench.machine.master_address("m"), Some(&address(NEW_REPLICA)), "{:#?}", bench.events);
+}
+
+#[test]
 fn the_handover_of_an_earlier_leader_is_completed() {
     let mut bench = Bench::new();
     bench.pass(12_000);
