@@ -135,3 +135,31 @@ fn a_remote_client_is_not_relayed_over_loopback() {
         assert!(client.and_then(|mut client| client.try_call(&["PING"])).is_err());
     }
 }
+
+/// Returns the directives about replicas in the manual's redis.conf.
+fn replica_directives_of_the_recipe() -> Vec<&'static str> {
+    let lines = include_str!("../../../docs/tasks/one-address.md").lines().map(str::trim);
+    lines.filter(|line| line.starts_with("min-replicas-") || line.starts_with("repl-")).collect()
+}
+
+#[test]
+fn a_master_without_replicas_blocks_no_client_and_a_client_that_has_left_takes_no_job() {
+    tool("haproxy");
+    let servers = Server::start_all(&[Kind::Balas; 3], &replica_directives_of_the_recipe());
+    let (master, replica) = (&servers[0], &servers[1]);
+    replica.replicate(master.port);
+    // The third server is a master too, as after a rebuild or on the small side of a partition.
+    let proxy =
+        Haproxy::start(SHIPPED, [0, 1, 2].map(|at| (servers[at].port, open_port(&servers[at])))).unwrap();
+    let mut witness = client_of(&proxy, master);
+    witness.call(&["RPUSH", "jobs", "1"]);
+
+    master.ok(&["CONFIG", "SET", "min-replicas-to-write", "2"]);
+    wait_until("there is no master", SOON, || witness.try_call(&["PING"]).is_err());
+    let mut leaving = Client::connect(proxy.port).unwrap();
+    leaving.send(&["BLPOP", "jobs", "0"]);
+    leaving.socket().shutdown(std::net::Shutdown::Write).unwrap();
+    assert!(leaving.try_receive().is_err());
+    master.ok(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    assert_eq!(client_of(&proxy, master).ask(&["LLEN", "jobs"]), "1");
+}
