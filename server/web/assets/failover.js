@@ -9,7 +9,7 @@ import { masterOf } from "./shards.js";
  * @typedef {{master: string, replica?: string}} Failover
  */
 
-/** A cluster gives a manual failover up after 5 seconds. Sentinels usually need less than 10. */
+/** A cluster gives a manual failover up after 5 seconds. Sentinels give it up after 11. */
 const PATIENCE_MS = 20_000;
 
 export class FailoverDialog {
@@ -43,7 +43,7 @@ export class FailoverDialog {
     byId("failover-title").textContent = replica ? `Fail over to ${replica}?` : `Fail over from ${master}?`;
     byId("failover-text").textContent = replica
       ? `${master} holds writes until ${replica} has all its data, and then becomes its replica. No confirmed write is lost.`
-      : `The Sentinel promotes the best replica, and ${master} becomes its replica. The last writes to ${master} can be lost.`;
+      : `${master} holds writes until the best replica has all its data, and then becomes its replica. No confirmed write is lost.`;
     this.#report(failover, "");
     this.#confirm.hidden = false;
     this.#close.textContent = "Cancel";

@@ -23,7 +23,7 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     let mut login = args.login;
     let [source, target] = [args.source, args.target].map(|access| {
         login.defaults = access;
-        Ok::<_, Error>(Client::open(&login.defaults.address(), &login.auth()?)?)
+        Ok::<_, Error>(Client::discover_master(&login.defaults.address(), &login.auth()?)?)
     });
     let mut copy = Copier {
         source: source?,
@@ -38,12 +38,17 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
             "is no master. Copy the indexes before it follows the source, or after its promotion".into();
         return Err(Error::Refused { address: copy.target.address().clone(), reason });
     }
-    let plan = Plan::of_steps(copy.steps.iter().map(|(text, _)| text.clone()).chain(copy.notes));
+    let plan = Plan::of_steps(
+        copy.steps.iter().map(|(text, _)| text.clone()).chain(std::mem::take(&mut copy.notes)),
+    );
     if plan.approve(&Permit::default(), args.consent)?.is_some() {
         for command in copy.steps.iter().flat_map(|(_, commands)| commands) {
             if let Err(refusal) = ask(&mut copy.target, command)? {
                 copy.failures.push(format!("{}: {refusal}", printable(command[..2].join(&b' '))));
             }
+        }
+        if copy.failures.is_empty() {
+            copy.confirm(&args.alias, &args.dictionary)?;
         }
     }
     copy.failures.iter().for_each(|failure| print_line!("NOT COPIED: {failure}"));
@@ -97,6 +102,35 @@ impl Copier {
                 .try_for_each(|alias| self.alias(alias, name))?;
         }
         dictionaries.iter().try_for_each(|name| self.dictionary(name))
+    }
+
+    /// Plans again, and counts each step that is still necessary as a failure.
+    fn confirm(&mut self, aliases: &[String], dictionaries: &[String]) -> Result<(), Error> {
+        self.steps.clear();
+        self.plan(aliases, dictionaries)?;
+        for (text, commands) in std::mem::take(&mut self.steps) {
+            if !commands
+                .iter()
+                .try_fold(true, |all, command| Ok::<_, Error>(all && self.has_effect_of(command)?))?
+            {
+                self.failures.push(format!("the target lacks the result of this step: {text}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Synonyms and dictionaries are in each plan, because adding them again does no harm. Terms may be in lower case.
+    fn has_effect_of(&mut self, command: &Command) -> Result<bool, Error> {
+        let (question, terms) = match &command[0][..] {
+            b"FT.SYNUPDATE" => ("FT.SYNDUMP", &command[3..]),
+            b"FT.DICTADD" => ("FT.DICTDUMP", &command[2..]),
+            _ => return Ok(false),
+        };
+        let lower = |term: &Vec<u8>| String::from_utf8_lossy(term).to_lowercase();
+        let present = BTreeSet::from_iter(
+            texts(&self.target.request(&[question.as_bytes(), &command[1]])?).iter().map(lower),
+        );
+        Ok(terms.iter().all(|term| present.contains(&lower(term))))
     }
 
     /// Runs a command that not all sources have. Returns null without it.

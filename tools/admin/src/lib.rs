@@ -16,6 +16,7 @@ mod args;
 mod program;
 mod locate;
 mod chosen_data;
+mod interruption;
 mod clients;
 mod sentinel;
 mod cluster;
@@ -28,6 +29,7 @@ use args::Command;
 use common::{print_error, print_line};
 use std::ffi::OsString;
 use std::process::ExitCode;
+use survey::{Error, Interrupt, aftermath};
 
 pub use args::top::{Top, View};
 pub use check_move::Abilities;
@@ -41,7 +43,7 @@ pub use program::reference::reference_page;
 /// Otherwise prints the reason to stderr and returns 1.
 pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
-        Ok(command) => locate::first_node(command),
+        Ok(command) => locate::first_node(command).and_then(explain_signals),
         Err(code) => return code,
     };
     let result = match command {
@@ -61,5 +63,19 @@ pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -
         Ok(Command::Man { directory }) => program::man::write_all(&directory).map(|()| ExitCode::SUCCESS),
         Err(error) => Err(error),
     };
-    result.inspect_err(|error| print_error!("balas: {error}")).unwrap_or(ExitCode::FAILURE)
+    result.unwrap_or_else(|error| {
+        print_error!("balas: {error}");
+        if Interrupt::has_happened() {
+            aftermath::print();
+        }
+        ExitCode::FAILURE
+    })
+}
+
+fn explain_signals(command: Command) -> Result<Command, Error> {
+    if let Some(advice) = interruption::advice(&command) {
+        aftermath::declare(advice);
+        Interrupt::explain_signals()?;
+    }
+    Ok(command)
 }

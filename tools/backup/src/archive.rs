@@ -31,6 +31,8 @@ pub struct RdbFile {
     /// A manifest tells reliably which slots the file stands for.
     has_certain_slots: bool,
     is_of_cluster: bool,
+    /// The name of another file of the backup that has the keys of the same shard.
+    original: Option<String>,
     map: Option<DatabaseMap>,
     file: OpenFile,
 }
@@ -136,6 +138,7 @@ impl RdbFile {
             backup: None,
             has_certain_slots: false,
             is_of_cluster: false,
+            original: None,
             map: None,
             file,
         })
@@ -152,12 +155,34 @@ impl RdbFile {
             backup: Some(backup.clone()),
             has_certain_slots: manifest.has_certain_slots(),
             is_of_cluster: manifest.is_of_cluster(),
+            original: manifest.original_of(listed).map(|other| other.name.clone()),
             ..self
         })
     }
 
     fn slots(&self) -> SlotSet {
         self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()))
+    }
+
+    /// Fails if the file is the snapshot of another shard than the manifest says, and one of its slots is `wanted`. The
+    /// counts are those of its keys inside and outside its slots.
+    pub fn check_shard(&self, wanted: &SlotSet, keys: u64, other_keys: u64) -> Result<(), Error> {
+        let Some(listed) = self.listed.as_ref().filter(|_| self.slots().count_common(wanted) > 0) else {
+            return Ok(());
+        };
+        let evidence = match (&self.original, listed.other_keys) {
+            (Some(original), _) => format!("it comes from the same shard as {}", printable(original)),
+            (None, Some(listed)) if listed != other_keys => {
+                format!("it has {other_keys} keys of other slots, and the manifest says {listed}")
+            }
+            (None, None) if keys == 0 && other_keys > 0 => "it has only keys of other slots".to_owned(),
+            _ => return Ok(()),
+        };
+        let slots = Vec::from_iter(listed.ranges().map(|range| range.to_string())).join(" ");
+        Err(self.fault(format!(
+            "{evidence}, so the backup is incomplete: it lacks the keys of slots {slots}. Make a new backup. To restore the \
+             other slots, pass them with --slots"
+        )))
     }
 
     pub fn fault(&self, reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

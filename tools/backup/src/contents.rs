@@ -137,6 +137,7 @@ impl Contents {
             }
             _ => {}
         }
+        file.check_shard(&selection.slots, keys, end.other_keys)?;
         self.sha256s.push(sha256);
         Ok(())
     }

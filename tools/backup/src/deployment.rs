@@ -6,6 +6,7 @@ use client::{Address, Auth, Client, ClientError, Info, printable};
 use operations::cluster::view_of;
 use protocol::Slot;
 use std::time::Duration;
+use survey::clock::Stopwatch;
 use survey::sentinel::address_of;
 use survey::{Error, Logins};
 
@@ -19,12 +20,15 @@ pub(crate) enum Kind {
 }
 
 pub(crate) struct Deployment {
+    /// The given address, or for a load balancer in front of a cluster, that of one node.
     pub seed: Address,
     pub kind: Kind,
     logins: Logins,
     master_name: Option<String>,
     /// The nodes of a cluster, which are asked if the seed does not answer, or has left.
     members: Vec<Address>,
+    /// The last INFO of a single server, and its age.
+    server: Option<(Info, Stopwatch)>,
 }
 
 pub(crate) struct Shard {
@@ -45,12 +49,14 @@ impl Layout {
         Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
     }
 
-    fn of_cluster(client: &mut Client) -> Result<Layout, Error> {
+    /// From now on, each address of the cluster must lead to the node that has it in this layout.
+    fn of_cluster(client: &mut Client, auth: &Auth) -> Result<Layout, Error> {
         let mut view = view_of(client)?;
         // A node may not be reachable at the address that it announces.
         for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
             node.address = client.address().clone();
         }
+        auth.known_nodes.iter().for_each(|known| known.expect(&view));
         let masters = view.nodes.iter().filter(|node| !node.slots.is_empty());
         let mut shards: Vec<Shard> =
             masters.map(|node| Shard { master: node.address.clone(), slots: node.slots.clone() }).collect();
@@ -84,11 +90,12 @@ impl Deployment {
             )));
         }
         Ok(Deployment {
-            seed: seed.clone(),
+            seed: if kind == Kind::Cluster { Client::entrance(seed, &logins.servers)? } else { seed.clone() },
             kind,
             logins,
             master_name: access.master.clone(),
             members: Vec::new(),
+            server: None,
         })
     }
 
@@ -99,7 +106,7 @@ impl Deployment {
 
     pub(crate) fn layout(&mut self) -> Result<Layout, Error> {
         match self.kind {
-            Kind::Server => Ok(Layout::of_server(self.seed.clone())),
+            Kind::Server => self.server_layout(),
             Kind::Sentinel => self.monitored_layout(),
             Kind::Cluster => self.cluster_layout(),
         }
@@ -118,16 +125,37 @@ impl Deployment {
         Ok(vec![ALL_SLOTS])
     }
 
+    /// The server can have restarted, and a proxy can follow a failover. Any other server is refused, because the plan was
+    /// not made for it.
+    fn server_layout(&mut self) -> Result<Layout, Error> {
+        let info = Client::discover_master(&self.seed, self.auth())?.info()?;
+        if let Some((last, age)) = &self.server {
+            let has_restarted = info.number("uptime_in_seconds") <= Some(age.elapsed_ms() / 1000 + 1);
+            let histories = [info.text("master_replid"), info.text("master_replid2")];
+            if info.text("run_id") != last.text("run_id")
+                && !has_restarted
+                && !histories.contains(&last.text("master_replid"))
+            {
+                return Err(Error::refused(
+                    &self.seed,
+                    "has begun to lead to an unrelated server. Pass the server's own address",
+                ));
+            }
+        }
+        self.server = Some((info, Stopwatch::start()));
+        Ok(Layout::of_server(self.seed.clone()))
+    }
+
     /// A Sentinel can monitor one shard of a cluster.
     fn monitored_layout(&self) -> Result<Layout, Error> {
         let master = address_of(&self.monitored_master()?);
-        let mut client = Client::open(&master, self.auth())?;
+        let mut client = discover(&master, self.auth())?;
         let info = client.info()?;
         if !info.is_in_cluster() {
             return Ok(Layout::of_server(master));
         }
         check_is_master(&master, &info)?;
-        let mut layout = Layout::of_cluster(&mut client)?;
+        let mut layout = Layout::of_cluster(&mut client, self.auth())?;
         layout.shards.retain(|shard| shard.master == master);
         if layout.shards.is_empty() { Err(Error::not_ready(&master, "has no slots")) } else { Ok(layout) }
     }
@@ -139,7 +167,7 @@ impl Deployment {
             return Err(Error::not_ready(&self.seed, "is replacing the master"));
         }
         let question = ["SENTINEL", "REPLICAS", master.text("name")];
-        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&question)?;
+        let reply = discover(&self.seed, &self.logins.sentinels)?.request(&question)?;
         let is_able = |replica: &Info| {
             !replica.text("flags").contains("s_down") && replica.text("slave-priority") != "0"
         };
@@ -147,7 +175,7 @@ impl Deployment {
     }
 
     fn monitored_master(&self) -> Result<Info, Error> {
-        let reply = Client::open(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
+        let reply = discover(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
         let masters: Vec<Info> = reply.items().iter().map(Info::from_pairs).collect();
         let is_wanted = |master: &&Info| match &self.master_name {
             Some(name) => master.text("name") == name,
@@ -164,7 +192,7 @@ impl Deployment {
 
     fn cluster_layout(&mut self) -> Result<Layout, Error> {
         let ask = |address: &Address| {
-            let layout = Layout::of_cluster(&mut Client::open(address, self.auth())?)?;
+            let layout = Layout::of_cluster(&mut Client::open(address, self.auth())?, self.auth())?;
             if layout.shards.is_empty() {
                 return Err(Error::Usage(format!("the cluster of {address} has no master with slots")));
             }
@@ -175,6 +203,10 @@ impl Deployment {
         self.members = layout.view.iter().flat_map(View::members).map(|node| node.address.clone()).collect();
         Ok(layout)
     }
+}
+
+fn discover(address: &Address, auth: &Auth) -> Result<Client, Error> {
+    Ok(Client::discover(address, auth).map_err(|error| error.at(address))?)
 }
 
 /// Returns the login for a node that a backup can do without, if it does not answer within a second.

@@ -86,6 +86,12 @@ fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
     }
     let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: patience::unix_ms() };
     let contents = Contents::verify(&archive, &all)?;
+    if let Some(manifest) = archive.manifest.as_ref().filter(|manifest| manifest.lacks_slots()) {
+        let missing = protocol::SLOT_COUNT - manifest.slot_count;
+        return Err(Error::Unhealthy(format!(
+            "the files are intact, but the backup is incomplete: it lacks {missing} slots"
+        )));
+    }
     if is_json {
         let report = serde_json::json!({
             "location": directory.path.to_string_lossy(),

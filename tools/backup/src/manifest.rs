@@ -49,6 +49,8 @@ pub struct Listed {
     pub slots: Vec<[u16; 2]>,
     /// The keys in these slots. `None` if the tool could not read the version of the file.
     pub keys: Option<u64>,
+    /// The keys in other slots. Earlier releases do not say, and have not verified which node has sent the file.
+    pub other_keys: Option<u64>,
     /// A restore into the source was unfinished, so the backup can lack keys.
     #[serde(default)]
     pub during_restore: bool,
@@ -78,6 +80,25 @@ impl Manifest {
 
     pub fn is_during_restore(&self) -> bool {
         self.files.iter().any(|file| file.during_restore)
+    }
+
+    /// Whether the backup is meant to have a whole cluster, and lacks slots.
+    pub fn lacks_slots(&self) -> bool {
+        self.files.len() > 1 && self.slot_count < SLOT_COUNT
+    }
+
+    /// Returns the other file whose shard has also sent this one. Of two such files, the one with fewer keys in its slots is
+    /// wrong. Earlier releases wrote such backups through a load balancer.
+    pub fn original_of(&self, file: &Listed) -> Option<&Listed> {
+        let is_of_same_shard =
+            |other: &Listed| !file.replication_id.is_empty() && other.replication_id == file.replication_id;
+        self.files
+            .iter()
+            .find(|other| other.name != file.name && is_of_same_shard(other) && other.keys >= file.keys)
+    }
+
+    pub fn lacks_shard(&self) -> bool {
+        self.files.iter().any(|file| self.original_of(file).is_some())
     }
 
     pub fn read(directory: &Location) -> Result<Manifest, Error> {

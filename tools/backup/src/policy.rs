@@ -61,6 +61,7 @@ impl Entry {
         // A series without a name forks if a replica becomes a deployment of its own.
         (new.series.is_some() || may_be_related(old, new))
             && (!new.is_during_restore() || old.is_during_restore())
+            && (!new.lacks_shard() || old.lacks_shard())
             && (new.slot_count == protocol::SLOT_COUNT || old.slots().without(&new.slots()).is_empty())
     }
 

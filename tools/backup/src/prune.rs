@@ -9,7 +9,7 @@ use client::printable;
 use common::approval::Consent;
 use common::progress::counted;
 use common::{print_error, print_line};
-use survey::{Error, prompt};
+use survey::{Error, aftermath, prompt};
 
 pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
@@ -35,21 +35,33 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
         entry.location.mark(HELD)?;
     }
     let (mut deleted, mut kept) = (0, entries().filter(|entry| entry.is_complete()).count());
+    aftermath::set("Some old backups may remain, or lack files. 'balas backup prune' deletes them.");
+    let mut failures = Vec::new();
     for entry in old {
-        if delete(entry)? {
-            deleted += 1;
-            kept -= usize::from(entry.is_complete());
+        patience::check_signal()?;
+        match delete(entry) {
+            Ok(true) => (deleted, kept) = (deleted + 1, kept - usize::from(entry.is_complete())),
+            Ok(false) => {}
+            Err(error) => failures.push(error),
         }
     }
     print_line!("Deleted {}, and kept {kept}.", counted(deleted, "backup", "backups"));
-    Ok(())
+    let last = failures.pop();
+    failures.iter().for_each(|error| print_error!("balas: {error}"));
+    last.map_or(Ok(()), Err)
 }
 
 /// Returns false if a restore has begun meanwhile. The manifest is the last, so that the next run finishes an interrupted one.
 fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error> {
-    patience::check_signal()?;
-    let listing = if_found(location.list()).map_err(|error| location.error("list", error))?;
-    let files = listing.unwrap_or_default().files;
+    let list = || {
+        Ok::<_, Error>(
+            if_found(location.list())
+                .map_err(|error| location.error("list", error))?
+                .unwrap_or_default()
+                .files,
+        )
+    };
+    let files = list()?;
     if files.keys().any(|name| lease::end_ms(name) > Some(unix_ms())) {
         print_line!("Keeps {}, because a restore from it has begun.", printable(name));
         return Ok(false);
@@ -59,6 +71,9 @@ fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error>
     let marks = names.filter(|name| [HELD, ACCEPTED].contains(name) || lease::end_ms(name).is_some());
     for file in shards.chain(marks).chain([manifest::NAME]).map(|name| location.join(name)) {
         file.remove().map_err(|error| file.error("delete", error))?;
+    }
+    if list()?.contains_key(manifest::NAME) {
+        return Err(location.error("delete", std::io::Error::other("its manifest still exists")));
     }
     location.remove_if_empty();
     Ok(true)

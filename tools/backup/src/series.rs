@@ -2,7 +2,7 @@
 
 use crate::archive::Archive;
 use crate::manifest::{self, Manifest};
-use crate::patience::unix_ms;
+use crate::patience::{self, unix_ms};
 use crate::policy::{self, Entry, Series};
 use crate::storage::{Listing, Location, UNFINISHED, if_found};
 use client::printable;
@@ -22,8 +22,30 @@ pub(crate) fn name_at(unix_ms: i64) -> String {
     format!("{}T{:02}-{:02}-{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at.millisecond())
 }
 
-/// Returns all series, or the one with this name. The directory itself can be a backup.
+/// A subdirectory that cannot be read.
+struct Unreadable {
+    name: String,
+    /// Another attempt cannot help, as with a missing permission or an archived object.
+    is_permanent: bool,
+    error: Error,
+}
+
+/// Returns all series, or the one with this name. The directory itself can be a backup. Warns of those that cannot be read.
 pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
+    Ok(read_all(directory, name)?.0)
+}
+
+/// Like [`read`], but fails if a passing error may hide the latest backup.
+fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
+    let (all, unreadable) = read_all(directory, name)?;
+    let newest = all.iter().filter_map(|series| series.0.iter().rfind(|entry| entry.is_complete()));
+    let newest = newest.map(|entry| name_at(entry.manifest.created_unix_ms)).min().unwrap_or_default();
+    let is_older = |name: &str| name.len() == newest.len() && name.ends_with('Z') && *name < *newest;
+    let hidden = unreadable.into_iter().find(|one| !one.is_permanent && !is_older(&one.name));
+    hidden.map_or(Ok(all), |one| Err(one.error))
+}
+
+fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<Unreadable>), Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
     // A bucket has no empty directories, apart from its root.
@@ -35,19 +57,31 @@ pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
         return Err(failed(io::Error::other("the bucket has nothing with this prefix")));
     }
     let mut entries = Vec::from_iter(read_entry(".", directory, &listing).map_err(failed)?);
+    let mut unreadable = Vec::new();
     for names in listing.directories.chunks(READERS) {
         let found = in_parallel(names, |name| {
             let location = directory.join(name);
-            match if_found(location.list().and_then(|listing| read_entry(name, &location, &listing))) {
-                // Such as lost+found.
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    note_unusable(&location, &error.to_string());
-                    Ok(None)
-                }
-                entry => Ok(entry.map_err(|error| location.error("read", error))?.flatten()),
-            }
+            let entry = if_found(location.list().and_then(|listing| read_entry(name, &location, &listing)));
+            patience::check_signal().map(|()| (name, location, entry))
         })?;
-        entries.extend(found.into_iter().flatten());
+        for (name, location, entry) in found {
+            match entry {
+                Ok(entry) => entries.extend(entry.flatten()),
+                Err(error) => {
+                    note_unusable(&location, &error.to_string());
+                    let is_permanent = error.kind() == io::ErrorKind::PermissionDenied;
+                    unreadable.push(Unreadable {
+                        name: name.clone(),
+                        is_permanent,
+                        error: location.error("read", error),
+                    });
+                }
+            }
+        }
+    }
+    // Then the cause is the store or the credentials. On a disk, it can be lost+found.
+    if entries.is_empty() && !directory.is_local() && !unreadable.is_empty() {
+        return Err(unreadable.swap_remove(0).error);
     }
     let mut all = policy::group(entries, unix_ms());
     if let Some(name) = name {
@@ -60,7 +94,7 @@ pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
             )));
         }
     }
-    Ok(all)
+    Ok((all, unreadable))
 }
 
 pub(crate) fn names(all: &[Series]) -> String {
@@ -92,6 +126,8 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
 pub(crate) fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
         "is the last backup from before a loss of data. It is kept until you run 'balas backup release'"
+    } else if entry.manifest.lacks_shard() {
+        "is incomplete: it has one shard twice, and lacks another"
     } else if entry.manifest.is_during_restore() {
         "was made during a restore, and can lack keys"
     } else if entry.is_in_use(unix_ms()) {
@@ -134,7 +170,7 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, 
 
 /// Returns the backups for `--verify --latest`. It changes nothing, so it need not choose between held backups and the newest.
 pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
-    let all = read(directory, name)?;
+    let all = read_for_latest(directory, name)?;
     if let [series] = &all[..]
         && let candidates @ [earlier @ .., _] = &series.candidates()[..]
         && earlier.iter().all(|entry| entry.is_held)
@@ -171,7 +207,7 @@ pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Res
     match sources {
         _ if !takes_latest && name.is_some() => Err(Error::Usage("--series needs --latest".into())),
         _ if !takes_latest => Archive::open(sources),
-        [directory] => Archive::of_backup(&latest(directory, &read(directory, name)?)?),
+        [directory] => Archive::of_backup(&latest(directory, &read_for_latest(directory, name)?)?),
         _ => Err(Error::Usage("--latest needs one directory".into())),
     }
 }

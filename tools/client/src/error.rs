@@ -25,6 +25,8 @@ pub enum ClientError {
     Protocol(InvalidReply),
     /// The nodes redirect the commands for this slot to each other.
     RedirectLoop(Slot),
+    /// The address leads to another node than the one that it is bound to.
+    OtherNode,
     /// The text of an error reply.
     Reply(String),
 }
@@ -70,6 +72,7 @@ impl Clone for ClientError {
             ClientError::NoAnswer { waited_s } => ClientError::NoAnswer { waited_s: *waited_s },
             ClientError::Protocol(invalid) => ClientError::Protocol(*invalid),
             ClientError::RedirectLoop(slot) => ClientError::RedirectLoop(*slot),
+            ClientError::OtherNode => ClientError::OtherNode,
             ClientError::Reply(text) => ClientError::Reply(text.clone()),
         }
     }
@@ -88,6 +91,9 @@ impl fmt::Display for ClientError {
                 write!(f, "no reply ({error}): if the node uses TLS, give --tls")
             }
             ClientError::RedirectLoop(slot) => write!(f, "the nodes redirect slot {slot} in a circle"),
+            ClientError::OtherNode => f.write_str(
+                "another node answers here than expected: the node was restarted or replaced, or this is a load balancer",
+            ),
             ClientError::Protocol(invalid) => write!(f, "not a Redis node: it sent {invalid}"),
             ClientError::Reply(_) if self.code() == "NOAUTH" => {
                 f.write_str("the node wants a password: give it with -a, or in REDISCLI_AUTH")

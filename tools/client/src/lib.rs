@@ -3,7 +3,7 @@
 //! ```text
 //!  Router ──▶ Client ──▶ Connection ──▶ Socket
 //!  redirects   a node:    buffers, replies,   TCP, Unix sockets,
-//!              AUTH, INFO  pushes             TLS, timeouts
+//!              AUTH, its ID  pushes           TLS, timeouts
 //! ```
 //!
 //! A tool uses the highest layer that fits. All layers wait for their socket, unless it is made non-blocking.
@@ -19,18 +19,20 @@ mod tls;
 mod access;
 mod error;
 mod info;
+mod server_info;
 pub mod topology;
 mod socket;
 mod connection;
 pub mod snapshot;
+mod identity;
 mod node;
 mod router;
-mod server_info;
 
 pub use access::{Access, InvalidVariable};
 pub use address::{Address, Endpoint, IpFamily};
 pub use connection::Connection;
 pub use error::{ClientError, NodeError};
+pub use identity::KnownNodes;
 pub use info::{Info, attribute, field, libraries};
 pub use node::{Auth, Client};
 pub use protocol::Value;

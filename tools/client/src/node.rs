@@ -3,11 +3,20 @@
 use crate::address::{Address, Endpoint};
 use crate::connection::Connection;
 use crate::error::{ClientError, NodeError};
+use crate::identity::{Identity, KnownNodes};
 use crate::info::Info;
+use crate::server_info::ServerRole;
 use crate::socket::SocketOptions;
 use crate::tls::Tls;
 use protocol::Value;
 use std::time::Duration;
+
+/// How often a load balancer gets the chance to choose a certain node. With six nodes, it fails once in 100,000 times.
+const ATTEMPTS_MAX: usize = 64;
+/// The number of connections that tell whether an address leads to several nodes.
+const SAMPLES: usize = 12;
+/// A node may announce an address that is valid only in its own network.
+const DETOUR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to connect and log in to the nodes of a deployment.
 #[derive(Clone, Default, Debug)]
@@ -16,6 +25,8 @@ pub struct Auth {
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
     pub socket: SocketOptions,
+    /// With this, each connection verifies which node it has reached.
+    pub known_nodes: Option<KnownNodes>,
 }
 
 impl Auth {
@@ -30,6 +41,11 @@ impl Auth {
 
     pub fn with_password(self, password: Option<String>) -> Auth {
         Auth { password: password.map(String::into_bytes), ..self }
+    }
+
+    /// Lets all connections with this login and its clones verify their node.
+    pub fn verifying(self) -> Auth {
+        Auth { known_nodes: Some(KnownNodes::default()), ..self }
     }
 
     /// Returns the command with which a connection begins, if one is necessary.
@@ -48,9 +64,117 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects and authenticates. If the node has no password, ignores the one in `auth`, so that `REDISCLI_AUTH` can
-    /// stay set. If a named user cannot log in, fails, so that no command runs as another user.
+    /// Connects and authenticates. With [`Auth::known_nodes`], the connection leads to the same node as the earlier ones to
+    /// this address. If that node cannot be found, the error is [`ClientError::OtherNode`].
     pub fn connect(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
+        Client::find(address, auth)?.map_err(|_| ClientError::OtherNode)
+    }
+
+    /// Like [`Client::connect`], for the first step of a discovery. If the earlier node is gone, binds the address to the
+    /// one that answers.
+    pub fn discover(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
+        Ok(Client::find(address, auth)?.unwrap_or_else(|other| {
+            let (client, identity) = *other;
+            auth.known_nodes.iter().for_each(|known| known.replace(address, identity.clone()));
+            client
+        }))
+    }
+
+    /// Returns a connection to the node that an address is bound to, or else one to another node that answers there.
+    fn find(address: &Address, auth: &Auth) -> Result<Result<Client, Box<(Client, Identity)>>, ClientError> {
+        let Some(known) = &auth.known_nodes else { return Client::log_in(address, auth).map(Ok) };
+        let (client, found) = Client::identified(address, auth, known.get(address).as_ref())?;
+        let Err(bound) = known.confirm(address, &found) else { return Ok(Ok(client)) };
+        // A node that announces this address has taken it over, so no load balancer is involved.
+        if found.own_address.as_ref() != Some(address) {
+            let others = known.other_addresses(&bound, address);
+            if let Some(client) = others.iter().find_map(|other| Client::detour(other, auth, &bound)) {
+                return Ok(Ok(Client { address: address.clone(), ..client }));
+            }
+            for _ in 0..ATTEMPTS_MAX {
+                let (client, found) = Client::identified(address, auth, Some(&bound))?;
+                if known.confirm(address, &found).is_ok() {
+                    return Ok(Ok(client));
+                }
+            }
+        }
+        Ok(Err(Box::new((client, found))))
+    }
+
+    /// Returns a connection to another address, if that leads to the node.
+    fn detour(address: &Address, auth: &Auth, node: &Identity) -> Option<Client> {
+        let mut auth = auth.clone();
+        auth.socket.timeouts.connect = Some(DETOUR_TIMEOUT);
+        let (client, found) = Client::identified(address, &auth, Some(node)).ok()?;
+        found.is(node).then_some(client)
+    }
+
+    fn identified(
+        address: &Address,
+        auth: &Auth,
+        bound: Option<&Identity>,
+    ) -> Result<(Client, Identity), ClientError> {
+        let mut client = Client::log_in(address, auth)?;
+        let identity = Identity::read(&mut client.connection, bound)?;
+        Ok((client, identity))
+    }
+
+    /// Whether connections to an address reach several nodes. A load balancer that keeps a client on one node is not noticed.
+    pub fn is_load_balancer(address: &Address, auth: &Auth) -> Result<bool, ClientError> {
+        let (_, first) = Client::identified(address, auth, None)?;
+        if first.own_address.as_ref() == Some(address) || !first.is_known() {
+            return Ok(false);
+        }
+        for _ in 0..SAMPLES {
+            if !Client::identified(address, auth, Some(&first))?.1.is(&first) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the address at which a command enters a cluster. For a load balancer, that is the own address of one of its
+    /// nodes, so that plans and reports name that node. Any other address stays, because it may be a port forward.
+    pub fn entrance(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
+        let node = match Client::identified(address, auth, None) {
+            Ok((_, node)) => node,
+            // The caller may have another login, or wait for the node.
+            Err(ClientError::Reply(_)) => Identity::default(),
+            Err(error) => return Err(error.at(address)),
+        };
+        let is_better = |own: &Address| {
+            own != address
+                && Client::is_load_balancer(address, auth).unwrap_or(false)
+                && Client::detour(own, auth, &node).is_some()
+        };
+        Ok(node.own_address.clone().filter(is_better).unwrap_or_else(|| address.clone()))
+    }
+
+    /// Connects to a master. If a load balancer also leads to replicas, binds its address to the master. Returns a replica if
+    /// there is no other choice.
+    pub fn discover_master(address: &Address, auth: &Auth) -> Result<Client, NodeError> {
+        let mut first = Client::discover(address, auth).map_err(|error| error.at(address))?;
+        let Some(known) = &auth.known_nodes else { return Ok(first) };
+        let is_replica = match first.info() {
+            Err(error) if error.cause.is_unavailable() => false,
+            info => info?.role() == Some(ServerRole::Replica),
+        };
+        if is_replica && Client::is_load_balancer(address, auth).unwrap_or(false) {
+            for _ in 0..ATTEMPTS_MAX {
+                let (mut client, found) =
+                    Client::identified(address, auth, None).map_err(|error| error.at(address))?;
+                if client.info()?.is_master() {
+                    known.replace(address, found);
+                    return Ok(client);
+                }
+            }
+        }
+        Ok(first)
+    }
+
+    /// If the node has no password, ignores the one in `auth`, so that `REDISCLI_AUTH` can stay set. If a named user cannot
+    /// log in, fails, so that no command runs as another user.
+    fn log_in(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
         let connection = Connection::open(&Endpoint::Tcp(address.clone()), &auth.socket)?;
         let mut client = Client { address: address.clone(), connection };
         if let Some(command) = auth.command() {

@@ -14,7 +14,7 @@ use client::{Address, printable};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeSet;
 use std::fmt;
-use survey::{Error, prompt};
+use survey::{Error, aftermath, prompt};
 
 /// A set of keys.
 #[derive(Clone, Debug)]
@@ -242,8 +242,9 @@ impl Plan {
             return Ok(None);
         }
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
-            return Err(Error::NotApproved("nothing has changed. Answer 'yes', or give --yes".into()));
+            return Err(Error::Declined);
         }
+        aftermath::begin();
         Ok(Some(Approval { losses: self.losses }))
     }
 }

@@ -175,7 +175,7 @@ impl Login {
         } else {
             None
         };
-        Ok(Auth { user: access.user, password: access.password, ..Auth::new(None, tls) })
+        Ok(Auth { user: access.user, password: access.password, ..Auth::new(None, tls).verifying() })
     }
 }
 

@@ -2,9 +2,9 @@
 
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use survey::migration::Entry;
-use survey::{Error, InSync, InSyncStatus, Scope, Survey};
+use survey::{Error, InSync, InSyncStatus, ReplicationMode, Scope, Survey};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;
@@ -18,6 +18,8 @@ pub struct Member {
     pub node: Node,
     pub view: View,
     pub client: Client,
+    /// The directives that a plan will set on this new, empty master. Until then, they count in place of its own.
+    pub planned: BTreeMap<String, String>,
     /// Further connections, among which [`Member::set_slots`] divides its commands.
     lanes: Vec<Client>,
 }
@@ -35,8 +37,9 @@ impl Member {
         Member::of(client)
     }
 
+    /// Connects to whichever node has the address. The caller compares the ID.
     pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
-        Member::of(Client::open(address, auth)?)
+        Member::of(Client::discover(address, auth).map_err(|error| error.at(address))?)
     }
 
     pub fn of(mut client: Client) -> Result<Member, Error> {
@@ -45,7 +48,13 @@ impl Member {
     }
 
     fn with_view(client: Client, view: View) -> Result<Member, Error> {
-        Ok(Member { node: own_line(&view, client.address())?, view, client, lanes: Vec::new() })
+        Ok(Member {
+            node: own_line(&view, client.address())?,
+            view,
+            client,
+            planned: BTreeMap::new(),
+            lanes: Vec::new(),
+        })
     }
 
     /// Reads CLUSTER NODES again.
@@ -73,8 +82,19 @@ impl Member {
         reply.map(|reply| InSync::of(&Info::parse(&reply.text()))).unwrap_or_default()
     }
 
+    /// Whether the node or its shard is synchronous.
+    pub fn is_synchronous(&mut self) -> bool {
+        match self.planned.get("replication-mode") {
+            Some(mode) => mode == ReplicationMode::Sync.name(),
+            None => self.in_sync().is_used(),
+        }
+    }
+
     /// Returns a numeric directive. One that the user may not read counts as 0.
     pub fn setting(&mut self, name: &str) -> usize {
+        if let Some(value) = self.planned.get(name) {
+            return value.parse().unwrap_or(0);
+        }
         let reply = self.request(&["CONFIG", "GET", name]).ok();
         reply.and_then(|reply| Info::from_pairs(&reply).number(name)).unwrap_or(0) as usize
     }
@@ -86,12 +106,15 @@ impl Member {
 
     /// Returns the number of replicas that this node needs to accept writes as a master.
     pub fn needed_replicas(&mut self) -> usize {
-        let members = if self.in_sync().is_used() { self.setting("min-sync-replicas") } else { 0 };
+        let members = if self.is_synchronous() { self.setting("min-sync-replicas") } else { 0 };
         members.max(self.replicas_to_write())
     }
 
     /// Whether this master refuses writes because of `min-sync-replicas` or `min-replicas-to-write`.
     pub fn lacks_replicas(&mut self) -> bool {
+        if !self.planned.is_empty() {
+            return self.needed_replicas() > 0;
+        }
         let Ok(reply) = self.client.call(&["INFO", "replication"]) else { return false };
         let info = Info::parse(&reply.text());
         let good = info.number("min_slaves_good_slaves").filter(|_| info.is_master());
@@ -185,6 +208,17 @@ impl Member {
     }
 }
 
+/// Fails if an address that must name one node leads to several. One that does not answer passes.
+pub fn require_one_node(address: &Address, auth: &Auth) -> Result<(), Error> {
+    if Client::is_load_balancer(address, auth).unwrap_or(false) {
+        return Err(Error::refused(
+            address,
+            "leads to several nodes, like a load balancer. Pass the node's own address",
+        ));
+    }
+    Ok(())
+}
+
 /// Sends CLUSTER NODES to a node and parses the reply.
 pub fn view_of(client: &mut Client) -> Result<View, Error> {
     let text = client.request(&["CLUSTER", "NODES"])?.text();
@@ -222,6 +256,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Like [`Cluster::load`], for an address of the user, which can be that of a load balancer.
+    pub fn enter(address: &Address, auth: &Auth) -> Result<Cluster, Error> {
+        Cluster::load(&Client::entrance(address, auth)?, auth)
+    }
+
     /// Takes over the connections of a survey to all nodes that `seed` knows. Its view can be old, so the nodes and
     /// addresses that only the others know are added.
     pub fn load(seed: &Address, auth: &Auth) -> Result<Cluster, Error> {

@@ -42,11 +42,14 @@ impl Memory {
         let info = Info::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);
         let used = info.counted_bytes();
-        let limits = ["maxmemory", "container_maxmemory"].map(number).into_iter().filter(|limit| *limit > 0);
+        let planned = |name: &str| member.planned.get(name).map(String::as_str);
+        let maxmemory =
+            planned("maxmemory").and_then(|bytes| bytes.parse().ok()).unwrap_or(number("maxmemory"));
+        let limits = [maxmemory, number("container_maxmemory")].into_iter().filter(|limit| *limit > 0);
         let volatile =
             info.numbered("db").filter_map(|(_, line)| attribute(line, ',', "expires")?.parse::<f64>().ok());
         let (volatile_keys, dataset_bytes) = (volatile.sum::<f64>(), number("used_memory_dataset"));
-        let policy = client::printable(info.text("maxmemory_policy"));
+        let policy = client::printable(planned("maxmemory-policy").unwrap_or(info.text("maxmemory_policy")));
         let is_mixed = (1.0..info.keys() as f64).contains(&volatile_keys);
         let volatile_share = match is_mixed && evicted_by.unwrap_or(&policy).starts_with("volatile") {
             true => load::volatile_bytes(member, &info)? as f64 / dataset_bytes.max(1) as f64,

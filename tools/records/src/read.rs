@@ -78,6 +78,8 @@ impl From<Error> for ReadError {
 pub struct End {
     pub checksum: Checksum,
     pub offset: u64,
+    /// The number of keys that were left out.
+    pub other_keys: u64,
 }
 
 /// Passes the records of a file to `visit`. Leaves out the keys of other slots, and of those that Valkey was importing.
@@ -87,13 +89,15 @@ pub fn read(
     mut slots: SlotSet,
     visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
 ) -> Result<End, ReadError> {
-    let (mut scanner, mut db) = (Scanner::new(file, pass), 0);
+    let (mut scanner, mut db, mut other_keys) = (Scanner::new(file, pass), 0, 0);
     let checksum = loop {
         match scanner.scan()? {
             Scanned::Key(raw) => {
                 let slot = Slot::of(&raw.key);
                 if slots.contains(slot) {
                     visit(Record::Key(Key { db, slot, raw }))?;
+                } else {
+                    other_keys += 1;
                 }
             }
             Scanned::Other(Event::SelectDb(selected)) => db = selected,
@@ -114,7 +118,7 @@ pub fn read(
             Scanned::Other(_) => {}
         }
     };
-    Ok(End { checksum, offset: scanner.offset() })
+    Ok(End { checksum, offset: scanner.offset(), other_keys })
 }
 
 /// Which keys are restored.

@@ -19,7 +19,10 @@ pub enum Error {
     Usage(String),
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The user has declined the plan, or its options forbid a loss.
+    /// The user has declined the plan.
+    #[error("nothing has changed. Answer 'yes', or give --yes")]
+    Declined,
+    /// The options forbid a loss, or the user has declined a part of the work.
     #[error("{0}")]
     NotApproved(String),
     /// A node is in a state that can end by itself, as during a failover.

@@ -1,11 +1,16 @@
 //! Counts Ctrl-C, SIGTERM and SIGHUP instead of ending the process, so that commands can stop their nodes first.
 
 use crate::error::Error;
+use crate::{aftermath, prompt};
 use nix::sys::signal::Signal;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
+
+/// The command checks an [`Interrupt`], so a signal need not end the process.
+static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
+static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
 
 /// The number of signals so far. Functions that wait must check it, and return after the first signal.
 #[derive(Clone, Default)]
@@ -21,21 +26,36 @@ impl Interrupt {
     /// Installs the signal handlers. From then on, the signals end the process only at a question.
     pub fn catch_signals() -> Result<Interrupt, Error> {
         let interrupt = Interrupt::default();
-        let hangup = (!ignores_hangup()).then_some(SIGHUP);
-        let mut signals = Signals::new([SIGINT, SIGTERM].into_iter().chain(hangup))
-            .map_err(|error| Error::file("take over", "the signals", error))?;
+        let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
+        let mut signals = take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
+        IS_CAUGHT.store(true, Ordering::SeqCst);
         let received = Arc::clone(&interrupt.0);
         std::thread::spawn(move || {
             for signal in signals.forever() {
-                if crate::prompt::is_asking() {
-                    // This fails only for an unknown signal.
-                    let _ = signal_hook::low_level::emulate_default_handler(signal);
+                if prompt::is_asking() {
+                    end_process(signal);
                 }
+                HAS_SIGNAL.store(true, Ordering::SeqCst);
                 received.last.store(signal, Ordering::SeqCst);
                 received.count.fetch_add(1, Ordering::SeqCst);
             }
         });
         Ok(interrupt)
+    }
+
+    /// Prints the [`aftermath`] when a signal ends the process, also before or without [`Interrupt::catch_signals`].
+    pub fn explain_signals() -> Result<(), Error> {
+        let mut signals =
+            take_over([SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)))?;
+        std::thread::spawn(move || {
+            signals.forever().filter(|_| !IS_CAUGHT.load(Ordering::SeqCst)).for_each(end_process)
+        });
+        Ok(())
+    }
+
+    /// Whether any signal has been caught.
+    pub fn has_happened() -> bool {
+        HAS_SIGNAL.load(Ordering::SeqCst)
     }
 
     pub fn count(&self) -> usize {
@@ -51,10 +71,20 @@ impl Interrupt {
     }
 }
 
-/// Whether the process was started by `nohup`.
-fn ignores_hangup() -> bool {
+fn take_over(signals: impl Iterator<Item = i32>) -> Result<Signals, Error> {
+    Signals::new(signals).map_err(|error| Error::file("take over", "the signals", error))
+}
+
+fn end_process(signal: i32) {
+    aftermath::print();
+    // This fails only for an unknown signal.
+    let _ = signal_hook::low_level::emulate_default_handler(signal);
+}
+
+/// Whether the parent wants a signal to be ignored, as `nohup` does.
+fn is_ignored(signal: i32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored =
         status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0)
+    ignored.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
 }

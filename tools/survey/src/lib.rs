@@ -20,6 +20,7 @@
 
 mod error;
 pub mod prompt;
+pub mod aftermath;
 mod interrupt;
 pub mod clock;
 pub mod table;
@@ -31,6 +32,7 @@ mod details;
 mod in_sync;
 mod overview;
 mod link;
+pub mod needs;
 mod rates;
 mod inspect;
 mod cluster_view;
@@ -105,6 +107,8 @@ impl Survey {
         for auth in [&mut logins.servers, &mut logins.sentinels] {
             auth.socket.timeouts = Timeouts { connect: TIMEOUT, io: TIMEOUT };
             auth.socket.reply_limit = Some(REPLY_LIMIT);
+            // Each answer of a live survey names its node, and the connections stay open.
+            auth.known_nodes = None;
         }
         Survey::with_scope(seed, logins, Scope::Live)
     }

@@ -118,7 +118,7 @@ impl Link {
         }
         let mut log_in = |auth: &Auth| {
             self.user = auth.command().and(auth.user.clone()).and_then(|user| String::from_utf8(user).ok());
-            Client::connect(&self.address, auth)
+            Client::discover(&self.address, auth)
         };
         let mut result = log_in(&self.logins[0]);
         for auth in &self.logins[1..] {

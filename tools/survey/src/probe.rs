@@ -4,9 +4,10 @@ use super::cluster_view::ClusterView;
 use super::details::Request;
 use super::inspect::{Inspector, Parts, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, Link, Optional, Refusal, field};
+use super::needs::Needs;
 use super::overview::{Figures, Kind};
 use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, Recent};
-use super::sentinel::SentinelAnswer;
+use super::sentinel::{Abilities, SentinelAnswer};
 use crate::clock::Stopwatch;
 use crate::migration::Entry;
 use crate::setup::Setup;
@@ -69,6 +70,8 @@ pub struct Sample {
     /// The settings that rules need, if the user may read them. A live survey reads none.
     pub config: BTreeMap<&'static str, String>,
     pub setup: Arc<Setup>,
+    /// Whether a server accepts the commands of a failover. Only [`Scope::Sentinels`] asks for it.
+    pub needs: Needs,
     /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
     pub error: Option<ClientError>,
     /// Why figures or nodes are missing.
@@ -134,7 +137,7 @@ impl Probe {
         let mut outcome = match query.scope {
             Scope::Live => self.live_sample(query),
             Scope::Slots | Scope::Cluster => self.cluster_sample(query.scope),
-            Scope::FirstSentinel | Scope::Sentinels => self.failover_sample(),
+            Scope::FirstSentinel | Scope::Sentinels => self.failover_sample(query.scope),
         };
         if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
             && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
@@ -220,15 +223,21 @@ impl Probe {
     }
 
     /// Asks a Sentinel, or a server that it monitors.
-    fn failover_sample(&mut self) -> Result<Sample, ClientError> {
+    fn failover_sample(&mut self, scope: Scope) -> Result<Sample, ClientError> {
         let info = self.link.info(&["INFO"])?;
         let mut sample = Sample { kind: kind_of(&info), info, ..Sample::default() };
         if sample.kind == Kind::Sentinel {
-            sample.sentinel = Some(SentinelAnswer::ask(&mut self.link, &sample.info)?);
+            let answer = sample.sentinel.insert(SentinelAnswer::ask(&mut self.link, &sample.info)?);
+            if scope == Scope::Sentinels {
+                answer.abilities = Abilities::ask(&mut self.link, &sample.info)?;
+            }
             return Ok(sample);
         }
         self.measure(&mut sample);
         self.read_settings(&mut sample, &FAILOVER_SETTINGS)?;
+        if scope == Scope::Sentinels {
+            sample.needs = Needs::of_server(&mut self.link, &sample.info)?;
+        }
         Ok(sample)
     }
 

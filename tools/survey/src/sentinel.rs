@@ -1,6 +1,7 @@
 //! The replies of a Sentinel.
 
 use super::link::Link;
+use super::needs::Needs;
 use client::{Address, ClientError, Info, Value};
 
 /// What one Sentinel knows about one master.
@@ -63,6 +64,37 @@ pub struct SentinelAnswer {
     pub is_in_tilt: bool,
     /// One view for each master.
     pub views: Vec<View>,
+    pub abilities: Abilities,
+}
+
+/// What a Sentinel can do in a failover. Only [`Scope::Sentinels`](crate::Scope) asks for it.
+#[derive(Clone, Default)]
+pub struct Abilities {
+    /// It knows SENTINEL FAILOVER … COORDINATED.
+    pub can_coordinate: bool,
+    /// The commands that it has other names for. `None` if it does not tell them.
+    pub renamed_commands: Option<Vec<String>>,
+    /// Whether it accepts the commands of the other Sentinels.
+    pub needs: Needs,
+}
+
+impl Abilities {
+    pub(super) fn ask(link: &mut Link, info: &Info) -> Result<Abilities, ClientError> {
+        const RENAMED: &str = "sentinel_renamed_commands";
+        let valkey_major =
+            info.text("valkey_version").split('.').next().and_then(|major| major.parse::<u32>().ok());
+        let setup = if info.is_balas() { link.optional(&["INFO", "setup"])?.ok() } else { None };
+        let setup = Info::parse(&setup.map(|reply| reply.text()).unwrap_or_default());
+        let renamed = setup
+            .prefixed(RENAMED)
+            .next()
+            .map(|(_, names)| names.split_whitespace().map(str::to_owned).collect());
+        Ok(Abilities {
+            can_coordinate: info.is_balas() || valkey_major >= Some(9),
+            renamed_commands: renamed,
+            needs: Needs::of_sentinel(link)?,
+        })
+    }
 }
 
 impl SentinelAnswer {
@@ -73,6 +105,7 @@ impl SentinelAnswer {
             views: masters.into_iter().map(|master| view(link, master)).collect::<Result<_, _>>()?,
             id: link.call(&["SENTINEL", "MYID"])?.text(),
             is_in_tilt: info.text("sentinel_tilt") == "1",
+            abilities: Abilities::default(),
         })
     }
 

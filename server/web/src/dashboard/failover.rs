@@ -22,7 +22,7 @@ pub(super) async fn start(watch: &Watch, failover: Failover) -> Result<(), Error
     let shard = overview.shards.iter().find(has_master).ok_or(Error::RolesChanged)?;
     if let Some(name) = &shard.name {
         return watch
-            .call(Purpose::Failover, watch.seed().clone(), &["SENTINEL", "FAILOVER", name])
+            .call(Purpose::Failover, watch.seed().clone(), &["SENTINEL", "FAILOVER", name, "COORDINATED"])
             .await
             .map(drop);
     }

@@ -2,7 +2,7 @@
 
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
-use super::users;
+use super::{stops, users};
 use backup::usable_bytes;
 use client::{Info, field, printable};
 use common::approval::{Data, Loss};
@@ -48,6 +48,9 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
                 text += "\n    Warning: more than maxmemory is in use, so writes will fail."
             }
             None => {}
+        }
+        if let Some(warning) = stops::warning(node, name, &String::from_utf8_lossy(value))? {
+            text += &format!("\n    {warning}");
         }
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
         let mut step = Step::new(at, text, vec![set(value)]);

@@ -10,6 +10,7 @@
 
 mod nodes;
 mod stages;
+mod stops;
 mod directives;
 mod users;
 mod roles;
@@ -74,7 +75,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         }
         ChangeCommand::Save(_) => vec![save(nodes)],
     };
-    stages::run(nodes, &stages, command.target())
+    stages::run(nodes, &stages, command.target(), &logins)
 }
 
 fn save(nodes: &Nodes) -> Stage {

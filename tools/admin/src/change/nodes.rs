@@ -87,7 +87,7 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn find(target: &Target, logins: &Logins) -> Result<Nodes, Error> {
-        let first = complete_survey(&target.node, logins)?;
+        let first = complete_survey(&Client::entrance(&target.node, &logins.servers)?, logins)?;
         let servers = match first.kind {
             Kind::Sentinel if target.sentinels => Vec::new(),
             Kind::Sentinel => monitored(&first, target.master.as_ref(), logins)?,
@@ -115,6 +115,19 @@ impl Nodes {
         // A change that does harm shows it on a replica first.
         all.sort_by_key(|node| (node.role != Role::Replica, node.is_sentinel(), node.address.clone()));
         Ok(Nodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
+    }
+
+    /// Fails if a node that needs the change has joined or restarted since the nodes were found.
+    pub(super) fn require_no_newcomer(&self, target: &Target, logins: &Logins) -> Result<(), Error> {
+        // A survey that fails shows no newcomer, and each known node has confirmed its step.
+        let Ok(now) = Nodes::find(target, logins) else { return Ok(()) };
+        match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
+            Some((_, node)) => Err(Error::refused(
+                &node.address,
+                "has joined or restarted meanwhile, and may lack the change. Run the same command again",
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Returns the servers, or else the Sentinels, with their positions.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
 use survey::setup::{Command, Setup, Topic, command, include_warning, without_arguments};
-use survey::{Error, Interrupt, prompt};
+use survey::{Error, Interrupt, Logins, prompt};
 
 /// The time in which a change must take effect, such as a library on a replica.
 pub(super) const PATIENCE_MS: u64 = 30_000;
@@ -83,7 +83,12 @@ enum Failure {
     Unsaved(Error),
 }
 
-pub(super) fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Result<(), Error> {
+pub(super) fn run(
+    nodes: &mut Nodes,
+    stages: &[Stage],
+    target: &Target,
+    logins: &Logins,
+) -> Result<(), Error> {
     let mut plan = Plan::default();
     for stage in stages {
         plan.steps.push(format!("{}:", stage.title));
@@ -111,6 +116,7 @@ pub(super) fn run(nodes: &mut Nodes, stages: &[Stage], target: &Target) -> Resul
             stages[at + 1..].iter().for_each(|stage| print_line!("{}: not begun.", stage.title));
         })?;
     }
+    nodes.require_no_newcomer(target, logins)?;
     if target.no_save {
         print_line!("The change is not saved, so it lasts until a node restarts.");
     }

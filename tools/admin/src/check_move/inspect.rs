@@ -150,8 +150,33 @@ impl Inspector<'_> {
         if !commands.is_empty() && !commands.iter().any(|name| name == "psync") {
             let text = "it has no PSYNC, which a live move and 'balas backup' need. Its RDB file can move";
             self.report.add(Weight::Blocker, text);
+        } else if self.forbids_replication()? {
+            let text = "no user may run PSYNC and REPLCONF, which a live move and 'balas backup' need. Its RDB file can move";
+            self.report.add(Weight::Blocker, text);
         }
         self.keys(&info, &commands)
+    }
+
+    /// Whether the ACL is known to deny replication to each user that can log in. The user of the check need not be the one.
+    fn forbids_replication(&mut self) -> Checked<bool> {
+        let lines = self.optional_list(&["ACL", "LIST"])?;
+        let words = lines.iter().map(|line| Vec::from_iter(line.split(' ')));
+        let users = Vec::from_iter(
+            words.filter(|words| words[0] == "user" && words.len() > 2 && words[2..].contains(&"on")),
+        );
+        for user in &users {
+            let mut is_denied =
+                |command: &[&str]| match self.client.call(&[&["ACL", "DRYRUN", user[1]], command].concat()) {
+                    Err(ClientError::Reply(_)) => Ok(false),
+                    verdict => verdict.map(|verdict| verdict.text() != "OK"),
+                };
+            if user.last() == Some(&"+@all")
+                || !is_denied(&["PSYNC", "?", "-1"])? && !is_denied(&["REPLCONF"])?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(!users.is_empty())
     }
 
     fn commands(&mut self, info: &Info) {

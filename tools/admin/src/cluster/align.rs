@@ -1,11 +1,13 @@
 //! Keeps the users and directives of a cluster when a node joins or restarts.
 
-use super::change::Changer;
+use backup::usable_bytes;
 use client::{Address, Value};
+use common::approval::Approval;
 use common::print_line;
 use operations::cluster::{Cluster, Member};
 use survey::Error;
 use survey::setup::alignment::{self, Gap};
+use survey::setup::rules::Credentials;
 use survey::setup::{
     Command, Setup, Topic, bytes_of, command, differences, include_warning, rules, without_arguments,
 };
@@ -15,49 +17,136 @@ fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
     cluster.members.iter_mut().map(read).collect()
 }
 
-/// Gives a new member what most others have, unless it `keeps_own`, and warns of the rest. This precedes the plan for
-/// its slots, which depends on the directives.
-pub(super) fn new_member(changer: &mut Changer<'_>, new: usize, keeps_own: bool) -> Result<(), Error> {
-    let all = setups(&mut changer.cluster)?;
-    let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
-    let (address, own) = others.remove(new);
-    let (kept, gaps): (Vec<_>, Vec<_>) =
-        alignment::gaps(own, &others).into_iter().partition(|gap| keeps_own || protects_node(gap));
-    let warnings =
-        kept.iter().map(|gap| format!("Warning: {address} does not get {} of the others.", gap.describe()));
-    changer.plan.steps.extend(warnings);
-    let extra = alignment::extra_users(own, &others);
-    if !extra.is_empty() {
-        changer.plan.steps.push(format!("Warning: only {address} has {}.", Topic::User.naming(&extra)));
+/// What a new member gets from the others.
+#[derive(Default)]
+pub(super) struct Alignment {
+    /// The lines of the plan.
+    pub steps: Vec<String>,
+    changes: Vec<Change>,
+    saves: Vec<Command>,
+}
+
+struct Change {
+    topic: Topic,
+    name: Vec<u8>,
+    /// The value before the change, and the model for the new one.
+    old: Option<Vec<u8>>,
+    wanted: Vec<u8>,
+    command: Command,
+}
+
+/// The name of the [`Change`] that sets `masteruser` and `masterauth`.
+const LINK: &[u8] = b"masterauth";
+
+/// The directives whose value can stay the same, although a model shows another text.
+const SPELLED_FREELY: [&[u8]; 4] =
+    [b"maxmemory", b"maxmemory-clients", b"client-output-buffer-limit", b"notify-keyspace-events"];
+
+impl Alignment {
+    /// Plans to give a new member what most others have, unless it `keeps_own`, and warns of the rest. Changes nothing, but
+    /// notes the [planned](Member::planned) directives, on which the plan for its slots depends.
+    pub(super) fn plan(cluster: &mut Cluster, new: usize, keeps_own: bool) -> Result<Alignment, Error> {
+        let all = setups(cluster)?;
+        let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
+        let (address, own) = others.remove(new);
+        let (kept, gaps): (Vec<_>, Vec<_>) =
+            alignment::gaps(own, &others).into_iter().partition(|gap| keeps_own || protects_node(gap));
+        let mut plan = Alignment::default();
+        let give = |what: &str| format!("Give {address} {what}, as the other nodes have.");
+        for gap in &gaps {
+            plan.steps.push(give(&gap.describe()));
+            let (name, old, wanted) = (gap.name.to_vec(), gap.own.map(Vec::from), gap.wanted.to_vec());
+            plan.changes.push(Change { topic: gap.topic, name, old, wanted, command: gap.command() });
+        }
+        note_directives(&mut cluster.members[new], &gaps)?;
+        let can_link = |setup: &Setup| {
+            setup.link.as_ref().map(|link| others.iter().all(|(_, other)| !other.refuses(link)))
+        };
+        if !keeps_own
+            && can_link(own) == Some(false)
+            && let Some(model) = all.iter().position(|(_, setup)| can_link(setup) == Some(true))
+        {
+            let reply = cluster.members[model].request(&["CONFIG", "GET", "masteruser", "masterauth"])?;
+            let [user, password] = ["masteruser", "masterauth"].map(|name| bytes_of(&reply, name));
+            let command = command(&[&"CONFIG", &"SET", &"masteruser", &user, &"masterauth", &password]);
+            plan.steps.push(give("masteruser and masterauth"));
+            plan.changes.push(Change {
+                topic: Topic::Directive,
+                name: LINK.to_vec(),
+                old: None,
+                wanted: password.to_vec(),
+                command,
+            });
+        }
+        let topics = Vec::from_iter(plan.changes.iter().map(|change| change.topic));
+        plan.saves = own.save_commands(&topics);
+        plan.steps.extend(own.may_repeat_users(&topics).then(|| include_warning(&address.to_string())));
+        let warnings = kept
+            .iter()
+            .map(|gap| format!("Warning: {address} does not get {} of the others.", gap.describe()));
+        plan.steps.extend(warnings);
+        let extra = alignment::extra_users(own, &others);
+        if !extra.is_empty() {
+            plan.steps.push(format!("Warning: only {address} has {}.", Topic::User.naming(&extra)));
+        }
+        if !own.topics.contains_key(&Topic::User) {
+            plan.steps.push(format!("Warning: {address} gets no users, because it refuses ACL LIST."));
+        }
+        Ok(plan)
     }
-    if !own.topics.contains_key(&Topic::User) {
-        changer.plan.steps.push(format!("Warning: {address} gets no users, because it refuses ACL LIST."));
+
+    /// Sends all commands at once, so that an interruption does not leave the changes unsaved. Then reads them back.
+    pub(super) fn apply(&self, member: &mut Member, _: &Approval) -> Result<(), Error> {
+        member.planned.clear();
+        if self.changes.is_empty() {
+            return Ok(());
+        }
+        let replies =
+            member.pipeline(self.changes.iter().map(|change| &change.command).chain(&self.saves))?;
+        let refusal = |replies: &[Value]| {
+            Some(without_arguments(&member.refusal(replies.iter().find_map(Value::error)?)))
+        };
+        if let Some(error) = refusal(&replies[..self.changes.len()]) {
+            return Err(Error::Usage(format!("{error}. To add the node as it is, give --keep-settings")));
+        }
+        refusal(&replies).inspect(|error| print_line!("Warning: a restart would lose this. {error}"));
+        let setup = Setup::of(&mut member.client)?;
+        match self.changes.iter().find(|change| !change.is_in(&setup)) {
+            Some(change) => Err(Error::refused(
+                &member.node.address,
+                format!("has not taken over {}", change.topic.naming(&[&change.name])),
+            )),
+            None => Ok(()),
+        }
     }
-    let mut steps = Vec::from_iter(gaps.iter().map(|gap| (gap.topic, gap.describe(), gap.command())));
-    let can_link =
-        |setup: &Setup| setup.link.as_ref().map(|link| others.iter().all(|(_, other)| !other.refuses(link)));
-    if !keeps_own
-        && can_link(own) == Some(false)
-        && let Some(model) = all.iter().position(|(_, setup)| can_link(setup) == Some(true))
-    {
-        let reply = changer.cluster.members[model].request(&["CONFIG", "GET", "masteruser", "masterauth"])?;
-        let [user, password] = ["masteruser", "masterauth"].map(|name| bytes_of(&reply, name));
-        let set = command(&[&"CONFIG", &"SET", &"masteruser", &user, &"masterauth", &password]);
-        steps.push((Topic::Directive, "masteruser and masterauth".to_owned(), set));
+}
+
+impl Change {
+    /// Servers of different versions list the same rules and values in different ways. What a node does not tell passes.
+    fn is_in(&self, setup: &Setup) -> bool {
+        let new = setup.get(self.topic, &self.name);
+        match self.topic {
+            _ if !setup.topics.contains_key(&self.topic) => true,
+            Topic::Directive if self.name == LINK => {
+                setup.link.as_ref().is_none_or(|link| *link == Credentials::new(&link.name, &self.wanted))
+            }
+            Topic::Directive => new != self.old.as_deref() || SPELLED_FREELY.contains(&&*self.name),
+            _ => new.is_some_and(|new| rules::passwords(new) == rules::passwords(&self.wanted)),
+        }
     }
-    steps.iter().for_each(|(_, what, _)| print_line!("Give {address} {what}, as the other nodes have."));
-    if steps.is_empty() {
-        return Ok(());
+}
+
+/// Fills [`Member::planned`].
+fn note_directives(member: &mut Member, gaps: &[Gap<'_>]) -> Result<(), Error> {
+    for gap in gaps.iter().filter(|gap| gap.topic == Topic::Directive) {
+        let mut value = String::from_utf8_lossy(gap.wanted).into_owned();
+        if let (b"maxmemory", Some(Ok(percent))) = (gap.name, value.strip_suffix('%').map(str::parse::<u64>))
+        {
+            value = (usable_bytes(&member.client.info()?) / 100).saturating_mul(percent).to_string();
+        }
+        member.planned.insert(String::from_utf8_lossy(gap.name).into_owned(), value);
     }
-    let (topics, commands): (Vec<_>, Vec<_>) = steps.into_iter().map(|(topic, _, set)| (topic, set)).unzip();
-    if own.may_repeat_users(&topics) {
-        print_line!("{}", include_warning(&address.to_string()));
-    }
-    if changer.consent.dry_run {
-        print_line!("The rest of this plan is based on its present directives.");
-        return Ok(());
-    }
-    set_and_save(&mut changer.cluster.members[new], &commands, &own.save_commands(&topics))
+    Ok(())
 }
 
 /// The memory limit of a node suits its machine, and a node must lose neither its AOF nor the need for a password.
@@ -73,18 +162,6 @@ fn protects_node(gap: &Gap<'_>) -> bool {
         }
         _ => false,
     }
-}
-
-/// Sends all commands at once, so that an interruption does not leave the changes unsaved.
-fn set_and_save(member: &mut Member, changes: &[Command], saves: &[Command]) -> Result<(), Error> {
-    let replies = member.pipeline(changes.iter().chain(saves))?;
-    let refusal =
-        |replies: &[Value]| Some(without_arguments(&member.refusal(replies.iter().find_map(Value::error)?)));
-    if let Some(error) = refusal(&replies[..changes.len()]) {
-        return Err(Error::Usage(format!("{error}. To add the node as it is, give --keep-settings")));
-    }
-    refusal(&replies).inspect(|error| print_line!("Warning: a restart would lose this. {error}"));
-    Ok(())
 }
 
 const ADVICE: &str =

@@ -8,7 +8,7 @@ use client::Address;
 use client::topology::{Node, SlotRange};
 use common::approval::{Approval, Consent, Data, Loss, Permit, Plan};
 use common::print_line;
-use operations::cluster::Cluster;
+use operations::cluster::{Cluster, require_one_node};
 use operations::event::Event;
 use operations::job::{self, Goal};
 use operations::keys::{self, KeyOptions};
@@ -19,7 +19,7 @@ use operations::{losses, repairer, room, steady};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::Stopwatch;
-use survey::{Error, Interrupt};
+use survey::{Error, Interrupt, aftermath, prompt};
 
 /// The number of slot ranges that a line of a plan shows.
 const RANGES_SHOWN: usize = 4;
@@ -29,6 +29,8 @@ const QUIET_MS: u64 = 500;
 
 /// The time after which the user is told of another reason.
 const REPEAT_MS: u64 = 5000;
+
+const EARLIER_RUN: &str = "the work of an earlier command is finished, as shown above.";
 
 /// The slots that need each repair.
 type Repairs = BTreeMap<Repair, Vec<u16>>;
@@ -42,6 +44,7 @@ pub(super) struct Changer<'a> {
     pub leaving: Option<String>,
     pub interrupt: &'a Interrupt,
     options: KeyOptions,
+    has_finished_earlier_run: bool,
 }
 
 impl<'a> Changer<'a> {
@@ -51,7 +54,7 @@ impl<'a> Changer<'a> {
     }
 
     pub(super) fn at(seed: &Seed, consent: Consent, interrupt: &'a Interrupt) -> Result<Changer<'a>, Error> {
-        let cluster = Cluster::load(&seed.node, &seed.login.auth()?)?;
+        let cluster = Cluster::enter(&seed.node, &seed.login.auth()?)?;
         Ok(Changer {
             cluster,
             plan: Plan::default(),
@@ -59,6 +62,7 @@ impl<'a> Changer<'a> {
             leaving: None,
             interrupt,
             options: KeyOptions::default(),
+            has_finished_earlier_run: false,
         })
     }
 
@@ -73,15 +77,41 @@ impl<'a> Changer<'a> {
         let repairs = self.plan_repairs()?;
         if self.consent.dry_run {
             self.pretend(&repairs);
-        } else if let Some(approval) = self.approve(&Permit::default())? {
-            self.repair(&repairs, &approval)?;
+        } else if !repairs.is_empty() {
+            self.finish_earlier_run(|changer, approval| changer.repair(&repairs, approval))?;
         }
         Ok(())
     }
 
+    /// Carries out the plan so far, which finishes what an earlier command has left. The command's own plan depends on the
+    /// result and may be declined, so a user at a terminal approves this one separately.
+    pub(super) fn finish_earlier_run(
+        &mut self,
+        work: impl FnOnce(&mut Self, &Approval) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let question = prompt::is_interactive()
+            .then_some("This finishes an earlier command, and must come first. Continue?");
+        let approval =
+            std::mem::take(&mut self.plan).approve_asking(question, &Permit::default(), self.consent);
+        let Some(approval) = approval.map_err(|error| self.declined(error))? else { return Ok(()) };
+        self.has_finished_earlier_run = true;
+        work(self, &approval)?;
+        aftermath::set(format!("Only {EARLIER_RUN} Run the same command again."));
+        Ok(())
+    }
+
+    fn declined(&self, error: Error) -> Error {
+        match error {
+            Error::Declined if self.has_finished_earlier_run => {
+                Error::NotApproved(format!("only {EARLIER_RUN} For the rest, answer 'yes', or give --yes"))
+            }
+            error => error,
+        }
+    }
+
     /// Prints the plan. Returns `None` for a dry run.
     pub(super) fn approve(&mut self, permit: &Permit) -> Result<Option<Approval>, Error> {
-        std::mem::take(&mut self.plan).approve(permit, self.consent)
+        std::mem::take(&mut self.plan).approve(permit, self.consent).map_err(|error| self.declined(error))
     }
 
     /// Waits until `obstacle` returns nothing. Prints the reason if that takes more than a moment.
@@ -135,7 +165,14 @@ impl<'a> Changer<'a> {
                 repairer::run_all(cluster, &repairs, mover)
             })
         })?;
-        self.wait(steady::disagreement)
+        self.wait(steady::disagreement)?;
+        let mut broken = self.cluster.open_slots().into_iter().chain(self.cluster.uncovered());
+        match broken.find(|slot| slots.contains(slot)) {
+            Some(slot) => Err(Error::Unhealthy(format!(
+                "slot {slot} is still open, or has no owner. Run the same command again"
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn add_steps(&mut self, plan: &Repair, slots: &[u16]) {
@@ -175,7 +212,7 @@ impl<'a> Changer<'a> {
     pub(super) fn plan_transfers(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
         for transfer in plan {
             let [was_synchronous, is_synchronous] = [transfer.source, transfer.target]
-                .map(|master| self.cluster.members[masters[master]].in_sync().is_used());
+                .map(|master| self.cluster.members[masters[master]].is_synchronous());
             let address = |master: usize| &self.cluster.node(masters[master]).address;
             let (source, target) = (address(transfer.source), address(transfer.target));
             self.plan.steps.push(format!("Move {} from {source} to {target}.", slots_text(&transfer.slots)));
@@ -210,7 +247,17 @@ impl<'a> Changer<'a> {
         }
         let count = goals.iter().map(|goal| goal.slots.len()).sum();
         self.with_progress(count, approval, |cluster, mover| job::reach(cluster, goals, mover))?;
-        self.wait(steady::disagreement)
+        self.wait(steady::disagreement)?;
+        let claims = self.cluster.claims();
+        for Goal { target, slots } in goals {
+            let owner = self.cluster.successor(target);
+            if let Some(slot) = slots.iter().find(|&&slot| claims[usize::from(slot)] != owner) {
+                return Err(Error::Unhealthy(format!(
+                    "slot {slot} has another owner than planned. Run the same command again"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Runs `work` with a progress bar on stderr, if that is a terminal.
@@ -251,6 +298,7 @@ impl<'a> Changer<'a> {
         if let Ok(mut client) = client::Client::connect(&address, &cluster.auth)
             && let Ok(id) = client.call(&["CLUSTER", "MYID"])
         {
+            require_one_node(&address, &cluster.auth)?;
             return Ok(cluster.nodes().find(|node| node.id == id.text()));
         }
         let ips: Vec<String> =

@@ -7,7 +7,7 @@ use crate::args::Create;
 use client::{Address, Auth};
 use common::approval::{Approval, Permit, Plan};
 use common::print_line;
-use operations::cluster::{Cluster, Member};
+use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan;
 use operations::{creator, losses};
 use survey::{Error, Interrupt, Survey};
@@ -42,6 +42,7 @@ impl Draft {
     pub(super) fn with_layout(nodes: &[Address], layout: plan::Plan, auth: &Auth) -> Result<Draft, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
+            require_one_node(address, auth)?;
             let mut member = Member::connect_checked(address, auth)?;
             creator::require_empty(&mut member)?;
             creator::enlist(&mut members, member)?;

@@ -1,6 +1,7 @@
 //! `add-node`, `remove-node` and `fix`. Like `rebalance`, each plans from the state of the cluster, and skips the steps
 //! that are done. So running it again continues it.
 
+use super::align::Alignment;
 use super::change::Changer;
 use super::steps::Runner;
 use crate::args::resize::{AddNode, Fix, RemoveNode, ResizeCommand};
@@ -8,7 +9,7 @@ use client::Address;
 use client::topology::Node;
 use common::approval::{Data, Keys, Permit};
 use common::print_line;
-use operations::cluster::{Cluster, Member};
+use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
 use operations::plan::resize::{Facts, NodeFacts, Standing};
 use operations::{creator, losses, membership, steady};
@@ -29,6 +30,7 @@ pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), E
 
 fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
+    require_one_node(&args.node, &changer.cluster.auth)?;
     changer.wait_at_most(steady::PATIENCE_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
     finish_meeting(changer, &args.node)?;
     if args.replica {
@@ -43,12 +45,11 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     let member = Member::connect_checked(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
     let known = changer.cluster.find(&member.node.id);
-    let subject = match known {
-        Some(known) => known,
+    let (subject, alignment) = match known {
+        Some(known) => (known, Alignment::default()),
         None => {
             let new = enlist(&mut changer.cluster, member)?;
-            super::align::new_member(changer, new, args.keep_settings)?;
-            new
+            (new, Alignment::plan(&mut changer.cluster, new, args.keep_settings)?)
         }
     };
     let mut facts = facts_of(&mut changer.cluster);
@@ -65,7 +66,8 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
         (None, Some(_)) => facts.add_master(receiver.filter(|_| !args.no_slots)),
         (None, None) => return Err(Error::refused(&args.node, "is a replica of an unknown master")),
     };
-    let mut runner = Runner { changer, facts, subject, name: &args.node, waits_for_data: !args.no_wait };
+    let mut runner =
+        Runner { changer, facts, subject, name: &args.node, waits_for_data: !args.no_wait, alignment };
     if runner.approve_and_run(&steps)? && master.is_none() {
         let cluster = &runner.changer.cluster;
         match cluster.nodes().find(|node| node.id == runner.facts.node(subject).id && node.is_master()) {
@@ -95,12 +97,17 @@ fn facts_of(cluster: &mut Cluster) -> Facts {
 /// A node that crashes while it joins can forget the members, which still know it. It would ignore their pings for ever.
 fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Error> {
     let new = Member::connect_checked(address, &changer.cluster.auth)?;
-    let cluster = &mut changer.cluster;
-    match cluster.find(&new.node.id) {
+    match changer.cluster.find(&new.node.id) {
         Some(member)
             if new.view.nodes.len() == 1 && new.node.slots.is_empty() && !changer.consent.dry_run =>
         {
-            membership::introduce(cluster, &[member], changer.interrupt, &mut |_, _| ())
+            changer
+                .plan
+                .steps
+                .push(format!("Let {address} meet the cluster again, as an earlier run has begun."));
+            changer.finish_earlier_run(|changer, _| {
+                membership::introduce(&mut changer.cluster, &[member], changer.interrupt, &mut |_, _| ())
+            })
         }
         _ => Ok(()),
     }
@@ -190,7 +197,14 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     };
     let facts = facts_of(&mut changer.cluster);
     let steps = facts.remove(subject)?;
-    let mut runner = Runner { changer, facts, subject, name: &node.address, waits_for_data: false };
+    let mut runner = Runner {
+        changer,
+        facts,
+        subject,
+        name: &node.address,
+        waits_for_data: false,
+        alignment: Alignment::default(),
+    };
     if runner.approve_and_run(&steps)? {
         print_line!("{} has left the cluster.", node.address);
     }

@@ -94,6 +94,8 @@ fn state(survey: &Survey, score: &mut Score) {
 
 fn commands(router: &mut Router, prefix: &str, score: &mut Score) {
     let (key, counter) = (&format!("{prefix}:key"), &format!("{prefix}:counter"));
+    // The counter expires, too. The checks below report any error.
+    let _ = router.call(counter, &["SET", counter, "0", "EX", "60"]);
     let mut expect = |name: &str, key: &str, args: &[&str], expected: Value| {
         let outcome = match router.call(key, args) {
             Ok(value) if value == expected => Ok("as expected".to_owned()),

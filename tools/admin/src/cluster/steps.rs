@@ -1,5 +1,6 @@
 //! Prints and carries out the steps of `add-node` and `remove-node`.
 
+use super::align::Alignment;
 use super::change::Changer;
 use client::topology::Node;
 use client::{Address, Client, MasterLink};
@@ -19,6 +20,8 @@ pub(super) struct Runner<'a, 'i> {
     pub subject: usize,
     pub name: &'a Address,
     pub waits_for_data: bool,
+    /// The content of [`Step::Align`].
+    pub alignment: Alignment,
 }
 
 impl Runner<'_, '_> {
@@ -27,7 +30,29 @@ impl Runner<'_, '_> {
         let mut permit = membership::KEEP_ALL_KEYS;
         steps.iter().try_for_each(|step| self.describe(step, &mut permit))?;
         let Some(approval) = self.changer.approve(&permit)? else { return Ok(false) };
-        steps.iter().try_for_each(|step| self.run(step, &approval)).map(|()| true)
+        steps.iter().try_for_each(|step| self.run(step, &approval))?;
+        self.confirm(steps.contains(&Step::Leave)).map(|()| true)
+    }
+
+    /// Asks the members again, until all of them know the node, or none does. The steps have confirmed its role and slots.
+    fn confirm(&mut self, has_left: bool) -> Result<(), Error> {
+        let (id, name) = (&self.facts.node(self.subject).id, self.name);
+        if has_left {
+            // The node is reset, so it is no way into the cluster.
+            self.changer.cluster.members.retain(|member| member.node.id != *id);
+        }
+        if self.changer.cluster.members.is_empty() {
+            return Ok(());
+        }
+        self.changer.wait_at_most(steady::PATIENCE_MS, |cluster| {
+            let differs =
+                cluster.members.iter().find(|member| member.view.by_id(id).is_some() == has_left)?;
+            Some(format!(
+                "{} {} {name}",
+                differs.node.address,
+                if has_left { "still knows" } else { "does not know" }
+            ))
+        })
     }
 
     fn is_new(&self) -> bool {
@@ -39,6 +64,7 @@ impl Runner<'_, '_> {
         let (subject, name, is_new) = (self.subject, self.name, self.is_new());
         let (node, Changer { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
         match step {
+            Step::Align => plan.steps.extend(self.alignment.steps.clone()),
             Step::Join { master } if is_new => {
                 plan.steps.push(format!("Add {name} to the cluster."));
                 let [new, source] = cluster.pair(subject, master.unwrap_or(0));
@@ -76,6 +102,7 @@ impl Runner<'_, '_> {
         let (subject, name, is_new) = (self.subject, self.name, self.is_new());
         let Runner { changer, facts, .. } = self;
         match step {
+            Step::Align => self.alignment.apply(&mut changer.cluster.members[subject], approval),
             Step::Join { master } => {
                 if is_new {
                     prepare_to_join(changer, subject, master.is_none(), approval)?;

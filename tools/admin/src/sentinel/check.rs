@@ -5,6 +5,7 @@ use client::Address;
 use common::print_line;
 use common::problems;
 use survey::rules::node;
+use survey::rules::refusals::Refusals;
 use survey::rules::sentinel::Findings;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
@@ -17,7 +18,11 @@ pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, E
 
 pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
     let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
-    let warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
+    let mut warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
+    let Refusals { of_handover, doubts, .. } = Refusals::of(&group);
+    let can_coordinate = group.answers().any(|(_, answer)| answer.abilities.can_coordinate);
+    let is_verified = doubts.is_empty();
+    warnings.extend(of_handover.into_iter().filter(|_| can_coordinate).chain(doubts));
     let mut findings = Findings::of(&group);
     for problem in node::of_sentinels(&group) {
         let list =
@@ -42,8 +47,10 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
     for note in &findings.notes {
         print_line!("  note: {note}");
     }
-    if result.is_ok() {
+    if result.is_ok() && is_verified {
         print_line!("All Sentinels agree, and a failover is possible.");
+    } else if result.is_ok() {
+        print_line!("All Sentinels agree, but not all commands of a failover are verified.");
     }
     result
 }

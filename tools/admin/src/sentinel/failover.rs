@@ -5,7 +5,7 @@
 //! 3. Stop the clients, and look for their confirmed writes on the new master.
 
 use super::check::{self, SUBJECT};
-use super::handover::{self, Done, Handover};
+use super::handover::{self, Done, Handover, Method};
 use super::writer::{Asks, Target, Writer};
 use crate::args::{SentinelFailover, SentinelFailoverTest};
 use client::Address;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
 use survey::rules::sentinel::Findings;
 use survey::table::{Align, Table};
-use survey::{Error, Interrupt, Logins, SentinelGroup};
+use survey::{Error, Interrupt, Logins, SentinelGroup, prompt};
 
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;
@@ -26,9 +26,14 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
     let (seed, logins) = (&args.seed.sentinel, args.seed.login.load()?);
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
-    let plan = Plan::of_steps([format!("Replace the master of {name}, {old}, by a replica.")]);
-    let Some(approval) = plan.approve(&Permit::default(), args.consent)? else { return Ok(()) };
-    let handover = Handover { name: &name, old: &old, seed, logins: &logins, pauses_writes: true };
+    let method = Method::of(&group);
+    let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, by a replica.")]);
+    plan.steps.extend(method.warning());
+    let question = (method.warning().is_some() && prompt::is_interactive()).then_some("Continue?");
+    let Some(approval) = plan.approve_asking(question, &Permit::default(), args.consent)? else {
+        return Ok(());
+    };
+    let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
     let Done { master, .. } = handover.run(&approval, interrupt)?;
     print_line!("{master} is the master, and all Sentinels agree.");
     Ok(())
@@ -39,8 +44,9 @@ pub(super) fn test(args: &SentinelFailoverTest, interrupt: &Interrupt) -> Result
     let (seed, logins) = (&args.failover.seed.sentinel, args.failover.seed.login.load()?);
     let (name, group) = healthy_group(&args.failover, &logins)?;
     let old = group.first.views[0].master_address();
-    let Some(approval) = approve(args, &name, &old)? else { return Ok(()) };
-    let handover = Handover { name: &name, old: &old, seed, logins: &logins, pauses_writes: !args.no_pause };
+    let method = if args.no_pause { Method::Forced } else { Method::of(&group) };
+    let Some(approval) = approve(args, &name, &old, &method)? else { return Ok(()) };
+    let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
 
     let sentinels: Vec<Address> = group.answers().map(|(address, _)| address.clone()).collect();
     let target = Target { sentinels: &sentinels, master: &name, logins: &logins };
@@ -76,7 +82,12 @@ pub(super) fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Resu
 }
 
 /// The group may be in production, so a script must confirm this, too.
-fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<Option<Approval>, Error> {
+fn approve(
+    args: &SentinelFailoverTest,
+    name: &str,
+    master: &Address,
+    method: &Method,
+) -> Result<Option<Approval>, Error> {
     let step = format!(
         "This replaces the master of {name}, {master}, by a replica. Clients cannot write for a moment."
     );
@@ -85,7 +96,7 @@ fn approve(args: &SentinelFailoverTest, name: &str, master: &Address) -> Result<
         print_line!("{step}");
         return Err(Error::Usage("give --yes to confirm this".into()));
     }
-    let mut plan = Plan::of_steps([step]);
+    let mut plan = Plan::of_steps([step].into_iter().chain(method.warning()));
     let writes = args.no_pause.then(|| Data::LastWrites(Keys::all()));
     if let Some(writes) = &writes {
         plan.steps.push("Writes of all clients can be lost, up to those of ten seconds.".into());

@@ -1,32 +1,72 @@
-//! Orders a failover, and waits until it is complete.
+//! Orders a planned failover, and waits until it is complete.
 //!
-//! After SENTINEL FAILOVER, the old master accepts writes until the Sentinels make it a replica. This can take ten
-//! seconds, and then these writes are lost. To prevent this:
+//! The planned failover is SENTINEL FAILOVER … COORDINATED: the master holds its writes, and hands its role over only when the
+//! replica has them all. The Sentinel completes or aborts it, whatever happens to this process.
+//!
+//! The Sentinels of Redis know only SENTINEL FAILOVER, after which the old master accepts writes for up to ten seconds. These
+//! are lost. It cannot be canceled, so this process takes over the master's part:
 //!
 //! 1. CLIENT PAUSE lets the writes on the old master wait. Wait until the replicas have all earlier ones.
-//! 2. SENTINEL FAILOVER. Wait until the Sentinel names the new master.
-//! 3. REPLICAOF makes the old master a replica at once. The waiting writes get an error, and are not confirmed.
-//!
-//! A failover on command cannot be cancelled. After an error or Ctrl-C, the Sentinels complete it, and the pause ends
-//! by itself.
+//! 2. SENTINEL FAILOVER. Renew the pause until the Sentinel names the new master or gives up, also after Ctrl-C.
+//! 3. REPLICAOF makes the old master a replica immediately. The waiting writes get an error, and are not acknowledged.
 
 use super::check;
 use super::writer::master_address;
-use client::{Address, Client};
+use client::{Address, Client, Info, Timeouts, printable};
 use common::approval::{Approval, Data, Keys, Loss};
+use common::print_line;
 use operations::replicas;
+use std::time::Duration;
 use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
+use survey::rules::refusals::Refusals;
 use survey::rules::sentinel::Findings;
-use survey::sentinel::address_of;
-use survey::{Error, Interrupt, Logins, SentinelGroup};
+use survey::sentinel::{address_of, has_flag};
+use survey::{Error, Interrupt, Logins, SentinelGroup, aftermath};
 
-/// The timeout for the whole failover, with the syncs of all replicas.
+/// The timeout for each part of the failover, such as the syncs of all replicas.
 const TIMEOUT_MS: u64 = 180_000;
+/// Longer than the default `failover-timeout`, after which a Sentinel gives up.
+const FORCED_TIMEOUT_MS: u64 = 200_000;
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause ends after this time, unless it is renewed.
-const PAUSE_MS: u64 = 2000;
-/// The pause is not renewed after this time. It also delays the PUBLISH commands of the Sentinels, so that they could
-/// consider the old master as down.
-const RENEW_UNTIL_MS: u64 = 3000;
+const PAUSE_MS: u64 = 10_000;
+/// The time for the replicas to get the writes from before the pause.
+const CATCH_UP_MS: u64 = 2000;
+/// How often a coordinated failover is ordered. A Sentinel can lose its election.
+const ORDERS_MAX: usize = 3;
+/// A coordinated failover that ends sooner has not waited for a replica, so another order costs the clients little.
+const ELECTION_MS: u64 = 3000;
+
+/// How the master is replaced.
+pub(super) enum Method {
+    /// The Sentinel at this address coordinates it.
+    Coordinated(Address),
+    /// This process pauses the writes. The text says why no Sentinel can.
+    Paused(String),
+    /// SENTINEL FAILOVER alone, which loses writes.
+    Forced,
+}
+
+impl Method {
+    /// Returns the safest one for a group with one master.
+    pub(super) fn of(group: &SentinelGroup) -> Method {
+        let Some((sentinel, _)) = group.answers().find(|(_, answer)| answer.abilities.can_coordinate) else {
+            return Method::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
+        };
+        let obstacle = Refusals::of(group).of_handover.into_iter().next();
+        obstacle.map_or_else(|| Method::Coordinated(sentinel.clone()), Method::Paused)
+    }
+
+    /// Returns the line for the plan.
+    pub(super) fn warning(&self) -> Option<String> {
+        let Method::Paused(reason) = self else { return None };
+        Some(format!(
+            "Warning: the Sentinels cannot coordinate this failover ({reason}). So this command pauses writes until the failover \
+             ends, and Ctrl-C does not stop it. If the command is killed or loses its connections meanwhile, acknowledged writes \
+             can be lost."
+        ))
+    }
+}
 
 pub(super) struct Handover<'a> {
     /// The name of the master.
@@ -34,7 +74,7 @@ pub(super) struct Handover<'a> {
     pub old: &'a Address,
     pub seed: &'a Address,
     pub logins: &'a Logins,
-    pub pauses_writes: bool,
+    pub method: Method,
 }
 
 /// A failover that is complete.
@@ -46,50 +86,183 @@ pub(super) struct Done {
     pub complete_ms: u64,
 }
 
+/// What a Sentinel says about a failover that it has accepted.
+enum Outcome {
+    Promoted(Address),
+    Aborted,
+}
+
 impl Handover<'_> {
     pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
-        let mut sentinel = Client::open(self.seed, &self.logins.sentinels)?;
-        let mut old = Client::open(self.old, &self.logins.servers)?;
+        interrupt.check()?;
+        let address = if let Method::Coordinated(sentinel) = &self.method { sentinel } else { self.seed };
+        let sentinel = &mut Client::open(address, &self.logins.sentinels)?;
+        if master_address(sentinel, self.name)? != *self.old {
+            return Err(Error::refused(self.old, "is not the master any more, so no failover was ordered"));
+        }
         let watch = Stopwatch::start();
-        if self.pauses_writes {
-            pause_writes(&mut old)?;
-            let group = survey_of(self.name, self.seed, self.logins)?;
-            let replicas: Vec<Address> = group.first.views[0].replicas.iter().map(address_of).collect();
-            replicas::wait_caught_up(&mut old, &replicas, &self.logins.servers, PAUSE_MS, interrupt)?;
-        } else {
-            approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
-        }
-        sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
-        let master = wait_for("a new master", TIMEOUT_MS, interrupt, || {
-            if self.pauses_writes && watch.elapsed_ms() < RENEW_UNTIL_MS {
-                // This fails if the Sentinels have made it a replica already: then they disconnect its clients.
-                let _ = pause_writes(&mut old);
+        let master = match self.method {
+            Method::Coordinated(_) => self.coordinate(sentinel, interrupt)?,
+            Method::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
+            Method::Forced => {
+                approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
+                sentinel.request(&["SENTINEL", "FAILOVER", self.name])?;
+                let outcome = wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?;
+                self.require_promotion(outcome, address)?
             }
-            let master = master_address(&mut sentinel, self.name)?;
-            Ok((master != *self.old).then_some(master))
-        })?;
+        };
         let announced_ms = watch.elapsed_ms();
-        if self.pauses_writes {
-            // The Sentinels can disconnect this client meanwhile.
-            let demoted = || Ok(self.demote(&master).ok());
-            wait_for("the old master to follow the new one", TIMEOUT_MS, interrupt, demoted)?;
-        }
+        aftermath::set(format!(
+            "{master} is the master, and the Sentinels point the other servers to it by themselves. 'balas sentinel check' shows \
+             when they are done."
+        ));
         wait_until_solved("the end of the failover", TIMEOUT_MS, POLL_MS, interrupt, || {
             let group = survey_of(self.name, self.seed, self.logins).map_err(|error| error.to_string())?;
-            Findings::of(&group).problems.into_iter().next().map_or(Ok(()), Err)
+            let named = group.first.views[0].master_address();
+            let other =
+                (named != master).then(|| format!("{} names {named} instead of {master}", group.seed));
+            Findings::of(&group).problems.into_iter().next().or(other).map_or(Ok(()), Err)
         })?;
         Ok(Done { master, announced_ms, complete_ms: watch.elapsed_ms() })
     }
 
-    /// Makes the old master a replica, and ends the pause.
-    fn demote(&self, master: &Address) -> Result<(), Error> {
-        let mut old = Client::open(self.old, &self.logins.servers)?;
-        old.request(&["REPLICAOF", &master.host, &master.port.to_string()])?;
-        old.request(&["CLIENT", "UNPAUSE"])?;
-        // Sentinels also save the new role. This fails if the server has no configuration file.
-        let _ = old.call(&["CONFIG", "REWRITE"]);
-        Ok(())
+    fn coordinate(&self, sentinel: &mut Client, interrupt: &Interrupt) -> Result<Address, Error> {
+        for _ in 0..ORDERS_MAX {
+            let watch = Stopwatch::start();
+            sentinel.request(&["SENTINEL", "FAILOVER", self.name, "COORDINATED"])?;
+            if let Outcome::Promoted(master) =
+                wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?
+            {
+                return Ok(master);
+            }
+            // If the replica has taken over in the last moment, the next order makes the Sentinel announce it.
+            if watch.elapsed_ms() >= ELECTION_MS && self.stays_master(interrupt)? {
+                break;
+            }
+        }
+        Err(self.aborted(sentinel.address()))
     }
+
+    /// Waits until the old master's FAILOVER has ended, and returns whether it has kept its role.
+    fn stays_master(&self, interrupt: &Interrupt) -> Result<bool, Error> {
+        let mut old = Client::open(self.old, &self.logins.servers)?;
+        wait_for("the old master to end its FAILOVER", TIMEOUT_MS, interrupt, || {
+            let info = old.info()?;
+            Ok(["", "no-failover"].contains(&info.text("master_failover_state")).then(|| info.is_master()))
+        })
+    }
+
+    fn pause_and_force(&self, sentinel: &mut Client, interrupt: &Interrupt) -> Result<Address, Error> {
+        let mut old = Client::open(self.old, &self.logins.servers)?;
+        require_permissions(&mut old)?;
+        let group = survey_of(self.name, self.seed, self.logins)?;
+        let replicas: Vec<Address> = group.first.views[0].replicas.iter().map(address_of).collect();
+        pause_writes(&mut old)?;
+        let ordered =
+            replicas::wait_caught_up(&mut old, &replicas, &self.logins.servers, CATCH_UP_MS, interrupt)
+                .and_then(|()| pause_writes(&mut old))
+                .and_then(|()| Ok(sentinel.request(&["SENTINEL", "FAILOVER", self.name])?));
+        match ordered {
+            // Without a reply, the Sentinel may have the order.
+            Err(Error::Node(error))
+                if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
+            Err(error) => {
+                aftermath::set("No failover was ordered, and writes continue. Run the same command again.");
+                old.request(&["CLIENT", "UNPAUSE"])?;
+                return Err(error);
+            }
+            Ok(_) => {}
+        }
+        let outcome = self.pause_until_outcome(sentinel.address(), old, interrupt)?;
+        // The Sentinels can disconnect this client meanwhile.
+        wait_until_solved("the old master", TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
+            self.release(&outcome).map_err(|error| error.to_string())
+        })?;
+        self.require_promotion(outcome, sentinel.address())
+    }
+
+    /// Survives the loss of each connection, because writes must wait for as long as a replica can still be promoted.
+    fn pause_until_outcome(
+        &self,
+        sentinel: &Address,
+        old: Client,
+        interrupt: &Interrupt,
+    ) -> Result<Outcome, Error> {
+        let (mut old, mut has_told) = (Some(old), false);
+        // Each question may take this long, and the pause must outlast it.
+        let mut login = self.logins.sentinels.clone();
+        login.socket.timeouts = Timeouts { connect: Some(QUESTION_TIMEOUT), io: Some(QUESTION_TIMEOUT) };
+        wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
+            if interrupt.count() > 0 && !std::mem::replace(&mut has_told, true) {
+                print_line!(
+                    "The failover cannot be canceled. Waiting for its end, so that no write is lost."
+                );
+            }
+            let client = old.take().or_else(|| Client::open(self.old, &self.logins.servers).ok());
+            old = client.and_then(|mut client| pause_writes(&mut client).ok().map(|()| client));
+            let client = Client::discover(sentinel, &login).map_err(|error| error.at(sentinel).into());
+            let outcome =
+                client.and_then(|mut client| self.outcome(&mut client)).map_err(|error| error.to_string())?;
+            outcome.ok_or_else(|| "the failover is in progress".to_owned())
+        })
+    }
+
+    /// Makes the old master a replica if it has a successor, and ends the pause.
+    fn release(&self, outcome: &Outcome) -> Result<(), Error> {
+        let mut old = Client::discover(self.old, &self.logins.servers).map_err(|error| error.at(self.old))?;
+        if let Outcome::Promoted(master) = outcome {
+            // If REPLICAOF is refused, the writes must wait until the Sentinels demote this server.
+            pause_writes(&mut old)?;
+            if old.info()?.is_master() {
+                old.request(&["REPLICAOF", &master.host, &master.port.to_string()])?;
+                // Sentinels also save the new role. This fails if the server has no configuration file.
+                let _ = old.call(&["CONFIG", "REWRITE"]);
+            }
+        }
+        Ok(old.request(&["CLIENT", "UNPAUSE"]).map(drop)?)
+    }
+
+    /// Returns `None` while the failover is in progress.
+    fn outcome(&self, sentinel: &mut Client) -> Result<Option<Outcome>, Error> {
+        let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
+        // A stock Sentinel names the promoted replica here before it does so in the entry.
+        let master = master_address(sentinel, self.name)?;
+        if master != *self.old {
+            return Ok(Some(Outcome::Promoted(master)));
+        }
+        Ok((!has_flag(&entry, "failover_in_progress")).then_some(Outcome::Aborted))
+    }
+
+    fn require_promotion(&self, outcome: Outcome, sentinel: &Address) -> Result<Address, Error> {
+        match outcome {
+            Outcome::Promoted(master) => Ok(master),
+            Outcome::Aborted => Err(self.aborted(sentinel)),
+        }
+    }
+
+    fn aborted(&self, sentinel: &Address) -> Error {
+        aftermath::set("The failover was aborted. Run the same command again.");
+        Error::refused(
+            sentinel,
+            format!("has aborted the failover, and still names {}. Its log says why", self.old),
+        )
+    }
+}
+
+/// Fails before the failover if the login could not end it. Without the permission for ACL DRYRUN, it assumes the best.
+fn require_permissions(old: &mut Client) -> Result<(), Error> {
+    let Ok(user) = old.call(&["ACL", "WHOAMI"]).map(|user| user.text()) else { return Ok(()) };
+    for command in [["REPLICAOF", "NO", "ONE"].as_slice(), &["CLIENT", "UNPAUSE"]] {
+        if let Ok(verdict) = old.call(&[&["ACL", "DRYRUN", &user], command].concat())
+            && verdict.text() != "OK"
+        {
+            return Err(Error::refused(
+                old.address(),
+                format!("would refuse a later step: {}", printable(verdict.text())),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn pause_writes(master: &mut Client) -> Result<(), Error> {

@@ -264,6 +264,13 @@ fn abandon(args: &Restore) -> Result<(), Error> {
         earlier.iter().try_for_each(|found| raised_limit::set_back(&target, &found.limits))?;
         Checkpoint::remove(&mut target, |_| true)?;
         target.wait_for_replicas()?;
+        target.reconnect()?;
+        if !Checkpoint::read(&mut target)?.is_empty() {
+            return Err(Error::refused(
+                &args.access.node,
+                "still has an unfinished restore. Stop the tool that runs it first",
+            ));
+        }
     }
     Ok(())
 }

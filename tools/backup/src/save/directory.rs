@@ -81,6 +81,16 @@ impl Directory {
             location.sync()
         };
         commit().map_err(|error| location.error("write to", error))?;
+        let stored = location.list().map_err(|error| location.error("list", error))?.files;
+        let missing = manifest.files.iter().find(|file| stored.get(&file.name) != Some(&file.bytes));
+        if let Some(name) = missing
+            .map(|file| &*file.name)
+            .or((!stored.contains_key(manifest::NAME)).then_some(manifest::NAME))
+        {
+            return Err(location
+                .join(name)
+                .error("write", io::Error::other("it is missing afterwards, or has another length")));
+        }
         // The directory may be new. Its parent need not be readable.
         let _ = location.split().map(|(parent, _)| parent.sync());
         Ok(())

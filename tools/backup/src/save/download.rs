@@ -116,7 +116,7 @@ impl<'d> Download<'d> {
             (directory.create(&name, link.source.memory_bytes())?, directory.location.path.join(&name));
         let mut copy =
             Copying { link, payload, file, path, hash: Context::new(&SHA256), bytes: 0, error: None };
-        let (keys, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
+        let (counts, during_restore) = copy.count_keys(SlotSet::of(slots.iter().copied()))?;
         let Copying { link, mut file, path, hash, bytes, .. } = copy;
         drop(link);
         file.finish().map_err(|error| Error::file("write", path, error))?;
@@ -125,7 +125,8 @@ impl<'d> Download<'d> {
             bytes,
             sha256: hex(hash.finish().as_ref()),
             slots: slots.iter().map(|range| [range.first, range.last]).collect(),
-            keys,
+            keys: counts.map(|[keys, _]| keys),
+            other_keys: counts.map(|[_, other_keys]| other_keys),
             during_restore,
             node,
             replication_id: position.id,
@@ -162,9 +163,9 @@ struct Copying<'c> {
 }
 
 impl Copying<'_> {
-    /// Copies the whole snapshot. Returns the number of keys, unless only newer servers know its format, and whether one is
-    /// the checkpoint of a restore.
-    fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<u64>, bool), Error> {
+    /// Copies the whole snapshot. Returns the numbers of keys inside and outside the slots, unless only newer servers know
+    /// its format, and whether one is the checkpoint of a restore.
+    fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<[u64; 2]>, bool), Error> {
         let mut has_checkpoint = false;
         let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);
         let end = records::read(self, Pass::Skipping, slots, &mut |record| {
@@ -181,7 +182,7 @@ impl Copying<'_> {
         });
         self.error.take().map_or(Ok(()), Err)?;
         let keys = match end {
-            Ok(_) => Some(keys),
+            Ok(end) => Some([keys, end.other_keys]),
             Err(ReadError::File(
                 RdbError::Version(_) | RdbError::UnknownType { .. } | RdbError::Unsupported { .. },
             )) => None,

@@ -18,15 +18,16 @@ use common::progress::{self, counted};
 use common::{print_error, print_line};
 use directory::Directory;
 use download::{Download, Transfers};
+use operations::cluster::require_one_node;
 use owners::Owners;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
 use source::{Choice, Source};
 use std::path::Path;
-use survey::Error;
 use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};
+use survey::{Error, aftermath};
 
 /// The most attempts that pause writes or begin snapshots.
 const ATTEMPTS_MAX: usize = 4;
@@ -54,10 +55,14 @@ struct Saver<'s> {
 }
 
 pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
+    aftermath::set("No backup is saved, and the nodes are unchanged. Run the same command again.");
     let seed = &args.access.node;
     let mut deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {
         return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
+    }
+    if args.only_node {
+        require_one_node(seed, deployment.auth())?;
     }
     if args.access.login.servers.defaults.database.is_some() {
         print_line!("A backup has all databases. To restore only one, give its URL to 'balas restore'.");
@@ -114,8 +119,21 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     if had_checkpoint || may_lack_checkpoint && has_checkpoint(&mut saver.deployment) == Some(true) {
         manifest.files.iter_mut().for_each(|file| file.during_restore = true);
     }
+    if let Some(file) = manifest.files.iter().find(|file| manifest.original_of(file).is_some()) {
+        return Err(Error::Unhealthy(format!(
+            "{} has sent the snapshot of another shard, so nothing is saved",
+            file.node
+        )));
+    }
     saver.directory.commit(&manifest, files)?;
+    aftermath::set("The backup is saved.");
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
+    if !is_of_one_shard && manifest.slot_count < SLOT_COUNT {
+        return Err(Error::Unhealthy(
+            "the backup is saved, but incomplete, because some slots have no owner. Run 'balas cluster fix'"
+                .into(),
+        ));
+    }
     if manifest.is_during_restore() {
         print_error!(
             "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or run \

@@ -18,6 +18,8 @@ use tokio::runtime::{Builder, Handle};
 const GRACE: Duration = Duration::from_millis(500);
 /// The codes with which a bucket with Object Lock refuses data without a checksum.
 const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
+/// The codes for an object that is archived, or whose key is disabled or gone.
+const DENIAL_CODES: [&str; 3] = ["InvalidObjectState", "KMS.DisabledException", "KMS.NotFoundException"];
 
 /// One thread moves the bytes of all requests.
 pub(super) static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
@@ -101,6 +103,8 @@ impl Object {
                 return io::Error::other("it has been replaced meanwhile");
             }
             object_store::Error::NotFound { .. } => ErrorKind::NotFound,
+            _ if DENIAL_CODES.contains(&&*code) => ErrorKind::PermissionDenied,
+            object_store::Error::PermissionDenied { .. } => ErrorKind::PermissionDenied,
             _ if CHECKSUM_CODES.contains(&&*code) => ErrorKind::InvalidInput,
             _ => ErrorKind::Other,
         };

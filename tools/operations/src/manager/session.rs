@@ -54,7 +54,7 @@ impl Session {
     pub(super) fn new(args: Vec<Vec<u8>>, options: Options, mut auth: Auth, console: Console) -> Session {
         auth.socket.timeouts.connect.get_or_insert(TIMEOUT);
         auth.socket.timeouts.io.get_or_insert(TIMEOUT);
-        Session { args, options, auth, console }
+        Session { args, options, auth: auth.verifying(), console }
     }
 
     pub(super) fn arg(&self, at: usize) -> String {
@@ -104,7 +104,7 @@ impl Session {
     /// Connects to all nodes, and prints those that do not answer.
     pub(super) fn load(&self, seed: &Address) -> Result<Cluster, Failure> {
         self.require_cluster_node(&mut self.connect(seed)?)?;
-        let cluster = Cluster::load(seed, &self.auth)?;
+        let cluster = Cluster::enter(seed, &self.auth)?;
         for absent in cluster.absent.iter().filter(|absent| !absent.node.is("noaddr")) {
             match &absent.error {
                 Error::Node(_) if !absent.is_loading() => self.console.report_error(&absent.error),

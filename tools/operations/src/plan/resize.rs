@@ -28,6 +28,8 @@ pub enum Standing {
 /// A step for the node that is added or removed.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
+    /// Give it the users and directives of the others. The later steps are planned for these directives.
+    Align,
     /// Make it an empty master of the cluster. `master` is given if it becomes a replica afterwards.
     Join {
         master: Option<usize>,
@@ -90,12 +92,18 @@ impl Facts {
                     .to_owned(),
             ),
         });
-        [Step::Join { master: None }].into_iter().chain(share).collect()
+        self.joining(None).chain(share).collect()
+    }
+
+    /// A node that an earlier run has added is aligned already.
+    fn joining(&self, master: Option<usize>) -> impl Iterator<Item = Step> {
+        let is_new = self.0.iter().any(|node| node.standing == Standing::New);
+        is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
     }
 
     /// With `may_move_slots`, a master that has waited for this replica gets its share.
     pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<Step> {
-        let mut steps = vec![Step::Join { master: Some(master) }, Step::Replicate { master }];
+        let mut steps = Vec::from_iter(self.joining(Some(master)).chain([Step::Replicate { master }]));
         for other in self.masters_in_need(&self.node(new).id).into_iter().filter(|&other| other != master) {
             let other = &self.node(other).address;
             steps.push(Step::Note(format!("Warning: {other} still has too few replicas to accept writes.")));

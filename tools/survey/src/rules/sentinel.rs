@@ -1,6 +1,7 @@
 //! Finds the reasons why a failover could fail, and settings that may not be intended.
 
 use super::in_sync;
+use super::refusals::Refusals;
 use crate::error::Error;
 use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
@@ -23,6 +24,7 @@ impl Findings {
     pub fn of(group: &SentinelGroup) -> Findings {
         let (mut findings, in_sync) = (Findings::of_failover(group), in_sync::Findings::of_sentinels(group));
         findings.problems.extend(in_sync.problems());
+        findings.problems.extend(Refusals::of(group).problems);
         findings.notes.extend(in_sync.warnings.into_iter().chain(in_sync.notes));
         findings
     }
@@ -301,7 +303,12 @@ mod tests {
             sentinels: (1..4).filter(|port| *port != me).map(|port| entry(port, "flags:sentinel")).collect(),
             quorum_error: None,
         };
-        SentinelAnswer { id: format!("id-{me}"), is_in_tilt: false, views: vec![view] }
+        SentinelAnswer {
+            id: format!("id-{me}"),
+            is_in_tilt: false,
+            views: vec![view],
+            abilities: Default::default(),
+        }
     }
 
     fn server(info: &str) -> Result<Arc<Sample>, Error> {

@@ -1,0 +1,90 @@
+//! What each command says if a signal interrupts it after its approval.
+
+use crate::args::resize::ResizeCommand;
+use crate::args::{ClusterCommand, Command, SentinelCommand};
+
+const UP: &str =
+    "The nodes that this command has started are stopped. Run the same command again to start them.";
+const DOWN: &str = "Some nodes may still run. Run the same command again to stop them.";
+
+/// Returns `None` for a command that only reads, or for which a signal is the normal end.
+pub(crate) fn advice(command: &Command) -> Option<&'static str> {
+    Some(match command {
+        Command::Cluster(command) => return of_cluster(command),
+        Command::Sentinel(command) => return of_sentinel(command),
+        Command::Change(_) => {
+            "Only some nodes may have the change. Run the same command again to finish it, or set the old value in the same way."
+        }
+        Command::Backup(args) if args.list || args.verify => return None,
+        Command::Backup(_) => "Run the same command again.",
+        Command::Restore(args) if args.abandon => {
+            "The restore may still be unfinished. Run the same command again."
+        }
+        Command::Restore(_) => {
+            "The restore is unfinished, so the target can lack keys, and Balas refuses to back it up. Run the same command again to finish \
+             it, or give it up with 'balas restore --abandon'."
+        }
+        Command::CopyIndexes(_) => {
+            "Only some definitions may be copied. Run the same command again to copy the others."
+        }
+        Command::Top(_)
+        | Command::Memory(_)
+        | Command::CheckMove(_)
+        | Command::Completions { .. }
+        | Command::Man { .. } => {
+            return None;
+        }
+    })
+}
+
+fn of_cluster(command: &ClusterCommand) -> Option<&'static str> {
+    use ClusterCommand::{Check, CleanUp, Control, Run, Status, TiedNode};
+    Some(match command {
+        ClusterCommand::Up(_) => UP,
+        ClusterCommand::Down(_) => DOWN,
+        ClusterCommand::Create(_) => {
+            "The nodes are empty again, except those that could not be reset. Run the same command again to create the cluster."
+        }
+        ClusterCommand::Resize(ResizeCommand::AddNode(_)) => {
+            "The node may have the cluster's settings, be a member, and have some slots. Run the same command again to finish, \
+             or undo it with 'balas cluster remove-node'."
+        }
+        ClusterCommand::Resize(ResizeCommand::RemoveNode(_)) => {
+            "The node may have given some slots away, and may still be a member. Run the same command again to finish, or undo \
+             it with 'balas cluster add-node'."
+        }
+        ClusterCommand::Resize(ResizeCommand::Rebalance(_) | ResizeCommand::Fix(_)) => {
+            "Some slots or roles may have moved, and a slot may be open. Run the same command again to finish, or close open \
+             slots with 'balas cluster fix'."
+        }
+        ClusterCommand::Failover(_) => {
+            "The nodes complete or abort the failover by themselves, and lose no write. 'balas cluster status' shows the master."
+        }
+        ClusterCommand::Recover(_) => {
+            "Only some replicas may be promoted. Run the same command again to finish."
+        }
+        ClusterCommand::Restart(_) => {
+            "Only some nodes are restarted, and a replica may have replaced its master. Your command keeps running. When \
+             'balas cluster check' passes, run the same command again with the --only that is shown above."
+        }
+        ClusterCommand::Test(_) => {
+            "Temporary keys named balas:test:* may remain, and expire within a minute. Run the same command again to repeat the tests."
+        }
+        ClusterCommand::FailoverTest(_) => {
+            "A replica may have replaced the master, and keys named balas:failover:* may remain. 'balas cluster status' shows \
+             the roles, and 'balas cluster up' starts a node that is down."
+        }
+        Run(_) | Control(_) | CleanUp { .. } | TiedNode { .. } | Check(_) | Status(_) => return None,
+    })
+}
+
+fn of_sentinel(command: &SentinelCommand) -> Option<&'static str> {
+    Some(match command {
+        SentinelCommand::Up(_) => UP,
+        SentinelCommand::Down(_) => DOWN,
+        SentinelCommand::Failover(_) | SentinelCommand::FailoverTest(_) => {
+            "The Sentinels complete or abort the failover by themselves. 'balas sentinel status' shows the master."
+        }
+        SentinelCommand::Status(_) | SentinelCommand::Check(_) => return None,
+    })
+}

@@ -1,0 +1,120 @@
+//! Which node stands behind an address.
+//!
+//! An address can lead to another node with each connection: that of a load balancer always, and any other one after nodes
+//! have moved. So the first connection binds the address to a node, and [`Client`](crate::Client) verifies all later ones.
+
+use crate::address::Address;
+use crate::connection::Connection;
+use crate::error::ClientError;
+use crate::info::Info;
+use crate::topology::View;
+use protocol::Value;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What a node says about itself. A field is `None` if the node lacks it, or the user may not ask.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Identity {
+    /// The ID of the process, which outlasts CLUSTER RESET HARD.
+    run_id: Option<String>,
+    /// The ID in the cluster, which outlasts a restart.
+    node_id: Option<String>,
+    /// The address that the node announces to its cluster.
+    pub own_address: Option<Address>,
+}
+
+impl Identity {
+    /// Asks the node. One INFO is enough if it is still the process of `bound`.
+    pub(crate) fn read(
+        connection: &mut Connection,
+        bound: Option<&Identity>,
+    ) -> Result<Identity, ClientError> {
+        let info = Info::parse(&text_of(connection.call(&["INFO", "server"])?)?.unwrap_or_default());
+        let run_id = Some(info.text("run_id").to_owned()).filter(|id| !id.is_empty());
+        let mut identity = Identity { run_id, ..Identity::default() };
+        if let Some(bound) = bound.filter(|bound| bound.is(&identity)) {
+            return Ok(bound.clone());
+        }
+        let is_in_cluster = [info.text("redis_mode"), info.text("server_mode")].contains(&"cluster");
+        if is_in_cluster || identity.run_id.is_none() {
+            let nodes = match text_of(connection.call(&["CLUSTER", "NODES"])?) {
+                // The run ID is enough for a first connection, also while the node loads its data.
+                Err(_) if bound.is_none() && identity.run_id.is_some() => None,
+                nodes => nodes?,
+            };
+            let view = nodes.and_then(|text| View::parse(&text, &Address::default()));
+            if let Some(myself) = view.as_ref().and_then(View::myself) {
+                identity.node_id = Some(myself.id.clone());
+                identity.own_address = Some(myself.address.clone()).filter(|own| !own.host.is_empty());
+            }
+        }
+        Ok(identity)
+    }
+
+    pub(crate) fn is(&self, other: &Identity) -> bool {
+        let is_equal = |a: &Option<String>, b: &Option<String>| a.is_some() && a == b;
+        is_equal(&self.run_id, &other.run_id) || is_equal(&self.node_id, &other.node_id)
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        self.run_id.is_some() || self.node_id.is_some()
+    }
+}
+
+/// Returns `None` if the command is renamed or forbidden.
+fn text_of(reply: Value) -> Result<Option<String>, ClientError> {
+    match reply.error().map(ClientError::Reply) {
+        None => Ok(Some(reply.text())),
+        Some(error) if error.is_unavailable() && !error.is_too_many_clients() => Ok(None),
+        Some(error) => Err(error),
+    }
+}
+
+/// The node behind each address that a command has used. All clones share the same table.
+#[derive(Clone, Default, Debug)]
+pub struct KnownNodes(Arc<Mutex<BTreeMap<Address, Identity>>>);
+
+impl KnownNodes {
+    fn table(&self) -> MutexGuard<'_, BTreeMap<Address, Identity>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Binds the addresses of a cluster to its nodes, so that even the first connection to each is verified.
+    pub fn expect(&self, view: &View) {
+        let mut table = self.table();
+        for node in view.members() {
+            let (bound, node_id) = (table.entry(node.address.clone()).or_default(), Some(node.id.clone()));
+            if bound.node_id != node_id {
+                *bound = Identity { node_id, ..Identity::default() };
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, address: &Address) -> Option<Identity> {
+        self.table().get(address).cloned()
+    }
+
+    /// Binds an address to the node that has answered there. If it is bound to another node, returns that one instead.
+    pub(crate) fn confirm(&self, address: &Address, found: &Identity) -> Result<(), Identity> {
+        let mut table = self.table();
+        match table.get(address) {
+            Some(bound) if bound.is_known() && !bound.is(found) => Err(bound.clone()),
+            _ => {
+                table.insert(address.clone(), found.clone());
+                Ok(())
+            }
+        }
+    }
+
+    pub(crate) fn replace(&self, address: &Address, found: Identity) {
+        self.table().insert(address.clone(), found);
+    }
+
+    /// Returns the other addresses at which a node has answered, or says that it does.
+    pub(crate) fn other_addresses(&self, node: &Identity, except: &Address) -> Vec<Address> {
+        let table = self.table();
+        let seen = table.iter().filter(|(_, other)| other.is(node)).map(|(address, _)| address);
+        let seen = seen.filter(|address| Some(*address) != node.own_address.as_ref());
+        node.own_address.iter().chain(seen).filter(|address| *address != except).cloned().collect()
+    }
+}

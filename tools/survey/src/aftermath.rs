@@ -1,0 +1,44 @@
+//! What a command says after Ctrl-C, SIGTERM or SIGHUP: the state that it leaves, and how to finish or undo it.
+//!
+//! A signal can end the process from another thread, so the text belongs to the process.
+
+use std::io::Write;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+struct Texts {
+    /// `None` if the command changes nothing, or the text has been printed.
+    current: Option<String>,
+    after_approval: Option<&'static str>,
+}
+
+static TEXTS: Mutex<Texts> = Mutex::new(Texts { current: None, after_approval: None });
+
+fn texts() -> MutexGuard<'static, Texts> {
+    TEXTS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Declares that the command changes something. `after_approval` applies as soon as a plan is approved.
+pub fn declare(after_approval: &'static str) {
+    *texts() =
+        Texts { current: Some("Nothing has changed.".to_owned()), after_approval: Some(after_approval) };
+}
+
+/// Notes that a plan is approved.
+pub fn begin() {
+    let mut texts = texts();
+    texts.current = texts.after_approval.map(str::to_owned);
+}
+
+/// Replaces the text, for a command that knows more about its state.
+pub fn set(text: impl Into<String>) {
+    texts().current = Some(text.into());
+}
+
+/// Prints the text to stderr, at most once.
+pub fn print() {
+    // The lock is held meanwhile, so that no other thread ends the process too early.
+    let mut texts = texts();
+    if let Some(text) = texts.current.take() {
+        let _ = writeln!(std::io::stderr(), "Interrupted. {text}");
+    }
+}

@@ -1,0 +1,167 @@
+//! Verifies that a node lets the Sentinels run each command that a failover needs, without running any of them.
+
+use super::link::Link;
+use client::{ClientError, Info, Value, attribute, printable};
+use std::collections::BTreeSet;
+
+/// A command that the Sentinels send.
+pub struct Need {
+    /// Its name, with the subcommand.
+    pub name: &'static str,
+    arguments: &'static [&'static str],
+    /// Only SENTINEL FAILOVER … COORDINATED needs it.
+    pub is_for_handover: bool,
+}
+
+const fn need(name: &'static str, arguments: &'static [&'static str]) -> Need {
+    Need { name, arguments, is_for_handover: false }
+}
+
+const HELLO_CHANNEL: &str = "__sentinel__:hello";
+
+const OF_SERVERS: &[Need] = &[
+    need("PING", &[]),
+    need("INFO", &[]),
+    need("SUBSCRIBE", &[HELLO_CHANNEL]),
+    need("PUBLISH", &[HELLO_CHANNEL, "hello"]),
+    need("MULTI", &[]),
+    need("SLAVEOF", &["NO", "ONE"]),
+    need("CONFIG REWRITE", &[]),
+    need("CLIENT KILL", &["TYPE", "normal"]),
+    need("EXEC", &[]),
+    Need { is_for_handover: true, ..need("FAILOVER", &[]) },
+    Need { is_for_handover: true, ..need("CLIENT PAUSE", &["1", "WRITE"]) },
+    Need { is_for_handover: true, ..need("CLIENT UNPAUSE", &[]) },
+];
+
+const OF_SENTINELS: &[Need] = &[
+    need("PUBLISH", &[HELLO_CHANNEL, "hello"]),
+    need("SENTINEL IS-MASTER-DOWN-BY-ADDR", &["host", "1", "1", "*"]),
+];
+
+impl Need {
+    /// Returns the name that `rename-command` takes.
+    pub fn command(&self) -> &'static str {
+        self.name.split(' ').next().unwrap_or(self.name)
+    }
+}
+
+/// Why a node would refuse a command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Obstacle {
+    /// This user of the Sentinels lacks the permission.
+    Denied(String),
+    Removed,
+    /// The node does not know the name, but may have the command under another one.
+    Renamed,
+}
+
+/// The result for one node.
+#[derive(Clone, Default)]
+pub struct Needs {
+    pub unmet: Vec<(&'static Need, Obstacle)>,
+    /// Why the result is incomplete.
+    pub doubt: Option<String>,
+}
+
+impl Needs {
+    pub(crate) fn of_server(link: &mut Link, info: &Info) -> Result<Needs, ClientError> {
+        let mut needs = Needs::default();
+        needs.find_unknown_commands(link, info)?;
+        let Some(clients) = needs.ask(link, &["CLIENT", "LIST", "TYPE", "pubsub"])? else { return Ok(needs) };
+        let clients = clients.text();
+        let mut users = users_of(&clients, |name| name.starts_with("sentinel-") && name.ends_with("-pubsub"));
+        if users.is_empty() {
+            // Sentinels work without a name, if they may not set one.
+            for user in users_of(&clients, str::is_empty) {
+                let mut may_run = |need| needs.may_run(link, &user, &need);
+                if may_run(need("CLIENT SETNAME", &["name"]))? == Some(false)
+                    && may_run(need("PUBLISH", &[HELLO_CHANNEL, "hello"]))? == Some(true)
+                {
+                    users.insert(user);
+                }
+            }
+        }
+        if users.is_empty() {
+            needs.doubt.get_or_insert("no Sentinel is connected under its name".to_owned());
+        }
+        needs.find_denials(link, &users, OF_SERVERS).map(|()| needs)
+    }
+
+    /// Is about the commands of the other Sentinels.
+    pub(crate) fn of_sentinel(link: &mut Link) -> Result<Needs, ClientError> {
+        let mut needs = Needs::default();
+        let Some(clients) = needs.ask(link, &["CLIENT", "LIST"])? else { return Ok(needs) };
+        let users = users_of(&clients.text(), |name| name.starts_with("sentinel-") && name.ends_with("-cmd"));
+        needs.find_denials(link, &users, OF_SENTINELS).map(|()| needs)
+    }
+
+    /// Returns `None` if the node refuses the question.
+    fn ask(&mut self, link: &mut Link, question: &[&str]) -> Result<Option<Value>, ClientError> {
+        let reason = match link.optional(question) {
+            Ok(Ok(reply)) => return Ok(Some(reply)),
+            Ok(Err(refusal)) => refusal.reason,
+            Err(error @ ClientError::Reply(_)) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        self.doubt.get_or_insert(reason);
+        Ok(None)
+    }
+
+    fn find_unknown_commands(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
+        let commands = Vec::from_iter(BTreeSet::from_iter(OF_SERVERS.iter().map(Need::command)));
+        let Some(reply) = self.ask(link, &[&["COMMAND", "INFO"], &commands[..]].concat())? else {
+            return Ok(());
+        };
+        let unknown = commands.iter().zip(reply.items()).filter(|(_, entry)| entry.items().is_empty());
+        let unknown = Vec::from_iter(unknown.map(|(command, _)| *command));
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let listed = self.ask(link, &["COMMAND", "LIST"])?;
+        let listed =
+            listed.map(|list| Vec::from_iter(list.items().iter().map(|name| name.text().to_uppercase())));
+        for need in OF_SERVERS.iter().filter(|need| unknown.contains(&need.command())) {
+            // Redis lists a renamed command under its original name. Balas lists the new one, with the usual subcommands.
+            let is_removed = listed.as_ref().is_some_and(|listed| match need.name.split_once(' ') {
+                Some((_, subcommand)) => !listed.iter().any(|name| name.ends_with(&format!("|{subcommand}"))),
+                None => !info.is_balas() && !listed.iter().any(|name| name == need.name),
+            });
+            self.unmet.push((need, if is_removed { Obstacle::Removed } else { Obstacle::Renamed }));
+        }
+        Ok(())
+    }
+
+    fn find_denials(
+        &mut self,
+        link: &mut Link,
+        users: &BTreeSet<String>,
+        all: &'static [Need],
+    ) -> Result<(), ClientError> {
+        let known = Vec::from_iter(
+            all.iter().filter(|need| self.unmet.iter().all(|(other, _)| other.name != need.name)),
+        );
+        for (user, need) in users.iter().flat_map(|user| known.iter().map(move |need| (user, *need))) {
+            match self.may_run(link, user, need)? {
+                Some(true) => {}
+                Some(false) => self.unmet.push((need, Obstacle::Denied(printable(user)))),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn may_run(&mut self, link: &mut Link, user: &str, need: &Need) -> Result<Option<bool>, ClientError> {
+        let words = ["ACL", "DRYRUN", user]
+            .into_iter()
+            .chain(need.name.split(' '))
+            .chain(need.arguments.iter().copied());
+        Ok(self.ask(link, &Vec::from_iter(words))?.map(|verdict| verdict.text() == "OK"))
+    }
+}
+
+/// Returns the users of the clients in CLIENT LIST that have such a name.
+fn users_of(clients: &str, has_name: impl Fn(&str) -> bool) -> BTreeSet<String> {
+    let named = clients.lines().filter(|line| has_name(attribute(line, ' ', "name").unwrap_or_default()));
+    named.filter_map(|line| attribute(line, ' ', "user")).map(str::to_owned).collect()
+}

@@ -1,0 +1,103 @@
+//! Finds the commands of a failover that a server or a Sentinel would refuse.
+
+use crate::layout::by_text;
+use crate::layout::sentinel::SentinelGroup;
+use crate::needs::{Need, Needs, Obstacle};
+use crate::sentinel::{View, address_of};
+use client::Address;
+
+/// Texts for the user.
+#[derive(Default)]
+pub struct Refusals {
+    /// These make each failover fail.
+    pub problems: Vec<String>,
+    /// These make only SENTINEL FAILOVER … COORDINATED fail.
+    pub of_handover: Vec<String>,
+    /// What could not be verified.
+    pub doubts: Vec<String>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    Problem,
+    Handover,
+    Doubt,
+}
+
+impl Refusals {
+    pub fn of(group: &SentinelGroup) -> Refusals {
+        let mut found = Vec::new();
+        let mut add = |address: Address, needs: &Needs| {
+            let doubt = needs.doubt.iter().map(|doubt| {
+                (Weight::Doubt, format!("the commands of a failover are not verified: {doubt}"))
+            });
+            let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
+            found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
+        };
+        for address in group.first.views.iter().flat_map(servers_of) {
+            if let Some(Ok(sample)) = group.servers.get(&address) {
+                add(address, &sample.needs);
+            }
+        }
+        group.answers().for_each(|(address, answer)| add(address.clone(), &answer.abilities.needs));
+        let mut refusals = Refusals::default();
+        // Several subcommands can have the same cause.
+        found.sort();
+        found.dedup();
+        for ((weight, text), addresses) in by_text(found) {
+            let list = match weight {
+                Weight::Problem => &mut refusals.problems,
+                Weight::Handover => &mut refusals.of_handover,
+                Weight::Doubt => &mut refusals.doubts,
+            };
+            list.push(format!("{addresses}: {text}"));
+        }
+        refusals
+    }
+}
+
+fn servers_of(view: &View) -> impl Iterator<Item = Address> {
+    [&view.master].into_iter().chain(&view.replicas).map(address_of)
+}
+
+fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, String) {
+    let (name, command) = (need.name, need.command());
+    let (weight, failover) = if need.is_for_handover {
+        (Weight::Handover, "a coordinated failover")
+    } else {
+        (Weight::Problem, "a failover")
+    };
+    let lacks_name = group.answers().any(|(_, answer)| {
+        answer
+            .abilities
+            .renamed_commands
+            .as_ref()
+            .is_some_and(|names| names.iter().all(|name| name != command))
+    });
+    match obstacle {
+        Obstacle::Denied(user) => {
+            let rule = name.to_lowercase().replace(' ', "|");
+            (
+                weight,
+                format!(
+                    "the Sentinels' user '{user}' has no permission for {name}, which {failover} needs (+{rule})"
+                ),
+            )
+        }
+        Obstacle::Removed => {
+            (weight, format!("rename-command has removed {command}, but {failover} needs {name}"))
+        }
+        Obstacle::Renamed if lacks_name => (
+            weight,
+            format!(
+                "{command} is renamed or removed, but {failover} needs {name}. Each Sentinel needs a 'sentinel rename-command' for it"
+            ),
+        ),
+        Obstacle::Renamed => (
+            Weight::Doubt,
+            format!(
+                "{command} is renamed or removed, and the name that the Sentinels use is not verified. 'balas sentinel failover-test' tries it"
+            ),
+        ),
+    }
+}
