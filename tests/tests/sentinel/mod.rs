@@ -3,6 +3,7 @@
 mod evidence;
 mod handover;
 mod one_address;
+mod planned;
 mod restarts;
 mod whole_group;
 mod with_stock;

@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 
 /// The subcommands that only read, or change only what they have started themselves.
 #[rustfmt::skip]
-const WITHOUT_PLAN: &[&str] = &[
+pub(super) const WITHOUT_PLAN: &[&str] = &[
     "backup", "check-move", "completions", "memory", "top", "cluster check", "cluster run", "cluster status",
     "cluster control", "sentinel check", "sentinel status", "backup list", "backup verify", "backup release", "man",
 ];
 
 /// The subcommands that have the options of a program of Redis.
-const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel", "server"];
+pub(super) const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel", "server"];
 
 /// Returns the process of a node, its role and slots, and counters of its changes.
-fn state(port: u16) -> Vec<String> {
+pub(super) fn state(port: u16) -> Vec<String> {
     let mut client = Client::connect(port).unwrap();
     let fields = [
         "run_id",
