@@ -146,7 +146,7 @@ fn try_row(world: &mut World, row: &Row, condition: Condition) {
     }
     let has_failed_with = |words: &str| code != Some(0) && text.contains(words);
     let is_right = match condition {
-        Condition::Declined if row.asks => has_failed_with("nothing has changed"),
+        Condition::Declined if row.asks => has_failed_with("Answer 'yes'") && world.state() == before,
         Condition::Denied => has_failed_with("NOPERM") && !(case.is_done)(world),
         Condition::Interrupted => code == Some(0) || has_failed_with("Interrupted. "),
         Condition::Balanced if row.names_one_node => {
