@@ -104,7 +104,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
             row("cluster fix", "CLUSTER SETSLOT", fix),
             row("cluster rebalance", "CLUSTER SETSLOT", rebalance),
             row("cluster remove-node", "CLUSTER FORGET", remove_node),
-            asking("cluster add-node", "CLUSTER REPLICATE", add_node),
+            asking("cluster add-node", "ACL SETUSER", add_node),
             Row { names_one_node: true, ..row("cluster create", "CLUSTER ADDSLOTS", create) },
             asking("cluster recover", "CLUSTER FAILOVER", recover),
         ],
@@ -379,15 +379,10 @@ fn create(world: &mut World) -> Case {
 }
 
 fn recover(world: &mut World) -> Case {
-    if world.nodes.len() != 4
-        || world.nodes[3].is_master()
-        || world.nodes[3].info("cmdstat_cluster|failover").starts_with("calls=1")
-    {
-        world.start_cluster(&["cluster-replica-no-failover yes", "cluster-node-timeout 1000"]);
-        world.nodes[0].ok(&["SET", "b", "kept"]);
-        world.nodes[3].wait_until_in_sync(&world.nodes[0]);
-        world.nodes[0].kill();
-    }
+    world.start_cluster(&["cluster-replica-no-failover yes", "cluster-node-timeout 2000"]);
+    world.nodes[0].ok(&["SET", "b", "kept"]);
+    world.nodes[3].wait_until_in_sync(&world.nodes[0]);
+    world.nodes[0].kill();
     Case::new("cluster recover @", 3, |world| world.nodes[3].ask_line("GET b") == "kept")
 }
 

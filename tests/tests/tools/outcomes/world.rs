@@ -109,6 +109,8 @@ impl World {
                 entry.path().read_dir().unwrap().flatten().map(|inner| inner.path().display().to_string()),
             );
         }
+        // A restore that a signal ends leaves its lease, which protects the backup from pruning for a day.
+        files.retain(|path| !path.contains("/in-use-"));
         files.sort();
         self.running().map(of_node).chain([files]).collect()
     }
