@@ -1,10 +1,10 @@
 //! Eviction: selects the next key to delete.
 //!
-//! As in Redis, the order is approximate: keys are sampled, and the best candidates of all samples are kept in a pool. But one
-//! larger sample pays for many victims, because its keys can be loaded from memory together.
+//! As in Redis, the order is approximate: each database is sampled, and the best candidates of all samples are kept in a pool. But
+//! under load, one larger sample pays for a *round* of victims, because its keys can be loaded from memory together.
 //!
-//! A *round* begins with a sample of each database, because one with few keys may have the oldest. A database that has given as
-//! many victims as its sample pays for may have more such keys, so it is sampled again within the round.
+//! **Invariant:** a round ends with its millisecond. So each victim is compared with keys as they are now, however seldom keys
+//! are evicted. A round is as long as the earlier ones of its millisecond together, so few keys are sampled in vain.
 //!
 //! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
 
@@ -22,7 +22,7 @@ use crate::entry::Entry;
 use crate::hash::hash;
 use crate::prefetch::Address;
 use crate::table::Item;
-use sweep::{Population, STEP_KEYS, Sweep};
+use sweep::{Population, SPREAD_KEYS, STEP_KEYS, Sweep};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -96,24 +96,22 @@ impl Policy {
         matches!(self, Policy::VolatileRandom | Policy::AllkeysRandom)
     }
 
-    /// Returns the score of a key. The key with the highest score is evicted first.
-    fn score(self, entry: &Entry, now_ms: i64, lfu: LfuKnobs) -> u64 {
+    /// Returns the part of a key from which its score follows.
+    fn stamp(self, entry: &Entry) -> u64 {
         match self {
-            Policy::VolatileTtl => {
-                u64::MAX - entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64)
-            }
-            Policy::VolatileLfu | Policy::AllkeysLfu => lfu_score(entry.access(), now_ms, lfu),
+            Policy::VolatileTtl => entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64),
             Policy::VolatileRandom | Policy::AllkeysRandom => 0,
-            _ => lru_idle_ms(entry.access(), now_ms),
+            _ => entry.access().into(),
         }
     }
 
-    /// Returns a number that changes when a command changes the score of a key.
-    fn stamp(self, entry: &Entry) -> u32 {
+    /// Returns the score for a [stamp](Policy::stamp). The key with the highest score is evicted first.
+    fn score(self, stamp: u64, now_ms: i64, lfu: LfuKnobs) -> u64 {
         match self {
-            Policy::VolatileTtl => entry.expire_at_ms().unwrap_or(0) as u32,
+            Policy::VolatileTtl => u64::MAX - stamp,
+            Policy::VolatileLfu | Policy::AllkeysLfu => lfu_score(stamp as u32, now_ms, lfu),
             Policy::VolatileRandom | Policy::AllkeysRandom => 0,
-            _ => entry.access(),
+            _ => lru_idle_ms(stamp as u32, now_ms),
         }
     }
 }
@@ -147,15 +145,10 @@ impl Default for Knobs {
 }
 
 impl Knobs {
-    /// Whether to sample more keys than the setting asks for, where that helps or costs little. LFU must not: the more it
-    /// samples, the more new keys it evicts before their second use.
-    fn may_sample_more(self) -> bool {
-        !self.policy.is_lfu()
-    }
-
-    /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that.
+    /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that. But the
+    /// more keys LFU compares, the more new keys it evicts before their second use.
     fn keys_per_victim(self) -> usize {
-        if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(self.may_sample_more()) }
+        if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(!self.policy.is_lfu()) }
     }
 }
 
@@ -181,6 +174,10 @@ pub struct Evictor {
     /// At most [`POOL`] candidates, with the best one at the end. A key can be there twice.
     pool: Vec<Candidate>,
     sources: BTreeMap<usize, Source>,
+    /// The time of the last victim, and of the scores in the pool.
+    now_ms: i64,
+    /// The number of victims at that time.
+    victims: usize,
     /// The number of victims until the next round.
     victims_left: usize,
     /// The size of the sample of one database in this round.
@@ -199,9 +196,9 @@ struct Source {
 #[derive(Clone, Copy)]
 struct Candidate {
     score: u64,
-    /// Random. It decides between equal scores.
-    lot: u16,
-    stamp: u32,
+    /// Random. Among equal scores, the lowest one is evicted first.
+    lot: f32,
+    stamp: u64,
     db: usize,
     slot: Slot,
     hash: u64,
@@ -211,15 +208,17 @@ struct Candidate {
 
 impl Candidate {
     fn rank(&self) -> u128 {
-        u128::from(self.score) << 16 | u128::from(self.lot)
+        u128::from(self.score) << 32 | u128::from(!self.lot.to_bits())
     }
 }
 
 const POOL: usize = 144;
-/// The size of the first samples of a round together, unless there are few keys or many databases.
+/// The largest sample of one database, unless a single victim needs more.
 const ROUND_KEYS: usize = 256;
-/// Of many keys, a round evicts at most this fraction, because better victims may have been written since it began.
+/// A round evicts at most this fraction of all keys, because better victims may have been written since it began.
 const ROUND_FRACTION: usize = 128;
+/// More databases than these share their samples, so that a victim does not cost more with each one.
+const FULL_SAMPLES: usize = 8;
 
 impl Evictor {
     /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`](crate::Db::lock_unless).
@@ -236,15 +235,18 @@ impl Evictor {
         if self.knobs != knobs {
             *self = Evictor { knobs, ..Evictor::default() };
         }
+        if self.now_ms != now_ms {
+            self.set_time(now_ms);
+        }
         let policy = knobs.policy;
         // The loop repeats if all candidates were used or removed, or if a sample has met only empty buckets.
         loop {
             let exhausted = self.exhausted.take().and_then(|db| keyspace.db(db));
             if self.victims_left == 0 || self.pool.is_empty() {
-                self.begin_round(keyspace, now_ms, rng, gives_up)?;
+                self.begin_round(keyspace, rng, gives_up)?;
             } else if let Some(population) = exhausted.and_then(|db| Population::of(db, policy.is_volatile()))
             {
-                self.sample(&[population], now_ms, rng, gives_up)?;
+                self.sample(&[population], rng, gives_up)?;
             }
             while let Some(Candidate { db, slot, hash, stamp, .. }) = self.pool.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
@@ -261,7 +263,18 @@ impl Evictor {
         }
     }
 
+    /// Ends the round, and lets the candidates age.
+    fn set_time(&mut self, now_ms: i64) {
+        let Knobs { policy, lfu, .. } = self.knobs;
+        (self.now_ms, self.victims, self.victims_left) = (now_ms, 0, 0);
+        for candidate in &mut self.pool {
+            candidate.score = policy.score(candidate.stamp, now_ms, lfu);
+        }
+        self.pool.sort_by_key(Candidate::rank);
+    }
+
     fn count_victim(&mut self, db: usize) {
+        self.victims += 1;
         self.victims_left = self.victims_left.saturating_sub(1);
         if let Some(source) = self.sources.get_mut(&db) {
             source.victims_left = source.victims_left.saturating_sub(1);
@@ -272,7 +285,6 @@ impl Evictor {
     fn begin_round(
         &mut self,
         keyspace: &Keyspace,
-        now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<(), NoVictim> {
@@ -285,11 +297,10 @@ impl Evictor {
             self.pool.clear();
         }
         let keys_per_victim = self.knobs.keys_per_victim();
-        // The smallest sample pays for STEP_KEYS victims.
-        let fewest = if self.knobs.may_sample_more() { 1 } else { STEP_KEYS };
-        let victims = (ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(fewest);
-        self.sample_keys = (victims / populations.len()).max(STEP_KEYS) * keys_per_victim;
-        self.victims_left = victims.min(self.sample(&populations, now_ms, rng, gives_up)?);
+        let victims = self.victims.min(ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
+        let victims_of_each = (victims * FULL_SAMPLES / populations.len()).clamp(1, victims);
+        self.sample_keys = victims_of_each * keys_per_victim;
+        self.victims_left = victims.min(self.sample(&populations, rng, gives_up)?);
         Ok(())
     }
 
@@ -297,31 +308,38 @@ impl Evictor {
     fn sample(
         &mut self,
         populations: &[Population<'_>],
-        now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
     ) -> Result<usize, NoVictim> {
-        let Knobs { policy, lfu, .. } = self.knobs;
-        let (mut found, mut victims) = (Vec::with_capacity(POOL + self.sample_keys * 3 / 2), 0);
+        let (Knobs { policy, lfu, .. }, now_ms) = (self.knobs, self.now_ms);
+        let read_keys =
+            self.sample_keys.max(SPREAD_KEYS * FULL_SAMPLES / populations.len().max(FULL_SAMPLES));
+        let (mut found, mut victims) = (Vec::with_capacity(POOL + read_keys * 3 / 2), 0);
         for &population in populations {
             if found.len() > 2 * POOL {
                 keep_best(&mut found);
             }
             let (db, start) = (population.db.index(), found.len());
+            // A candidate of a large database stands for more keys, and wins as many more ties.
+            let sampled_share = self.sample_keys.min(population.keys) as f32 / population.keys as f32;
             let source =
                 self.sources.entry(db).or_insert_with(|| Source { sweep: Sweep::new(rng), victims_left: 0 });
-            source.sweep.sample(population, self.sample_keys, gives_up, |slot, entry| {
+            source.sweep.sample(population, read_keys, gives_up, |slot, entry| {
+                let stamp = policy.stamp(entry);
                 found.push(Candidate {
-                    score: policy.score(entry, now_ms, lfu),
-                    lot: rng.u16(..),
-                    stamp: policy.stamp(entry),
+                    score: policy.score(stamp, now_ms, lfu),
+                    lot: rng.f32() * sampled_share,
+                    stamp,
                     db,
                     slot,
                     hash: hash(entry.key()),
                     value: entry.object_arc().map_or(entry.address(), |object| Address::of(&**object)),
                 });
             })?;
-            source.victims_left = (found.len() - start) / self.knobs.keys_per_victim();
+            while policy.is_lfu() && found.len() - start > self.sample_keys {
+                found.swap_remove(rng.usize(start..found.len()));
+            }
+            source.victims_left = (found.len() - start).div_ceil(self.knobs.keys_per_victim());
             victims += source.victims_left;
         }
         keep_best(&mut found);
@@ -360,6 +378,8 @@ fn keep_best(candidates: &mut Vec<Candidate>) {
     }
 }
 
+#[cfg(test)]
+mod quality_tests;
 #[cfg(test)]
 #[path = "evict_tests.rs"]
 mod tests;

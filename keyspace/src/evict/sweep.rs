@@ -21,6 +21,8 @@ use crate::entry::Entry;
 
 /// The cursor reads this many keys between two jumps, which is about one bucket.
 pub(super) const STEP_KEYS: usize = 4;
+/// A smaller sample would come from too few places, and so from too few hash tags.
+pub(super) const SPREAD_KEYS: usize = 8 * STEP_KEYS;
 /// 0.618 of 2^64.
 const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
 
