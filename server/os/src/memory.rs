@@ -95,13 +95,16 @@ fn allocation_of(block: *mut u8) -> *mut c_void {
 /// Allocates and counts a block. Returns null if there is no memory.
 #[inline(always)]
 fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
-    count(counted(layout.size()));
-    match Source::of(layout.size(), layout.align()) {
+    let block = match Source::of(layout.size(), layout.align()) {
         Source::Plain if !is_zeroed => spares::take(layout.size())
             .map_or_else(|| mi_allocate(layout, false).cast(), |block| block.as_ptr()),
         Source::Plain | Source::Aligned => mi_allocate(layout, is_zeroed).cast(),
         Source::Large | Source::Mapped => allocate_large(layout.size(), is_zeroed),
+    };
+    if !block.is_null() {
+        count(counted(layout.size()));
     }
+    block
 }
 
 #[inline(always)]
@@ -157,7 +160,8 @@ unsafe impl GlobalAlloc for CountingAllocator {
     #[inline(never)]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-counted(layout.size()));
-        // SAFETY: the caller passes a block of this allocator with its layout, and does not use it any more.
+        // SAFETY: the caller passes a block of this allocator with its layout, and does not use it any more. A plain
+        // block has the counted size of its layout, as a spare must.
         unsafe {
             match Source::of(layout.size(), layout.align()) {
                 Source::Plain if spares::keep(ptr, layout.size()).is_some() => {}
@@ -174,7 +178,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: the caller passes a block of this allocator with its layout, and a new size that makes a valid layout.
         // If both sizes have the same source, the block is resized there. Otherwise, its contents are copied to a new
         // block, and it is freed.
-        let resized = unsafe {
+        let resized: *mut u8 = unsafe {
             match (Source::of(size, align), Source::of(new_size, align)) {
                 (Source::Plain, Source::Plain) => mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast(),
                 (Source::Aligned, Source::Aligned) => {
@@ -197,7 +201,9 @@ unsafe impl GlobalAlloc for CountingAllocator {
                 }
             }
         };
-        count(counted(new_size) - counted(size));
+        if !resized.is_null() {
+            count(counted(new_size) - counted(size));
+        }
         resized
     }
 }
@@ -416,6 +422,17 @@ mod tests {
         let lines = Vec::from_iter((0..LINES).map(|_| line_of_thread(|| ())));
         assert_eq!(lines.last(), Some(&SHARED));
         assert!((FIRST_THREADS..2 * FIRST_THREADS).contains(&line_of_thread(use_own_counter)));
+    }
+
+    #[test]
+    fn a_failed_allocation_is_not_counted() {
+        use_own_counter();
+        for len in [0, 100, MAPPED_BYTES] {
+            let mut bytes = Vec::<u8>::with_capacity(len);
+            let before = allocated_by_thread();
+            assert!(std::hint::black_box(&mut bytes).try_reserve_exact(1 << 62).is_err());
+            assert_eq!(allocated_by_thread(), before, "{len}");
+        }
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub fn recycling<R>(work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Numbers the sizes of [`keyspace::types::allocated`].
+/// Numbers the sizes of [`keyspace::types::counted`].
 #[inline(always)]
 const fn class_of(bytes: usize) -> usize {
     let last = bytes.saturating_sub(1);
@@ -59,15 +59,19 @@ const fn class_of(bytes: usize) -> usize {
     4 * (shift as usize - 3) + (last >> shift)
 }
 
-/// Returns a block with the allocated size of `bytes`.
+/// Returns a block with the counted size of `bytes`.
 #[inline(always)]
 pub(super) fn take(bytes: usize) -> Option<NonNull<u8>> {
     OWN.get()?.try_borrow_mut().ok()?.get_mut(class_of(bytes))?.pop()
 }
 
-/// Keeps a block that has the allocated size of `bytes`. Returns `None` if the caller must free it.
+/// Keeps a block. Returns `None` if the caller must free it.
+///
+/// # Safety
+///
+/// The block must come from `mi_malloc` or its like, with the counted size of `bytes`. Once it is kept, nobody may use or free it.
 #[inline(always)]
-pub(super) fn keep(block: *mut u8, bytes: usize) -> Option<()> {
+pub(super) unsafe fn keep(block: *mut u8, bytes: usize) -> Option<()> {
     let mut stacks = OPEN.get()?.try_borrow_mut().ok()?;
     let stack = stacks.get_mut(class_of(bytes))?;
     *stack.blocks.get_mut(stack.len)? = NonNull::new(block)?;
@@ -83,12 +87,12 @@ pub(super) fn take_any() -> Option<NonNull<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keyspace::types::allocated;
+    use keyspace::types::counted;
 
     #[test]
     fn sizes_share_a_class_only_if_their_blocks_have_one_size() {
         for bytes in 1..=2 * MAX_BYTES {
-            let is_last = allocated(bytes) != allocated(bytes + 1);
+            let is_last = counted(bytes) != counted(bytes + 1);
             assert_eq!(class_of(bytes + 1), class_of(bytes) + usize::from(is_last), "{bytes}");
         }
     }
