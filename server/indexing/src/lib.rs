@@ -176,7 +176,7 @@ impl Searches {
 
     /// Returns false if the index has nothing to do.
     fn work_on(&self, index: &LiveIndex) -> bool {
-        self.data.merge_segments(index) | index.apply_some(u64::MAX)
+        self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
                 && self.data.feed_index(index, Access::Background, clock::now_ms())
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()

@@ -133,10 +133,15 @@ impl Searches {
     }
 
     /// Waits until the fields that a query needs have all earlier writes, and returns the number of changes.
-    fn catch_up_for<Q: Question>(&self, query: &Query<Q>, access: Access) -> Result<u64> {
+    fn catch_up_for<Q: Question>(
+        &self,
+        query: &Query<Q>,
+        scope: Option<&Scope<'_>>,
+        access: Access,
+    ) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
         let fields = if query.index.old_fields.is_some_and(is_enough) { Fields::Old } else { Fields::All };
-        self.catch_up(&query.index, fields, access, &query.deadline)
+        self.catch_up(&query.index, fields, scope, access, &query.deadline)
     }
 
     /// Like [`Dataset::catch_up`](store::Dataset::catch_up), but it does not build a new index beyond `maxmemory`.
@@ -144,12 +149,19 @@ impl Searches {
         &self,
         index: &LiveIndex,
         fields: Fields,
+        scope: Option<&Scope<'_>>,
         access: Access,
         deadline: &Deadline,
     ) -> Result<u64> {
         let gives_up = || deadline.has_passed() || fields == Fields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
-        os::memory::as_data(|| self.data.catch_up(index, fields, access, &gives_up)).ok_or_else(error)
+        let catch_up = || match scope {
+            Some(scope) => {
+                self.data.catch_up_in(index, fields, &|slot| scope.slots.contains(slot), access, &gives_up)
+            }
+            None => self.data.catch_up(index, fields, access, &gives_up),
+        };
+        os::memory::as_data(catch_up).ok_or_else(error)
     }
 
     /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
@@ -167,7 +179,7 @@ impl Searches {
         if let Some(scope) = scope {
             scope.counted.take();
         }
-        self.catch_up_for(query, access)?;
+        self.catch_up_for(query, scope, access)?;
         let search = |index: &Index| {
             let is_filtered = matcher.is_some() || scope.is_some_and(|scope| !scope.covers(index));
             let is_visible: Visibility<'_> = is_filtered.then_some(&is_visible);
@@ -219,7 +231,7 @@ impl Searches {
 
     /// Returns the figures of an index, and the share of the existing keys that it has.
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
-        let result = self.catch_up(live, Fields::All, access, &Deadline::after(STATS_PATIENCE_MS));
+        let result = self.catch_up(live, Fields::All, None, access, &Deadline::after(STATS_PATIENCE_MS));
         // Clients trust the figures when the share is 1, so it stays below while earlier writes are queued.
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))

@@ -12,16 +12,11 @@ use protocol::{Argv, Slot};
 use replication::{EntryKind, LogEntry};
 use scripting::LibrarySet;
 use session::ExclusiveAccess;
-use std::cmp::Reverse;
-use std::sync::Weak;
 use std::sync::atomic::Ordering::Relaxed;
-use store::{Fate, LiveIndex, Reprieve};
+use store::{Fate, IndexProgress, Reprieve};
 
 /// How often the keys that have arrived are counted.
 const COUNT_INTERVAL_MS: i64 = 100;
-/// After so many bytes, the import helps the search indexes that are behind. If it did after each command, the writes of clients
-/// could nearly stop it.
-const INDEXING_INTERVAL_BYTES: usize = 8 << 10;
 
 /// Runs the commands of a migration.
 pub trait Applier {
@@ -37,9 +32,6 @@ pub trait Applier {
     ) -> Applied;
 
     fn select_first_db(&mut self);
-
-    /// Returns the search indexes that the commands since the last call have left behind.
-    fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>>;
 
     /// Completes the statistics of the commands.
     fn end_batch(&mut self);
@@ -58,7 +50,7 @@ pub enum Applied {
 struct Progress {
     /// The sum of the offsets of the replicas.
     replicas: u64,
-    indexes: (u64, Reverse<usize>),
+    indexes: IndexProgress,
 }
 
 struct Import<'t> {
@@ -72,8 +64,6 @@ struct Import<'t> {
     snapshot_end: Option<u64>,
     /// The greatest progress after the snapshot, and its time by the steady clock.
     progress: Option<(Progress, i64)>,
-    /// The bytes of the commands since the last look at the search indexes.
-    unindexed_bytes: usize,
     /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
     /// The count of changes at the end of the snapshot, and whether a save has been started for them.
@@ -99,7 +89,6 @@ impl Task<'_> {
             reprieve: None,
             snapshot_end: None,
             progress: None,
-            unindexed_bytes: 0,
             lagging: Vec::new(),
             changes_to_save: 0,
             is_saving: false,
@@ -399,8 +388,6 @@ impl Import<'_> {
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
         let (mut step, mut last_slot) = (None, None);
-        // Only the snapshot waits for the indexes: once the hold is requested, the source's clients wait for these commands.
-        let is_paced = task.data.indexes().is_any() && task.job.status().state == State::ReceivingSnapshot;
         let result = loop {
             let (argv, _) = match input.next() {
                 Ok(Some(command)) => command,
@@ -450,16 +437,6 @@ impl Import<'_> {
             }
             if let Applied::Failed(error) = applied {
                 break Err(refused(argv, &error));
-            }
-            self.unindexed_bytes += if is_paced { argv.iter().map(<[u8]>::len).sum() } else { 0 };
-            if self.unindexed_bytes >= INDEXING_INTERVAL_BYTES {
-                self.unindexed_bytes = 0;
-                let lagging = self.applier.take_lagging();
-                if !lagging.is_empty() {
-                    self.applier.end_batch();
-                    step.take().into_iter().for_each(|step| task.leave(step));
-                    task.data.help_indexes(&lagging);
-                }
             }
         };
         self.applier.end_batch();

@@ -4,7 +4,7 @@ use crate::Replication;
 use command_table::Flags;
 use os::{clock, log, thread_state};
 use protocol::{Argv, ReplyError};
-use session::{Conn, LargeArguments, SessionFlags, Wait};
+use session::{Conn, LargeArguments, SessionFlags};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A large write is still arriving if its next part follows within this time.
@@ -30,12 +30,8 @@ impl Replication {
         let (now_ms, unapplied_bytes) = (clock::steady_ms(), master.unread_bytes());
         self.master_io_ms.store(now_ms, Relaxed);
         self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
-        let patience_ms = match master.wait() {
-            // The indexing of a write is a part of it.
-            Some(Wait::Indexing) => self.settings().cluster_node_timeout_ms.min(u32::MAX.into()) as i64,
-            None if unapplied_bytes > 0 || master.session().multi().is_some() => NEXT_PART_MS,
-            _ => 0,
-        };
+        let has_part = unapplied_bytes > 0 || master.session().multi().is_some();
+        let patience_ms = if has_part && master.wait().is_none() { NEXT_PART_MS } else { 0 };
         self.in_sync.applies_until_ms.store(now_ms + patience_ms, Relaxed);
     }
 

@@ -90,6 +90,8 @@ pub struct Effects {
     pub(crate) payer: crate::indexes::Payer,
     /// The changes may be copies of older keys: they come from another node, or from RESTORE.
     pub(crate) is_copying: bool,
+    /// The changes come from a master or a migration, which never wait for an index.
+    pub(crate) is_from_stream: bool,
 }
 
 impl Effects {
@@ -159,6 +161,7 @@ impl Effects {
     #[cold]
     pub fn note_writer(&mut self, session: &Session) {
         self.payer.set(session.metered_usage());
+        self.is_from_stream = session.must_obey();
         self.is_copying = session.must_obey() || session.is(SessionFlags::RESTORES);
     }
 

@@ -1,4 +1,7 @@
 //! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
+//!
+//! **Invariant:** the stream of a master or a migration never waits for an index. If the queue is full, its keys become *stale*:
+//! only their names are noted, and they are read when the queue has room.
 
 use crate::effects::{ChangeKind, Effects};
 use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition};
@@ -117,15 +120,31 @@ impl Dataset {
         }
         for index in self.indexes.set.load().covering(key) {
             index.note_use();
-            let queued = self.queue_key(index, key, slot.get(key), clock::now_ms(), effects.payer.clone());
-            if queued.is_none() || kind == ChangeKind::Written {
-                index.set_written(key, queued.is_some() && !effects.is_copying);
+            let entry = slot.get(key);
+            let is_document = if effects.is_from_stream && self.defer_key(index, key) {
+                entry
+                    .and_then(|entry| with_source(&index.definition, entry, clock::now_ms(), |_| ()))
+                    .is_some()
+            } else {
+                self.queue_key(index, key, entry, clock::now_ms(), effects.payer.clone()).is_some()
+            };
+            if !is_document || kind == ChangeKind::Written {
+                index.set_written(key, is_document && !effects.is_copying);
             }
-            let is_behind = index.is_behind() || self.will_outgrow_memory();
+            let is_behind = !effects.is_from_stream && (index.is_behind() || self.will_outgrow_memory());
             if is_behind && !effects.lagging.iter().any(|known| known.as_ptr() == Arc::as_ptr(index)) {
                 effects.lagging.push(Arc::downgrade(index));
             }
         }
+    }
+
+    /// Returns whether the key is stale, and so needs no place in the queue.
+    fn defer_key(&self, index: &LiveIndex, key: &[u8]) -> bool {
+        let stale_keys = index.defer(key);
+        if stale_keys == Some(1) {
+            self.indexes.wake_for(index.definition.name());
+        }
+        stale_keys.is_some()
     }
 
     /// Whether all writers must wait until the indexes have freed evicted keys.
@@ -137,7 +156,7 @@ impl Dataset {
     pub fn help_indexes(&self, lagging: &[Weak<LiveIndex>]) {
         for index in lagging.iter().filter_map(Weak::upgrade) {
             let count = index.changes();
-            while !index.queue.lock().has_only_backlog() && index.apply_some(count) {}
+            while index.apply_some(count) {}
         }
         for index in self.indexes.current().iter().take_while(|_| self.has_too_much_garbage()) {
             while index.garbage_bytes() > 0 && index.free_some() && self.has_too_much_garbage() {}
@@ -215,6 +234,41 @@ impl Dataset {
         self.feed_expired(index, access, now_ms)
     }
 
+    /// Queues some stale keys, unless that could make writers wait. The slots take turns. Returns false if there was nothing to do.
+    pub fn refresh_stale_keys(&self, index: &LiveIndex) -> bool {
+        if index.stale_keys() == 0 || index.queue.lock().work_bytes() > BEHIND_BYTES / 2 {
+            return false;
+        }
+        let from = index.stale_cursor.load(Relaxed);
+        let last = self.feed_stale(index, Access::Background, (from, u64::MAX), &|_| true);
+        index.stale_cursor.store(last.map_or(0, |slot| slot + 1), Relaxed);
+        true
+    }
+
+    /// Queues some stale keys of wanted slots, from the slot `from` on, that lack one of the first `count` changes. Returns the
+    /// slot in which it has stopped, or `None` if there were no such keys.
+    fn feed_stale(
+        &self,
+        index: &LiveIndex,
+        access: Access,
+        (from, count): (usize, u64),
+        is_wanted: &dyn Fn(Slot) -> bool,
+    ) -> Option<usize> {
+        let first = |from| index.queue.lock().first_stale(from, count, is_wanted);
+        let mut from = first(from)?.0.index();
+        self.beside_commands(access, || {
+            let (now_ms, mut bytes) = (clock::now_ms(), 0);
+            for _ in 0..STEP_KEYS {
+                // A key stays stale until it is in the queue, so that no search misses it meanwhile.
+                let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
+                from = slot.index();
+                let Some(guard) = self.lock_indexed(slot) else { break };
+                bytes += self.queue_key(index, &key, guard.get(&key), now_ms, Payer::default()).unwrap_or(0);
+            }
+        });
+        Some(from)
+    }
+
     fn feed_expired(&self, index: &LiveIndex, access: Access, now_ms: i64) -> bool {
         let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
         let Some((_, key)) = expired else { return false };
@@ -265,8 +319,8 @@ impl Dataset {
         *index.scan.lock() = position;
     }
 
-    /// Makes an index show all keys as they are now. Returns the number of [changes](LiveIndex::changes) that it has applied then,
-    /// or `None` if it has become too late.
+    /// Makes an index show all keys as they are now, except for the stale ones of hidden slots. Returns the number of
+    /// [changes](LiveIndex::changes) that it has applied then, or `None` if it has become too late.
     pub fn catch_up(
         &self,
         index: &LiveIndex,
@@ -274,9 +328,26 @@ impl Dataset {
         access: Access,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
-        let now_ms = clock::now_ms();
+        self.catch_up_in(index, fields, &|slot| !self.keyspace.dbs()[0].is_hidden(slot), access, is_late)
+    }
+
+    /// Like [`Dataset::catch_up`], with the stale keys of the wanted slots.
+    pub fn catch_up_in(
+        &self,
+        index: &LiveIndex,
+        fields: Fields,
+        is_wanted: &dyn Fn(Slot) -> bool,
+        access: Access,
+        is_late: &dyn Fn() -> bool,
+    ) -> Option<u64> {
+        let (now_ms, earlier_changes, mut stale_from) = (clock::now_ms(), index.changes(), Some(0));
         let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
-        while feed(self, index, access, now_ms) {
+        let mut feed_stale = || {
+            stale_from = stale_from
+                .and_then(|from| self.feed_stale(index, access, (from, earlier_changes), is_wanted));
+            stale_from.is_some()
+        };
+        while feed_stale() || feed(self, index, access, now_ms) {
             let count = index.changes();
             while index.apply_some(count) && !is_late() {}
             if is_late() {

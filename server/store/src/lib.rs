@@ -48,7 +48,7 @@ pub use expire::Cycles;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{Access, Fields, with_source};
-pub use indexes::{Contents, IndexSet, LiveIndex, WrittenKeys, nanos_of_writers};
+pub use indexes::{Contents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_of_writers};
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};

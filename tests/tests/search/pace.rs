@@ -1,4 +1,4 @@
-//! Migrations and replicas leave no backlog for searches.
+//! Migrations and replicas never wait for an index, and searches still find all keys.
 
 use super::{CREATE, found, run};
 use balas_tests::cluster::Cluster;
@@ -6,8 +6,8 @@ use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 
 const KEYS: i64 = 300;
-/// An index is behind with about 24 changes of [`fill`], and a replica takes in 64 more.
-const PENDING_MAX: i64 = 100;
+/// A queue is full with about 24 changes of [`fill`].
+const PENDING_MAX: i64 = 50;
 
 /// Writes keys of slot 0, which take far longer to index than to send.
 fn fill(server: &Server) {
@@ -18,14 +18,6 @@ fn fill(server: &Server) {
     assert!((0..KEYS).all(|_| !client.receive().is_error()));
 }
 
-fn assert_short_queue(server: &Server) {
-    wait_until("the keys are indexed", SOON, || {
-        let pending = server.info_number("search_pending_changes");
-        assert!(pending < PENDING_MAX, "{pending}");
-        server.info_number("search_documents") == KEYS
-    });
-}
-
 fn two_masters(directives: &[&str]) -> Cluster {
     let cluster = Cluster::start(&[Kind::Balas; 2], &[&["cluster-node-timeout 60000"], directives].concat());
     cluster.form(2);
@@ -33,13 +25,15 @@ fn two_masters(directives: &[&str]) -> Cluster {
 }
 
 #[test]
-fn an_import_is_as_fast_as_the_index() {
+fn a_target_takes_the_slots_when_it_has_indexed_their_keys() {
     let cluster = two_masters(&[]);
     let [source, target] = &cluster.nodes[..] else { panic!("two nodes") };
     run(&mut source.client(), CREATE);
     fill(source);
     source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "0", "NODE", &target.id()]);
-    assert_short_queue(target);
+    wait_until("the slot has moved", SOON, || target.ask_line("EXISTS doc:{06S}0") == "1");
+    assert!(target.info_number("search_pending_changes") < PENDING_MAX);
+    assert_eq!(source.ask_line("FT.SEARCH idx * LIMIT 0 0 TIMEOUT 0"), KEYS.to_string());
 }
 
 #[test]
@@ -58,7 +52,7 @@ fn a_target_that_gets_the_definition_late_takes_the_slots_after_its_scan() {
 }
 
 #[test]
-fn a_replica_catches_up_as_fast_as_the_index() {
+fn a_replica_applies_its_stream_ahead_of_the_index_and_searches_the_latest_values() {
     let (master, replica) =
         (Server::start_for_replication(Kind::Balas, &[]), Server::start(Kind::Balas, &[]));
     run(&mut master.client(), CREATE);
@@ -66,10 +60,23 @@ fn a_replica_catches_up_as_fast_as_the_index() {
     replica.wait_until_in_sync(&master);
     replica.pause();
     fill(&master);
+    run(&mut master.client(), "DEL doc:{06S}0 doc:{06S}298\n HSET doc:{06S}1 tag new\n SET last 1");
     replica.resume();
-    assert_short_queue(&replica);
-    replica.wait_until_in_sync(&master);
-    assert_eq!(found(&mut replica.client(), "idx", "@tag:{299000}"), "1 doc:{06S}299");
+    let client = &mut replica.client();
+    let mut info = String::new();
+    wait_until("the stream is applied", SOON, || {
+        run(client, "MULTI\n EXISTS last\n INFO search");
+        info = client.ask(&["EXEC"]);
+        info.starts_with('1')
+    });
+    let pending = info.split_once("search_pending_changes:").and_then(|(_, rest)| rest.lines().next());
+    assert!(pending.unwrap().trim().parse::<i64>().unwrap() > 2 * PENDING_MAX, "{info}");
+    assert_eq!(
+        client.ask(&["FT.SEARCH", "idx", "*", "LIMIT", "0", "0", "TIMEOUT", "0"]),
+        (KEYS - 2).to_string()
+    );
+    assert_eq!(found(client, "idx", "@tag:{000000|001000|298000|299000|new}"), "2 doc:{06S}1 doc:{06S}299");
+    assert_eq!(found(client, "idx", "@tag:{001000}"), "0");
     assert_eq!(["sync_full", "total_error_replies"].map(|name| master.info_number(name)), [1, 0]);
 }
 

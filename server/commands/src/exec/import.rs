@@ -7,8 +7,7 @@ use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
 use session::{ExclusiveAccess, Mail, Session};
-use std::sync::{Arc, Weak};
-use store::LiveIndex;
+use std::sync::Arc;
 
 /// Closes the connection of the source when it is dropped.
 pub(crate) struct Importer {
@@ -71,10 +70,6 @@ impl Applier for Importer {
 
     fn select_first_db(&mut self) {
         self.session.select(0);
-    }
-
-    fn take_lagging(&mut self) -> Vec<Weak<LiveIndex>> {
-        self.executor.effects.take_lagging()
     }
 
     fn end_batch(&mut self) {

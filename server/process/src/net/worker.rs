@@ -442,16 +442,12 @@ impl Worker {
             // Beside a slow script, nothing is delayed or counted for users.
             Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
             Some(Request::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
-            // A successor of the master needs the rest of its stream at once.
-            Some(Request::AwaitIndexes(_)) if conn.is_master() && conn.peer_closed() => {}
             Some(Request::LoginFailed { delay_ms }) => {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
             Some(Request::AwaitIndexes(resume)) => {
-                // Later messages must not overtake the reply. The master gets none.
-                let is_held = !conn
-                    .session()
-                    .is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED | SessionFlags::MASTER);
+                // Later messages must not overtake the reply.
+                let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(Wait::Indexing);
                 conn.interrupt();

@@ -41,6 +41,8 @@ pub struct Contents {
     merge_shares: Shares,
     graph_shares: Shares,
     pub(crate) queue: Mutex<Queue>,
+    /// The slot at which the indexer continues to read stale keys.
+    pub(crate) stale_cursor: AtomicUsize,
     pub(crate) journal: Journal,
     readers: Mutex<Readers>,
     /// The figures of `index`, for threads that must not wait for its lock.
@@ -83,6 +85,7 @@ impl Contents {
             merge_shares: Shares::default(),
             graph_shares: Shares::default(),
             queue: Mutex::default(),
+            stale_cursor: AtomicUsize::new(0),
             journal: Journal::default(),
             readers: Mutex::new(Readers { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
             documents: AtomicUsize::new(0),
@@ -122,7 +125,12 @@ impl Contents {
     }
 
     pub fn pending_changes(&self) -> usize {
-        self.queue.lock().len()
+        let queue = self.queue.lock();
+        queue.len() + queue.stale_keys()
+    }
+
+    pub(crate) fn stale_keys(&self) -> usize {
+        self.queue.lock().stale_keys()
     }
 
     /// Returns the number of changes so far.
@@ -142,6 +150,15 @@ impl Contents {
         queue.push(key.clone(), document, expiry_ms, payer);
         self.journal.note(&key);
         queue.len() == 1
+    }
+
+    /// Like [`Queue::defer`]. Returns the number of stale keys, or `None` if the change must be pushed.
+    pub(crate) fn defer(&self, key: &[u8]) -> Option<usize> {
+        let mut queue = self.queue.lock();
+        queue.defer(key).then(|| {
+            self.journal.note(key);
+            queue.stale_keys()
+        })
     }
 
     fn snapshot(&self) -> Arc<Index> {

@@ -75,14 +75,9 @@ impl LiveIndex {
         self.queue.lock().is_behind()
     }
 
-    /// Lets no writer wait for the changes so far, up to a limit, unless more than `max_keys` are pending.
-    pub fn allow_backlog(&self, max_keys: usize) {
-        self.queue.lock().allow_backlog(max_keys);
-    }
-
     /// Whether a search would wait for keys that were loaded, or that a replica has got faster than it indexes.
     pub fn has_backlog(&self) -> bool {
-        !self.is_new && self.scan.lock().is_some() || self.queue.lock().has_backlog()
+        !self.is_new && self.scan.lock().is_some() || self.stale_keys() > 0
     }
 
     /// Returns the share of the slots whose existing keys have been scanned.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  record of a change ─┐                          ┌─ the thread `indexer`
-//!                      ├─▶ queue of an index ─────┤                        ─▶ the index
+//!  stale keys ─────────┼─▶ queue of an index ─────┤                        ─▶ the index
 //!  scan of all keys ───┘   slot locked            └─ a search, before it begins
 //! ```
 //!
@@ -14,6 +14,7 @@ mod graphs;
 mod journal;
 mod live;
 mod queue;
+mod stale;
 mod temporary;
 
 pub use contents::Contents;
@@ -131,6 +132,14 @@ impl IndexSet {
     }
 }
 
+/// How far the building of all indexes has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct IndexProgress {
+    scan_steps: u64,
+    stale_keys: Reverse<usize>,
+    unlinked_vectors: Reverse<usize>,
+}
+
 #[derive(Default)]
 pub struct Indexes {
     is_in_cluster: bool,
@@ -173,17 +182,20 @@ impl Indexes {
         self.set.load().iter().filter(|index| index.is_behind()).map(Arc::downgrade).collect()
     }
 
-    /// Whether searches are slow, because an index lacks existing keys or much of a graph.
+    /// Whether searches are slow, because an index lacks keys or much of a graph.
     pub fn are_building(&self) -> bool {
-        self.set
-            .load()
-            .iter()
-            .any(|index| index.scan.lock().is_some() || index.unlinked_vectors() > UNLINKED_FEW)
+        self.set.load().iter().any(|index| {
+            index.scan.lock().is_some() || index.stale_keys() > 0 || index.unlinked_vectors() > UNLINKED_FEW
+        })
     }
 
     /// Returns a value that grows while the building comes closer to its end.
-    pub fn progress(&self) -> (u64, Reverse<usize>) {
-        (self.scan_steps.load(Relaxed), Reverse(self.unlinked_vectors()))
+    pub fn progress(&self) -> IndexProgress {
+        IndexProgress {
+            scan_steps: self.scan_steps.load(Relaxed),
+            stale_keys: Reverse(self.set.load().iter().map(|index| index.stale_keys()).sum()),
+            unlinked_vectors: Reverse(self.unlinked_vectors()),
+        }
     }
 
     /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and the index that it replaces.

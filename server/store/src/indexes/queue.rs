@@ -1,9 +1,11 @@
 //! The changes that an index has not applied yet, and the times at which its documents change without a write.
 
 use super::cost::Payer;
+use super::stale::StaleKeys;
 use foldhash::HashMap;
 use os::Shrink;
 use os::work_memory::{Account, Charge, QUEUED};
+use protocol::Slot;
 use search::Document;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,8 +18,6 @@ const RECENT: usize = 4;
 const REMOVAL_BYTES: usize = 1024;
 /// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
 pub(crate) const BEHIND_BYTES: usize = 768 << 10;
-/// The limit of the backlog, which is about 64 MB of text.
-const BACKLOG_MAX_BYTES: usize = 1536 << 20;
 /// An empty queue keeps its tables if they have room for at most so many changes.
 const KEPT_CHANGES: usize = 1024;
 
@@ -63,8 +63,7 @@ pub(crate) struct Queue {
     deleted: Charge,
     garbage: Charge,
     growth: Charge,
-    /// The part of [`Queue::work_bytes`] for which no writer waits. Only the stream of a master adds to it.
-    backlog_bytes: usize,
+    stale: StaleKeys,
     /// The large documents that were applied last, with their [`Document::growth_bytes`].
     recent: VecDeque<(Key, usize)>,
 }
@@ -86,13 +85,13 @@ impl Default for Queue {
             deleted: QUEUED.charge(0),
             garbage: GARBAGE.charge(0),
             growth: GROWTH.charge(0),
-            backlog_bytes: 0,
+            stale: StaleKeys::default(),
             recent: VecDeque::new(),
         }
     }
 }
 
-fn memory_bytes_of(key: &[u8]) -> usize {
+pub(super) fn memory_bytes_of(key: &[u8]) -> usize {
     (2 * size_of::<usize>() + key.len()).next_multiple_of(16)
 }
 
@@ -106,6 +105,7 @@ impl Queue {
         payer: Payer,
     ) {
         self.pushed += 1;
+        self.stale.remove(&key);
         if let Some(at_ms) = self.expiry_of.remove(&key) {
             self.expiries.remove(&(at_ms, key.clone()));
             self.expiry_of.shrink_if_sparse();
@@ -136,7 +136,6 @@ impl Queue {
             self.removal_key_bytes -= memory_bytes_of(key);
         }
         self.growth.set(self.growth.bytes() - growth_bytes);
-        self.backlog_bytes = self.backlog_bytes.min(self.work_bytes());
     }
 
     /// Takes the oldest change, if it is one of the first `count`.
@@ -170,27 +169,36 @@ impl Queue {
     }
 
     /// Returns a measure of the time that the pending changes will take.
-    fn work_bytes(&self) -> usize {
+    pub(crate) fn work_bytes(&self) -> usize {
         self.growth.bytes() + self.removals * REMOVAL_BYTES
     }
 
     pub(crate) fn is_behind(&self) -> bool {
-        self.work_bytes() > self.backlog_bytes + BEHIND_BYTES
+        self.work_bytes() > BEHIND_BYTES
     }
 
-    pub(super) fn allow_backlog(&mut self, max_keys: usize) {
-        if self.len() <= max_keys {
-            self.backlog_bytes = self.work_bytes().min(BACKLOG_MAX_BYTES);
+    /// Notes only the name of a changed key, if the queue is full or earlier keys are stale. Returns whether it has.
+    pub(super) fn defer(&mut self, key: &[u8]) -> bool {
+        if !self.is_behind() && self.stale.len() == 0 {
+            return false;
         }
+        self.pushed += 1;
+        self.stale.insert(key, self.pushed);
+        true
     }
 
-    pub(super) fn has_backlog(&self) -> bool {
-        self.backlog_bytes > 0
+    pub(crate) fn stale_keys(&self) -> usize {
+        self.stale.len()
     }
 
-    /// Whether as much has been applied as writers have added to a backlog.
-    pub(crate) fn has_only_backlog(&self) -> bool {
-        self.has_backlog() && self.work_bytes() <= self.backlog_bytes
+    /// See [`StaleKeys::first`].
+    pub(crate) fn first_stale(
+        &self,
+        from: usize,
+        count: u64,
+        is_wanted: &dyn Fn(Slot) -> bool,
+    ) -> Option<(Slot, Key)> {
+        self.stale.first(from, count, is_wanted)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -251,48 +259,24 @@ mod tests {
     }
 
     #[test]
-    fn writers_wait_only_for_what_they_add_to_a_backlog() {
-        let (mut queue, mut numbers) = (Queue::default(), 0u32..);
-        let mut fill = |queue: &mut Queue, change: Option<Document>| {
-            while !queue.is_behind() {
-                queue.push(
-                    numbers.next().unwrap().to_le_bytes().into(),
-                    change.clone(),
-                    None,
-                    Payer::default(),
-                );
+    fn a_stream_is_deferred_from_a_full_queue_until_no_key_is_stale() {
+        let (mut queue, large) = (Queue::default(), document(10_000));
+        let push = |queue: &mut Queue, key: &[u8]| {
+            queue.push(key.into(), Some(large.clone()), None, Payer::default())
+        };
+        for key in (0..1000_u32).map(u32::to_le_bytes) {
+            if !queue.defer(&key) {
+                push(&mut queue, &key);
             }
-        };
-        fill(&mut queue, None);
-        let bound = queue.len();
-        queue.allow_backlog(usize::MAX);
-        fill(&mut queue, None);
-        assert_eq!(queue.len(), 2 * bound);
-        while !queue.has_only_backlog() {
-            queue.pop(u64::MAX);
         }
-        assert_eq!(queue.len(), bound);
-        while queue.pop(u64::MAX).is_some() {}
-        assert!(!queue.has_backlog());
-
-        let large = document(1 << 20);
-        while !queue.is_behind() {
-            fill(&mut queue, Some(large.clone()));
-            queue.allow_backlog(usize::MAX);
+        assert_eq!(queue.len(), BEHIND_BYTES / large.growth_bytes() + 1);
+        assert_eq!(queue.len() + queue.stale_keys(), 1000);
+        while let Some((_, key)) = queue.first_stale(0, u64::MAX, &|_| true) {
+            while queue.pop(u64::MAX).is_some() {}
+            assert!(queue.defer(&key));
+            push(&mut queue, &key);
         }
-        assert_eq!(queue.len(), 65);
-    }
-
-    #[test]
-    fn a_stream_does_not_wait_while_it_rewrites_a_few_keys() {
-        let (mut queue, large) = (Queue::default(), document(50_000));
-        let mut waits_for = |key: u8| {
-            queue.push([key].into(), Some(large.clone()), None, Payer::default());
-            queue.allow_backlog(8);
-            queue.is_behind()
-        };
-        assert!(!(0..100).any(|write| waits_for(write % 8)));
-        assert!(waits_for(8));
+        assert!(!queue.defer(b"key"));
     }
 
     #[test]

@@ -1,0 +1,102 @@
+//! The keys that the stream of another node has changed faster than an index follows. The index reads them again later.
+
+use super::queue::{Key, memory_bytes_of};
+use foldhash::HashMap;
+use os::Shrink;
+use os::work_memory::{Charge, QUEUED};
+use protocol::Slot;
+use std::collections::BTreeMap;
+
+/// The tree takes about so much for each key.
+const TREE_BYTES: usize = 64;
+
+/// Has each key once. The keys are grouped by slot, because a search does not wait for slots that are being imported.
+pub(super) struct StaleKeys {
+    /// The number of each key's first change that the index lacks.
+    numbers: HashMap<Key, u64>,
+    by_slot: BTreeMap<(Slot, u64), Key>,
+    key_bytes: usize,
+    memory: Charge,
+}
+
+impl Default for StaleKeys {
+    fn default() -> StaleKeys {
+        StaleKeys {
+            numbers: HashMap::default(),
+            by_slot: BTreeMap::new(),
+            key_bytes: 0,
+            memory: QUEUED.charge(0),
+        }
+    }
+}
+
+impl StaleKeys {
+    pub(super) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+
+    /// Requires: `number` is greater than all earlier ones.
+    pub(super) fn insert(&mut self, key: &[u8], number: u64) {
+        if self.numbers.contains_key(key) {
+            return;
+        }
+        let key = Key::from(key);
+        self.key_bytes += memory_bytes_of(&key);
+        self.by_slot.insert((Slot::of(&key), number), key.clone());
+        self.numbers.insert(key, number);
+        self.count_memory();
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        let Some(number) = self.numbers.remove(key) else { return };
+        self.key_bytes -= memory_bytes_of(key);
+        self.by_slot.remove(&(Slot::of(key), number));
+        self.numbers.shrink_if_sparse();
+        self.count_memory();
+    }
+
+    fn count_memory(&mut self) {
+        let table_bytes = self.numbers.capacity().next_power_of_two() * (size_of::<(Key, u64)>() + 1);
+        self.memory.set(self.key_bytes + self.len() * TREE_BYTES + table_bytes);
+    }
+
+    /// Returns the oldest key of the first wanted slot, from `from` on, that lacks one of the first `count` changes.
+    pub(super) fn first(
+        &self,
+        mut from: usize,
+        count: u64,
+        is_wanted: &dyn Fn(Slot) -> bool,
+    ) -> Option<(Slot, Key)> {
+        let (&(last, _), _) = self.by_slot.last_key_value()?;
+        loop {
+            let mut slots = (from..=last.index()).filter_map(|index| Slot::new(index as u16));
+            let wanted = slots.find(|&slot| is_wanted(slot))?;
+            let (&(slot, number), key) = self.by_slot.range((wanted, 0)..).next()?;
+            if number <= count && is_wanted(slot) {
+                return Some((slot, key.clone()));
+            }
+            from = slot.index() + 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_earlier_changes_of_wanted_slots_are_found() {
+        let mut stale = StaleKeys::default();
+        // The slots of these tags are in the order b, c, a.
+        for (key, number) in ["{a}1", "{b}1", "{c}1", "{a}1", "{a}2", "{b}2", "{a}3"].into_iter().zip(1..) {
+            stale.insert(key.as_bytes(), number);
+        }
+        let mut found = Vec::new();
+        while let Some((_, key)) = stale.first(0, 5, &|slot| slot != Slot::of(b"c")) {
+            stale.remove(&key);
+            found.push(String::from_utf8_lossy(&key).into_owned());
+        }
+        assert_eq!(found, ["{b}1", "{a}1", "{a}2"]);
+        assert_eq!(stale.len(), 3);
+    }
+}
