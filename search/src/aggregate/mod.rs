@@ -49,6 +49,8 @@ pub struct Aggregation {
     pub cursor: Option<CursorOptions>,
     /// The round that this is.
     round: Option<Round>,
+    /// In the second round of a sorted cursor, the columns that keep their values from the first.
+    sort_columns: Vec<usize>,
     /// How to split it for one reply.
     pub rounds: Option<Rounds>,
     /// For shards without rounds, if a cursor can read its keys with INKEYS: the arguments that find these keys.

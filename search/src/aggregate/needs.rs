@@ -1,6 +1,7 @@
 //! Finds the first step that needs each column of a document.
 
 use super::stage::{End, Stage, Step};
+use std::collections::BTreeSet;
 
 /// A place in the pipeline. The reply is the stage behind the last one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,4 +40,25 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
     }
     note(&Vec::from_iter((0..stages[0].width).filter(|&column| is_in_reply(column))), now);
     needs
+}
+
+/// Returns the columns on which it depends which rows remain, and in which order.
+///
+/// Requires: no stage groups its rows.
+pub(super) fn for_selection(stages: &[Stage]) -> BTreeSet<usize> {
+    let keys = stages.iter().filter_map(Stage::selection).flat_map(|selection| &selection.keys);
+    let mut columns = BTreeSet::from_iter(keys.map(|key| key.column));
+    // An APPLY that follows the last use of its column counts too, so the column ends with the value that a reply shows.
+    loop {
+        let known = columns.len();
+        for step in stages.iter().flat_map(|stage| &stage.steps).rev() {
+            match step {
+                Step::Apply(_, column) if !columns.contains(column) => {}
+                Step::Apply(expression, _) | Step::Filter(expression) => columns.extend(expression.columns()),
+            }
+        }
+        if columns.len() == known {
+            return columns;
+        }
+    }
 }

@@ -10,7 +10,7 @@
 
 use super::inputs::Found;
 use super::rows::Rows;
-use super::stage::{End, Stage};
+use super::stage::{End, Stage, Step};
 use super::syntax::Round;
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};
@@ -58,11 +58,20 @@ impl Aggregation {
         (left < selections.first()?.end / 2).then_some(Rounds { selecting: stages, loading: stages })
     }
 
-    /// Returns the rounds for a cursor, if it can repeat the second one for each page. A cursor that sorts or limits its rows
-    /// keeps them instead, so that later writes change neither the order of their values nor their number.
+    /// Returns the rounds for a cursor, if it can repeat the second one for each page. A cursor that groups its rows, limits them
+    /// without an order, or selects by all that it loads keeps them instead.
     pub fn plan_pages(&self) -> Option<Rounds> {
-        (self.round.is_none() && self.args_for_keys.is_some())
-            .then_some(Rounds { selecting: 0, loading: self.stages.len() })
+        let (loading, selections) = (self.stages.len(), self.selections());
+        if self.round.is_some() || self.cursor.is_none() || selections.len() < loading {
+            return None;
+        }
+        if self.args_for_keys.is_some() {
+            return Some(Rounds { selecting: 0, loading });
+        }
+        let selecting = needs::for_selection(&self.stages);
+        let has_late_input = self.inputs.from_key.iter().any(|input| !selecting.contains(&input.column));
+        let is_sorted = selections.iter().any(|selection| !selection.keys.is_empty());
+        (is_sorted && has_late_input).then_some(Rounds { selecting: loading, loading })
     }
 
     /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.
@@ -70,6 +79,9 @@ impl Aggregation {
         let (width, stages) = (self.stages[0].width, stages.min(self.selections().len()));
         let all = |keys| End::Select(Selection::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
+        if self.plan_pages().is_some_and(|rounds| rounds.selecting > 0) {
+            self.prepare_sorted_pages(&round);
+        }
         self.stages.truncate(stages);
         match round {
             Round::Select if stages == 0 => {
@@ -88,6 +100,43 @@ impl Aggregation {
         }
         self.inputs.schedule(&needs::of_columns(&self.stages, |_| loads));
         self.round = Some(round);
+    }
+
+    fn prepare_sorted_pages(&mut self, round: &Round) {
+        if let Round::Load(_) = round {
+            let keys = self.selections().into_iter().flat_map(|selection| &selection.keys);
+            self.sort_columns = keys.map(|key| key.column).collect();
+            return;
+        }
+        let selecting = needs::for_selection(&self.stages);
+        for stage in &mut self.stages {
+            stage.steps.retain(|step| !matches!(step, Step::Apply(_, column) if !selecting.contains(column)));
+        }
+    }
+
+    /// Gives the rows of a cursor's second round the values by which the first one has sorted them, so that writes do not
+    /// disturb their order. `selected` has the rows whose references were loaded.
+    pub fn keep_order(
+        &self,
+        mut selected: Table,
+        mut loaded: Table,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Table, Error> {
+        if self.sort_columns.is_empty() {
+            return Ok(loaded);
+        }
+        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
+        let mut next_place = 0;
+        while let Some(mut row) = loaded.rows.pop(width, deadline)? {
+            let place = row.pop().and_then(|place| place.number()).ok_or(Error::DamagedRows)? as usize;
+            let skipped = place.checked_sub(next_place).ok_or(Error::DamagedRows)?;
+            selected.rows = selected.rows.skip(skipped, deadline)?;
+            let before = selected.rows.pop(width, deadline)?.ok_or(Error::DamagedRows)?;
+            self.sort_columns.iter().for_each(|&column| row[column] = before[column].clone());
+            rows.push(&row, deadline)?;
+            next_place = place + 1;
+        }
+        Ok(Table { rows, ..loaded })
     }
 
     pub(super) fn reference(&self, index: &Index, found: &Found) -> Value {

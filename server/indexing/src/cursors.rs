@@ -48,6 +48,8 @@ pub struct Cursor {
 struct Unread {
     /// References, or without `rounds` only keys.
     documents: Table,
+    /// The documents before these, until their rows have been loaded.
+    next: Table,
     rounds: Option<Rounds>,
     /// Those of the whole aggregation.
     args: ArgVec,
@@ -56,11 +58,15 @@ struct Unread {
 }
 
 impl Unread {
+    fn is_empty(&self) -> bool {
+        self.documents.is_empty() && self.next.is_empty()
+    }
+
     fn args_bytes(&self) -> usize {
         self.args.as_argv().iter().map(|arg| size_of::<&[u8]>() + arg.len()).sum()
     }
 
-    /// Returns the rows of at least `count` further documents.
+    /// Returns the rows of at least `count` further documents. After an error, they are still unread.
     fn load<Q>(
         &mut self,
         searches: &Searches,
@@ -68,7 +74,9 @@ impl Unread {
         count: usize,
         place: Place,
     ) -> Result<Table> {
-        let documents = self.documents.take_keys(count.max(self.batch), &|| query.deadline.has_passed())?;
+        let is_late = &|| query.deadline.has_passed();
+        self.documents.fill(&mut self.next, count.max(self.batch), is_late)?;
+        let documents = self.next.clone().take_keys(usize::MAX, is_late)?;
         let args = if let Some(rounds) = self.rounds {
             rounds.load_args(&self.args, &documents)
         } else {
@@ -76,7 +84,9 @@ impl Unread {
             let in_keys = [b"INKEYS", len.as_bytes()].into_iter().chain(documents.iter().map(Vec::as_slice));
             self.args.as_argv().iter().chain(in_keys).collect()
         };
-        let mut rows = searches.aggregate(&query.other(args)?, place)?;
+        let load = query.other::<Aggregation>(args)?;
+        let loaded = searches.aggregate(&load, place)?;
+        let mut rows = load.request.keep_order(std::mem::take(&mut self.next), loaded, is_late)?;
         // Each load parses the arguments. So if they are long, it makes about as many bytes of rows.
         let bytes = rows.shrink().max(documents.iter().map(Vec::len).sum()).max(1);
         self.batch = KEYS_MIN.max(documents.len() * self.args_bytes() / bytes);
@@ -114,8 +124,10 @@ impl Cursor {
     }
 
     fn shrink(&mut self) {
-        let unread_bytes =
-            self.unread.as_mut().map_or(0, |unread| unread.documents.shrink() + unread.args_bytes());
+        let unread_bytes = self
+            .unread
+            .as_mut()
+            .map_or(0, |unread| unread.documents.shrink() + unread.next.shrink() + unread.args_bytes());
         self.memory.set(size_of::<Cursor>() + self.rows.shrink() + unread_bytes);
     }
 }
@@ -132,7 +144,13 @@ impl Searches {
         let with_documents = |args, rounds| {
             let mut documents = self.aggregate(&query.other(args)?, place)?;
             let cursor = Cursor::new(query, user, options, documents.start_page());
-            let unread = Unread { documents, rounds, args: query.args.clone(), batch: KEYS_MIN };
+            let unread = Unread {
+                documents,
+                next: Table::default(),
+                rounds,
+                args: query.args.clone(),
+                batch: KEYS_MIN,
+            };
             Ok(Cursor { unread: Some(unread), ..cursor })
         };
         let Some(rounds) = query.request.plan_pages() else { return with_rows() };
@@ -146,6 +164,7 @@ impl Searches {
     }
 
     /// Returns the next page, and the ID of the cursor. After a page that is not full, the cursor is gone and the ID is 0.
+    /// An error ends the cursor too, unless it tells cluster clients to repeat the command.
     pub fn read_cursor<Q>(
         &self,
         mut cursor: Cursor,
@@ -160,10 +179,17 @@ impl Searches {
             if page.len() == count {
                 return Ok((page, self.keep_cursor(cursor)?));
             }
-            let Some(unread) = cursor.unread.as_mut().filter(|unread| !unread.documents.is_empty()) else {
+            let Some(unread) = cursor.unread.as_mut().filter(|unread| !unread.is_empty()) else {
                 return Ok((page, 0));
             };
-            cursor.rows = unread.load(self, query, count, place)?;
+            match unread.load(self, query, count, place) {
+                Ok(rows) => cursor.rows = rows,
+                Err(error @ (SearchError::Unsettled | SearchError::ClusterDown)) if cursor.id != 0 => {
+                    cursor.rows = page;
+                    return self.keep_cursor(cursor).and(Err(error));
+                }
+                Err(error) => return Err(error),
+            }
         }
     }
 

@@ -76,8 +76,13 @@ pub struct Query<Q = Request> {
 impl<Q> Query<Q> {
     /// Returns another question with the same index, rights and deadline.
     pub(crate) fn other<O: Question>(&self, args: ArgVec) -> Result<Query<O>> {
-        let request = O::parse(&self.index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
-        let (index, patterns, deadline) = (self.index.clone(), self.patterns.clone(), self.deadline.clone());
+        self.other_in(self.index.clone(), args)
+    }
+
+    /// Like [`Query::other`], with another definition of the index.
+    pub(crate) fn other_in<O: Question>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
+        let request = O::parse(&index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
+        let (patterns, deadline) = (self.patterns.clone(), self.deadline.clone());
         Ok(Query { index, request, args, patterns, deadline })
     }
 }

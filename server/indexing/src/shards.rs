@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Access, LiveIndex};
 
-/// While slots change their owner, the shards are asked again after this time.
+/// While slots change their owner or an index its definition, the shards are asked again after this time.
 const RETRY: Duration = Duration::from_millis(5);
 /// Then it is an error, whatever the timeout of the search is.
 const UNSETTLED_MAX_MS: u64 = 5000;
@@ -91,48 +91,56 @@ impl Searches {
     }
 
     fn gather<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
-        let read = |value: &Value| Answer::read(&query.request, value);
-        until_settled(&query.deadline, || {
-            let is_moving =
-                || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
-            let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
-            let command = messages::ask(query, None, &KeySet::new());
-            let here = || self.answer(query, None, &KeySet::new());
-            let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;
-            answers.sort_by_key(|answer| answer.ranges.first().map(|range| *range.start()));
-            if reads_here && is_moving()
-                || !claim.is_covered_by(answers.iter().flat_map(|answer| answer.ranges.clone()).collect())
-            {
-                return Err(SearchError::Unsettled);
+        self.until_settled(&query.index, &query.deadline, |index| {
+            if Arc::ptr_eq(index, &query.index) {
+                return self.gather_once(query, reads_here);
             }
-            let mut moving: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
-            for &(target, slot) in answers.iter().flat_map(|answer| &answer.migrating) {
-                moving.entry(target).or_default().insert(slot);
-            }
-            let (mut parts, mut counted) = (Vec::new(), KeySet::new());
-            for answer in answers {
-                parts.push(answer.part);
-                counted.extend(answer.counted);
-            }
-            // The targets are asked after the sources, so they have each key that has left before it was counted.
-            for (target, slots) in &moving {
-                let node = claim.routing.nodes.iter().find(|node| node.id == *target);
-                let node = node.ok_or(SearchError::Unsettled)?;
-                let answer = if *target == claim.routing.myself().id {
-                    self.answer(query, Some(slots), &counted)?
-                } else {
-                    let command = messages::ask(query, Some(slots), &counted);
-                    self.send(node, &command, &query.deadline).reply(read)?
-                };
-                parts.push(answer.part);
-            }
-            Ok(parts)
+            // Further fields do not change the form of the parts.
+            self.gather_once(&query.other_in::<Q>(index.clone(), query.args.clone())?, reads_here)
         })
     }
 
+    fn gather_once<Q: Question>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+        let read = |value: &Value| Answer::read(&query.request, value);
+        let is_moving =
+            || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
+        let (claim, reads_here) = (self.claim()?, reads_here && !is_moving());
+        let command = messages::ask(query, None, &KeySet::new());
+        let here = || self.answer(query, None, &KeySet::new());
+        let mut answers = self.ask_owners(&claim, reads_here, (&command, &query.deadline), read, here)?;
+        answers.sort_by_key(|answer| answer.ranges.first().map(|range| *range.start()));
+        if reads_here && is_moving()
+            || !claim.is_covered_by(answers.iter().flat_map(|answer| answer.ranges.clone()).collect())
+        {
+            return Err(SearchError::Unsettled);
+        }
+        let mut moving: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
+        for &(target, slot) in answers.iter().flat_map(|answer| &answer.migrating) {
+            moving.entry(target).or_default().insert(slot);
+        }
+        let (mut parts, mut counted) = (Vec::new(), KeySet::new());
+        for answer in answers {
+            parts.push(answer.part);
+            counted.extend(answer.counted);
+        }
+        // The targets are asked after the sources, so they have each key that has left before it was counted.
+        for (target, slots) in &moving {
+            let node = claim.routing.nodes.iter().find(|node| node.id == *target);
+            let node = node.ok_or(SearchError::Unsettled)?;
+            let answer = if *target == claim.routing.myself().id {
+                self.answer(query, Some(slots), &counted)?
+            } else {
+                let command = messages::ask(query, Some(slots), &counted);
+                self.send(node, &command, &query.deadline).reply(read)?
+            };
+            parts.push(answer.part);
+        }
+        Ok(parts)
+    }
+
     /// Returns the sum of the figures of all shards, and the mean share of their keys that are scanned.
-    pub fn stats_of_shards(&self, index: &LiveIndex, deadline: &Deadline) -> Result<(Stats, f64)> {
-        until_settled(deadline, || {
+    pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(Stats, f64)> {
+        self.until_settled(index, deadline, |index| {
             let (claim, here) = (self.claim()?, || Ok(self.stats_here(index, Access::Background)));
             let command = messages::ask_info(index);
             let parts = self.ask_owners(&claim, false, (&command, deadline), messages::read_info, here)?;
@@ -169,18 +177,28 @@ impl Searches {
         }
         Ok(parts)
     }
-}
 
-fn until_settled<T>(deadline: &Deadline, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let patience = LazyCell::new(|| Deadline::after(UNSETTLED_MAX_MS));
-    loop {
-        match attempt() {
-            Err(SearchError::Unsettled) if !deadline.has_passed() && !patience.has_passed() => {
-                std::thread::sleep(RETRY)
+    /// Repeats an attempt while the nodes disagree. Each one gets the latest definition that FT.ALTER has given the index.
+    fn until_settled<T>(
+        &self,
+        index: &Arc<LiveIndex>,
+        deadline: &Deadline,
+        mut attempt: impl FnMut(&Arc<LiveIndex>) -> Result<T>,
+    ) -> Result<T> {
+        let patience = LazyCell::new(|| Deadline::after(UNSETTLED_MAX_MS));
+        loop {
+            let set = self.data.indexes().current();
+            let latest = set.get(index.definition.name()).filter(|latest| latest.shares_contents(index));
+            match attempt(latest.unwrap_or(index)) {
+                Err(SearchError::OtherIndex) if latest.is_none() => return Err(SearchError::Unsettled),
+                // After `OtherIndex`, a newer definition is on its way here.
+                Err(SearchError::Unsettled | SearchError::OtherIndex) => {}
+                result => return result,
             }
-            // The other node has a newer definition, which is on its way here.
-            Err(SearchError::OtherIndex) => return Err(SearchError::Unsettled),
-            result => return result,
+            if deadline.has_passed() || patience.has_passed() {
+                return Err(SearchError::Unsettled);
+            }
+            std::thread::sleep(RETRY);
         }
     }
 }

@@ -178,13 +178,23 @@ fn a_cursor_belongs_to_its_user_and_ends_with_its_rights() {
 }
 
 #[test]
-fn writes_do_not_change_the_rows_of_a_sorted_cursor() {
-    let (_server, mut client) = start(&[]);
-    let client = &mut client;
-    (0..100).for_each(|n| run(client, &format!("HSET doc:{n} n {n} tag a")));
-    let (_, id) = page(client, "FT.AGGREGATE idx * SORTBY 1 @n LOAD 1 tag WITHCURSOR COUNT 98");
-    run(client, "HSET doc:98 n 0 tag z\n DEL doc:99");
-    assert_eq!(ask(client, &format!("FT.CURSOR READ idx {id} COUNT 5")), "2 n 98 tag a n 99 tag a 0");
+fn a_sorted_cursor_keeps_its_order_and_loads_other_fields_with_their_page() {
+    let (server, cluster) = node_and_cluster();
+    for ports in [vec![server.port], cluster.ports()] {
+        let (client, mut router) = (&mut Client::connect(ports[0]).unwrap(), Router::new(ports));
+        run(client, CREATE);
+        let mut write =
+            |line: &str| router.call(line.split(' ').nth(1).unwrap(), &Vec::from_iter(line.split(' ')));
+        (0..100).for_each(|n| _ = write(&format!("HSET doc:{n} n {n} other a")));
+        let open =
+            "FT.AGGREGATE idx * LOAD 1 other APPLY upper(@other) AS other SORTBY 1 @n WITHCURSOR COUNT 96";
+        let (_, id) = page(client, open);
+        for line in ["HSET doc:96 n 500 other z", "DEL doc:97", "HSET doc:99 n 0"] {
+            write(line);
+        }
+        let rest = ask(client, &format!("FT.CURSOR READ idx {id} COUNT 5"));
+        assert_eq!(rest, "3 other Z n 96 other A n 98 other A n 99 0");
+    }
 }
 
 #[test]
@@ -203,9 +213,11 @@ fn cursors_evict_nothing_and_load_only_their_pages() {
     let (server, mut client) = start(&["maxmemory 16mb", "maxmemory-policy allkeys-lru"]);
     let (client, body) = (&mut client, "x".repeat(20_000));
     (0..100).for_each(|n| run(client, &format!("HSET doc:{n} n {n} body {body}")));
-    (0..20).for_each(|_| run(client, "FT.AGGREGATE idx * LOAD * WITHCURSOR COUNT 1"));
+    for order in ["", "SORTBY 1 @n "] {
+        (0..10).for_each(|_| run(client, &format!("FT.AGGREGATE idx * LOAD * {order}WITHCURSOR COUNT 1")));
+    }
     assert!((0..20).any(|_| {
-        ask(client, "FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR COUNT 1").starts_with("-OOM")
+        ask(client, "FT.AGGREGATE idx * LOAD * LIMIT 0 100 WITHCURSOR COUNT 1").starts_with("-OOM")
     }));
     run(client, "SET a b");
     assert_eq!(server.info_number("evicted_keys"), 0);

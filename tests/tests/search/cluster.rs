@@ -174,3 +174,38 @@ fn tags_spelling_and_profiles_come_from_the_readable_keys_of_all_shards() {
     assert_eq!(ask("FT.SPELLCHECK idx help DISTANCE 2"), "TERM help 1 hello");
     assert!(ask("FT.PROFILE idx SEARCH QUERY help").starts_with("-NOPERM"));
 }
+
+#[test]
+fn searches_and_cursors_continue_while_fields_are_added() {
+    let cluster = start(&[]);
+    wait_for_indexes(&cluster.nodes[1], "idx");
+    let client = &mut cluster.nodes[1].client();
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            let client = &mut cluster.nodes[0].client();
+            (0..30).for_each(|n| run(client, &format!("FT.ALTER idx SCHEMA ADD field{n} TAG")));
+        });
+        while !changes.is_finished() {
+            assert_eq!(found(client, "idx", "@n:[1 3]"), ALL);
+            assert_eq!(figure(client, "idx", "num_docs"), "3");
+            let rows = client.call_line("FT.AGGREGATE idx * LOAD * SORTBY 1 @n WITHCURSOR").to_string();
+            assert_eq!(rows.replace('\n', " "), "3 n 1 n 2 n 3 0");
+        }
+    });
+}
+
+#[test]
+fn a_cursor_outlives_an_error_that_clients_retry() {
+    let cluster = start(&[]);
+    let (node, mut router) = (&cluster.nodes[0], Router::new(cluster.ports()));
+    (0..50).for_each(|n| _ = router.call("doc:{c}", &["HSET", &format!("doc:{{c}}{n}"), "n", "9"]));
+    let client = &mut node.client();
+    let id = client.call_line("FT.AGGREGATE idx * LOAD * WITHCURSOR COUNT 1").items()[1].to_string();
+    let read = format!("FT.CURSOR READ idx {id} COUNT 100");
+    node.ok(&["CLUSTER", "DELSLOTS", "0"]);
+    wait_until("the cluster is down", SOON, || node.ask_line("CLUSTER INFO").contains("state:fail"));
+    assert!(client.call_line(&read).to_string().starts_with("-CLUSTERDOWN"));
+    node.ok(&["CLUSTER", "ADDSLOTS", "0"]);
+    wait_until("the cluster is up", SOON, || node.ask_line("FT.SEARCH idx * LIMIT 0 0") == "53");
+    assert_eq!(client.call_line(&read).items()[0].items().len(), 1 + 52);
+}
