@@ -291,3 +291,29 @@ fn watch_can_be_ended_while_a_slow_script_uses_the_key() {
         }
     }
 }
+
+#[test]
+fn a_setting_applies_from_the_next_command_of_a_transaction() {
+    let lines = [
+        "MULTI",
+        "CONFIG SET notify-keyspace-events E$ maxmemory-policy allkeys-lfu",
+        "SET first x",
+        "OBJECT FREQ first",
+        "CONFIG SET notify-keyspace-events Eh hash-max-listpack-entries 1",
+        "SET second 1",
+        "HSET hash a 1 b 2",
+        "OBJECT ENCODING hash",
+        "PUBLISH end 1",
+        "EXEC",
+    ];
+    let [stock, balas] = BOTH.map(|kind| {
+        let server = start(kind);
+        let (mut client, mut subscriber) = (server.client(), server.client());
+        subscriber.call_line("PSUBSCRIBE *");
+        let replies = lines.map(|line| client.call_line(line).to_string());
+        let messages = std::iter::repeat_with(|| subscriber.receive().texts());
+        (replies, Vec::from_iter(messages.take_while(|message| message[2] != "end")))
+    });
+    assert_eq!(balas, stock);
+    assert_eq!(balas.1.len(), 2);
+}

@@ -103,6 +103,9 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         cx.keys.focus(target.slot());
         let start = cx.reply.out.len();
         call(cx, command, argv);
+        if command.has(Flags::EXCLUSIVE) {
+            cx.follow_settings();
+        }
         if cx.session.failures().last().is_some_and(|failure| failure.error.kind() != ErrorKind::State) {
             // The replay ends here. After a failed SELECT, the other commands would change the wrong database.
             break;

@@ -7,6 +7,7 @@ use node::{Server, Service};
 use os::clock;
 use protocol::reply::ReplyLimit;
 use session::{PauseScope, Session, SessionFlags};
+use std::cell::OnceCell;
 use std::sync::Arc;
 use store::{AccessClock, Rules};
 use threads::Loading;
@@ -36,6 +37,7 @@ bitflags::bitflags! {
 
 /// The state that all commands of a batch share. Most of it is read once, because changes need exclusive access.
 /// The rest is read again [when the time has changed](Batch::set_time).
+#[derive(Clone)]
 pub struct Batch {
     /// The time of the latest command.
     pub now_ms: i64,
@@ -113,6 +115,15 @@ impl Batch {
         batch
     }
 
+    /// Returns this batch with the current settings, for the rest of a transaction that has changed them.
+    fn with_current_settings(&self, server: &Server, now_ms: i64) -> Batch {
+        let Batch { settings, run_calls, reply_limit, conditions, .. } = Batch::begin(server);
+        let of_settings = Conditions::MEMORY_LIMIT | Conditions::NEEDS_REPLICAS | Conditions::READ_ONLY;
+        let conditions = (self.conditions - of_settings) | (conditions & of_settings);
+        let access = AccessClock::new(&settings, now_ms);
+        Batch { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
+    }
+
     /// Sets the time of the following commands.
     #[inline]
     pub(super) fn set_time(&mut self, server: &Server, now_ms: i64) {
@@ -177,6 +188,28 @@ impl Batch {
             dates_changes: self.settings.maxmemory_policy.is_lrm(),
             notify: self.settings.notify,
             writes: true,
+        }
+    }
+}
+
+/// Keeps the batches that replace that of a running command, for as long as the command can refer to them.
+#[derive(Default)]
+pub(crate) struct LaterBatches(OnceCell<Box<(Batch, LaterBatches)>>);
+
+impl LaterBatches {
+    /// Adds a batch with the current settings. Returns it, and the place for the next one.
+    pub(super) fn add(&self, batch: &Batch, server: &Server, now_ms: i64) -> &(Batch, LaterBatches) {
+        self.0
+            .get_or_init(|| Box::new((batch.with_current_settings(server, now_ms), LaterBatches::default())))
+    }
+}
+
+impl Drop for LaterBatches {
+    /// Uses no recursion, because a transaction can have any length.
+    #[inline]
+    fn drop(&mut self) {
+        while let Some(mut first) = self.0.take() {
+            self.0 = std::mem::take(&mut first.1.0);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
 use crate::exec::timer::Timer;
-use crate::exec::{Batch, Conditions};
+use crate::exec::{Batch, Conditions, LaterBatches};
 use command_table::Command;
 use config::Settings;
 use node::Server;
@@ -24,6 +24,7 @@ pub(crate) struct Cx<'a> {
     pub server: &'a Arc<Server>,
     pub settings: &'a Settings,
     pub batch: &'a Batch,
+    pub later_batches: &'a LaterBatches,
     pub stats: &'a ThreadStats,
     /// The time of the command, in milliseconds since the Unix epoch. It does not change while the command
     /// runs.
@@ -93,6 +94,17 @@ impl<'a> Cx<'a> {
         self.now_ms = clock::now_ms();
         let access = AccessClock::new(self.settings, self.now_ms);
         self.keys.replace_rules(store::Rules { now_ms: self.now_ms, access, ..*self.keys.rules() });
+    }
+
+    /// Applies the settings that a command of a transaction has changed to the following ones.
+    pub(crate) fn follow_settings(&mut self) {
+        if std::ptr::eq(self.settings, &*self.server.settings()) {
+            return;
+        }
+        let (batch, later_batches) = self.later_batches.add(self.batch, self.server, self.now_ms);
+        (self.settings, self.batch, self.later_batches) = (&batch.settings, batch, later_batches);
+        let store::Rules { access, dates_changes, notify, .. } = batch.rules_for_writes();
+        self.keys.replace_rules(store::Rules { access, dates_changes, notify, ..*self.keys.rules() });
     }
 
     /// Selects another database for the client.

@@ -8,7 +8,7 @@ use super::cx::BusyServer;
 use super::indexes::await_indexes;
 use super::serve::{ServeContext, serve};
 use super::timer::Timer;
-use super::{Batch, Cx, reply_limit};
+use super::{Batch, Cx, LaterBatches, reply_limit};
 use command_table::{Command, DbSlot, Flags, Target, collect_places};
 use keyspace::hash::hash;
 use node::Server;
@@ -269,7 +269,9 @@ impl Executor {
         }
         let (batch, rules) = (&*batch, batch.rules(session, command));
         let outcome = {
+            let later_batches = &LaterBatches::default();
             let mut cx = Cx {
+                later_batches,
                 server: &self.server,
                 settings: &batch.settings,
                 batch,

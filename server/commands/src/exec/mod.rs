@@ -30,6 +30,7 @@ pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod writes;
 
+pub(crate) use batch::LaterBatches;
 pub use batch::{Batch, Conditions};
 pub(crate) use call::call;
 pub(crate) use call::needs_exclusive;

@@ -27,7 +27,7 @@ pub(super) struct ServeContext<'a> {
 /// Requires: the effects of the previous command are in the log, and its slots are still locked.
 pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
-    let mut runs = Runs::default();
+    let (mut runs, later_batches) = (Runs::default(), &super::LaterBatches::default());
     let mut free = &mut runs.first;
     // The new binding has a shorter lifetime, so that a `Cx` can hold both it and a run.
     let mut keys = keys;
@@ -43,6 +43,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 server,
                 settings: &batch.settings,
                 batch,
+                later_batches,
                 stats,
                 now_ms: batch.now_ms,
                 reply: Reply::limited(out, session.resp(), super::reply_limit::of(session, &batch.settings)),

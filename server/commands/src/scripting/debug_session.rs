@@ -98,6 +98,7 @@ impl Eval {
             server,
             settings: &batch.settings,
             batch: &batch,
+            later_batches: &Default::default(),
             stats: &server.stats.thread(),
             now_ms: batch.now_ms,
             reply: Reply::new(&mut out, self.session.resp()),
