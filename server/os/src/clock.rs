@@ -67,6 +67,12 @@ pub fn thread_cpu_nanos() -> u64 {
     (time.tv_sec * 1_000_000_000 + time.tv_nsec) as u64
 }
 
+/// Returns the CPU time of all threads.
+pub fn process_cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 /// Returns what the wall clock would show if nobody had set it since the first call, in milliseconds.
 pub fn stable_wall_ms() -> i64 {
     static DIFFERENCE_MS: OnceLock<i64> = OnceLock::new();

@@ -1,7 +1,7 @@
 //! The active expire cycles, which remove expired keys, hash fields and records of IDMP that no command reads.
 //!
 //! No cycle has a fixed amount of work: it runs short steps for as long as it finds a backlog and its [`TimeBudget`] lasts.
-//! If the backlog outlasts the budget, the caller gives the cycles another turn.
+//! If the backlog outlasts the budget, the caller gives the cycles another turn, and writers [help](crate::ExpiryHelper).
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
@@ -24,7 +24,7 @@ const SAMPLE_PROBES: usize = 5;
 
 /// If more than this percentage of the checked keys has expired, there is a backlog. Each step of `active-expire-effort`
 /// above 1 makes a cycle tolerate one percent less, but only within its budget.
-const BACKLOG_PERCENT: usize = 10;
+pub(crate) const BACKLOG_PERCENT: usize = 10;
 
 /// A step removes at most this many fields of a hash, and takes no further hash when it has removed as many.
 const STEP_FIELDS: usize = 256;
@@ -115,6 +115,10 @@ impl Dataset {
     /// Whether expired keys may be removed and logged. This stays true while `_no_exclusive` is held, because
     /// a pause and a change of role need exclusive access.
     fn may_expire(&self, _no_exclusive: &Locked<'_, ()>) -> bool {
+        self.may_expire_now()
+    }
+
+    pub(crate) fn may_expire_now(&self) -> bool {
         !self.are_writes_paused()
             && !self.history.is_replica()
             && !self.loading.is_alone()
@@ -140,6 +144,7 @@ impl Dataset {
             Turn::default()
         };
         let are_fields_behind = self.expire_fields(clock::now_ms(), length);
+        self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| keys.is_behind), are_fields_behind);
         let own = self.expire_own(
             &mut cycles.own,
             clock::now_ms(),

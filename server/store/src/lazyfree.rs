@@ -4,6 +4,7 @@ use keyspace::table::Table;
 use keyspace::{Entry, Keyspace, SharedObject};
 use os::memory;
 use os::work_memory::QUEUED;
+use parking_lot::Mutex;
 use session::{Mail, Mailboxes};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SendError, Sender, channel};
@@ -14,6 +15,43 @@ use std::time::Duration;
 const MAX_FOREGROUND_EFFORT: usize = 64;
 /// Databases with a larger free effort are freed in the background.
 const MAX_DATABASE_EFFORT: usize = 10_000;
+
+/// While garbage waits, used memory may grow by this much before its producers have to free it themselves.
+const MAX_GROWTH_BYTES: u64 = 32 << 20;
+
+/// The values and databases that wait for the thread.
+static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog { effort: 0, first_used_bytes: 0 });
+
+/// Deleting keys lets no memory grow, so any amount of them can wait. But clients that also create values can outrun the thread.
+struct Backlog {
+    /// The sum of the free efforts.
+    effort: usize,
+    /// The used memory when the backlog began.
+    first_used_bytes: u64,
+}
+
+impl Backlog {
+    /// Returns false if the caller must free its garbage. Garbage that is larger than the whole backlog is always admitted.
+    fn admit(&mut self, effort: usize, used_bytes: u64) -> bool {
+        if self.effort == 0 {
+            self.first_used_bytes = used_bytes;
+        }
+        let is_admitted = effort > self.effort || used_bytes <= self.first_used_bytes + MAX_GROWTH_BYTES;
+        self.effort += if is_admitted { effort } else { 0 };
+        is_admitted
+    }
+}
+
+/// Like [`send`], but frees the garbage here if the thread does not keep up.
+fn send_or_free(objects: usize, effort: usize, free: impl FnOnce() + Send + 'static) {
+    if !BACKLOG.lock().admit(effort, memory::used_bytes()) {
+        return free();
+    }
+    send(objects, move || {
+        free();
+        BACKLOG.lock().effort -= effort;
+    });
+}
 
 /// Work for the thread, and the number of objects that it frees, as INFO counts them.
 type Job = (Box<dyn FnOnce() + Send>, usize);
@@ -65,10 +103,11 @@ pub fn drop_entry(entry: Entry) {
 pub fn drop_object(object: SharedObject) {
     // A long string is freed here, and the other thread may take over this core.
     os::clock::note_wait();
-    if object.free_effort() > MAX_FOREGROUND_EFFORT {
+    let effort = object.free_effort();
+    if effort > MAX_FOREGROUND_EFFORT {
         // A snapshot that has the object accounts for it.
         let charge = QUEUED.charge(if object.is_unique() { object.memory_bytes() } else { 0 });
-        send(1, move || drop((object, charge)));
+        send_or_free(1, effort, move || drop((object, charge)));
     }
 }
 
@@ -87,7 +126,8 @@ pub fn drop_tables(tables: Vec<Table<Entry>>) {
 pub fn drop_tables_in_background(tables: Vec<Table<Entry>>) {
     if !tables.is_empty() {
         DATABASES.fetch_add(1, Ordering::Relaxed);
-        send(tables.iter().map(Table::len).sum(), move || {
+        let keys = tables.iter().map(Table::len).sum();
+        send_or_free(keys, keys.max(MAX_DATABASE_EFFORT), move || {
             tables.into_iter().for_each(Table::free);
             DATABASES.fetch_sub(1, Ordering::Relaxed);
         });
@@ -184,4 +224,20 @@ fn start() -> Option<Sender<Job>> {
     };
     std::thread::Builder::new().name("lazyfree".into()).spawn(work).ok()?;
     Some(sender)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_backlog_that_lets_memory_grow_is_left_to_its_producers() {
+        let (mut backlog, used_bytes) = (Backlog { effort: 0, first_used_bytes: 0 }, 1 << 30);
+        assert!((0..1000).all(|_| backlog.admit(1000, used_bytes)));
+        assert!(backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES));
+        assert!(!backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES + 1));
+        assert!(backlog.admit(5_000_000, 2 * used_bytes), "a value that is larger than the backlog");
+        backlog.effort = 0;
+        assert!((0..2).all(|_| backlog.admit(1000, 2 * used_bytes)));
+    }
 }

@@ -32,6 +32,7 @@ mod changes;
 mod own_writes;
 mod removed;
 mod expire;
+mod expiry_help;
 mod own_expiry;
 mod evict;
 mod room;
@@ -45,6 +46,7 @@ pub use commits::{Commits, EVERYTHING, Fate};
 pub use effects::{Effects, Publication};
 pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;
+pub use expiry_help::ExpiryHelper;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{Access, Fields, with_source};
@@ -85,6 +87,7 @@ pub struct Dataset {
     eviction: evict::Eviction,
     limits: MemoryLimits,
     defrag: defrag::Defrag,
+    expiry_backlog: expiry_help::ExpiryBacklog,
     own_expiries: own_expiry::OwnExpiries,
     imports: SlotImports,
     restore: Restore,
@@ -144,6 +147,7 @@ impl Dataset {
             eviction: evict::Eviction::new(os::random::seed()),
             limits: Default::default(),
             defrag: Default::default(),
+            expiry_backlog: Default::default(),
             own_expiries: Default::default(),
             imports: Default::default(),
             restore: Default::default(),

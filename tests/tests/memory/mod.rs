@@ -3,6 +3,7 @@
 mod container;
 mod defragmentation;
 mod eviction;
+mod expiry;
 mod loading;
 mod unused;
 pub(crate) mod usage;

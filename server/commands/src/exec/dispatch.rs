@@ -19,7 +19,7 @@ use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Instant;
-use store::{Effects, Guards, Keys};
+use store::{Effects, ExpiryHelper, Guards, Keys};
 
 /// The maximum number of keys that are prefetched. The processor's cache has room for the memory of as many.
 const PREFETCHED_MAX: usize = 2048;
@@ -88,6 +88,7 @@ pub struct Executor {
     /// Messages to the client itself, which must follow its reply.
     pushes: Vec<u8>,
     pub(super) timer: Timer,
+    expiry: ExpiryHelper,
 }
 
 impl Executor {
@@ -106,6 +107,7 @@ impl Executor {
             effects: Effects::default(),
             pushes: Vec::new(),
             timer: Timer::start(),
+            expiry: ExpiryHelper::new(seed),
         }
     }
 
@@ -128,6 +130,13 @@ impl Executor {
     pub fn end_batch(&mut self) -> Instant {
         self.timer.end_run(&self.stats);
         self.timer.mark()
+    }
+
+    /// Removes expired keys for the writes of a batch, if the expire cycles are behind. Requires: the batch has just ended.
+    #[inline]
+    pub fn help_expiry(&mut self, batch: &Batch) {
+        let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), batch.now_ms);
+        self.stats.expired.add(expired);
     }
 
     /// Gives the following commands the present time. Must be called after input was read, because a client may have sent it

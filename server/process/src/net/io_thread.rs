@@ -122,6 +122,7 @@ impl IoThread {
         }
         self.send_own_invalidations(turn, mail);
         self.worker.meter.end_batch(self.worker.executor.end_batch());
+        self.worker.executor.help_expiry(&turn.batch);
         self.worker.outbox.end_batch(turn, turn.server.data.log().end() != log_end);
         self.flush_deferred(turn);
         // After the short replies, so that they do not wait for the long ones.
