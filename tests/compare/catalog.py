@@ -26,6 +26,7 @@ from computed import INCREMENTS, JOB_KEYS, ComputingScripts
 from data import HASH, LAYOUTS, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
 from events import EVENTS, ExpiryWave
 from interruptions import BrokenLink, Restart
+from producers import PRODUCERS
 from scenario import Part, Scenario
 from settings import NO_SAVES, MemoryLimit, Settings
 from snapshots import FullSync, Rewrite, Save
@@ -89,8 +90,15 @@ def _scripts(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
     return replace(scenario, clients=scenario.clients + _another(WRITERS, scenario, rng))
 
 
+def _busy_host(scenario: Scenario, rng: Random, _: Tables) -> Scenario:
+    data = replace(scenario.data, expiry=Expiry.NONE)
+    # The servers get through different numbers of writes, so their files and evictions cannot be compared.
+    settings = Settings(io_threads=scenario.settings.io_threads, competitors=rng.choice([1, 2, 3]))
+    return Scenario(data, settings, (rng.choice(PRODUCERS).draw(rng),))
+
+
 # A mixture would rarely have all the parts that the others need.
-THEMES = {_mixture: 4, _sessions: 1, _sweep: 3, _cache: 1, _replicated: 1, _scripts: 1}
+THEMES = {_mixture: 4, _sessions: 1, _sweep: 3, _cache: 1, _replicated: 1, _scripts: 1, _busy_host: 1}
 
 
 def draw(seed: int, tables: Tables, of_modules: bool, has_index: bool) -> Scenario:

@@ -139,6 +139,7 @@ FIGURES = {
     Figure.REPEATED_MESSAGES: ("messages repeated", _loss),
     Figure.FILES: ("size of files", partial(Measure, unit="MB", ratio=1.25, margin=1, is_quick=True)),
     Figure.MISSES: ("misses", partial(Measure, unit="%", ratio=1.25, margin=10)),
+    Figure.BACKLOG: ("backlog", partial(Measure, unit="%", ratio=2, margin=10)),
     Figure.USED_MEMORY: ("used memory", partial(Measure, unit="MB", ratio=1.25, margin=4)),
 }
 

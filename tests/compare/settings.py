@@ -60,6 +60,8 @@ class Settings:
     backlog: str = "1mb"
     # From the table of directives.
     others: tuple[str, ...] = ()
+    # With any, the server has a single core, and shares it with so many busy processes.
+    competitors: int = 0
 
     @staticmethod
     def draw(rng: Random, data: Data, tables: Tables) -> "Settings":
@@ -73,6 +75,7 @@ class Settings:
             save=rng.choices([NO_SAVES, USUAL_SAVES, FREQUENT_SAVES], [4, 2, 1])[0],
             backlog=rng.choice(["64kb", "1mb", "10mb", "64mb"]),
             others=_draw_directives(rng, data, tables),
+            competitors=rng.choice([1, 2, 3]) if rng.random() < 0.15 else 0,
         )
 
     @property
@@ -86,6 +89,8 @@ class Settings:
         aof = f"AOF with appendfsync {self.appendfsync}" if self.appendfsync else "no AOF"
         mode = "cluster mode" if self.is_cluster else "with a replica" if self.has_replica else "standalone"
         parts = [str(self.limit or "no maxmemory"), aof, f"io-threads {self.io_threads}", mode]
+        if self.competitors:
+            parts.append(f"one core, shared with {self.competitors} busy processes")
         return "; ".join(parts + self._plain_directives())
 
     def directives(self, is_balas: bool) -> list[str]:
@@ -101,5 +106,5 @@ class Settings:
 
     def _stock_io_threads(self) -> int:
         """The threads of a stock server spin, so it gets no more than the cores that the clients leave."""
-        most = max(1, len(os.sched_getaffinity(0)) - 1)
+        most = 1 if self.competitors else max(1, len(os.sched_getaffinity(0)) - 1)
         return min(most, 4 if self.io_threads == "auto" else int(self.io_threads))

@@ -40,6 +40,7 @@ class Figure(Enum):
     FILES = auto()
     MISSES = auto()
     USED_MEMORY = auto()
+    BACKLOG = auto()
 
 
 class Stage:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from data import MB, encoded_creation
 from harness.connection import HOST, Connection, pipeline
 from harness.waiting import ServerFailure
+from host import on_one_core, start_competitors
 from program import Program
 from scenario import Scenario
 from settings import Settings
@@ -161,6 +162,7 @@ def _perform(stage: Stage, scenario: Scenario, patience_seconds: float, spare_by
         maxmemory_bytes = _counted_bytes(admin) + scenario.settings.limit.room_bytes(data) + spare_bytes
         admin.call("CONFIG", "SET", "maxmemory", maxmemory_bytes)
     memory_before = peak_memory = usage.memory_bytes()
+    start_competitors(stage.cleanup, scenario.settings.competitors)
     stage.sleep_until(stage.begin)
 
     usage.reset_own_peak()
@@ -207,7 +209,8 @@ def run(
     Raises `ServerFailure` if the server crashes, or the scenario cannot be prepared.
     """
     with ExitStack() as cleanup:
-        server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
+        with on_one_core() if scenario.settings.competitors else nullcontext():
+            server = program.start(cleanup, *scenario.settings.directives(program.is_balas))
         stage = Stage(program, server, scenario.data.times(size), size, cleanup)
         try:
             _fill(stage, scenario)
