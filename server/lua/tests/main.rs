@@ -1,8 +1,10 @@
 //! Tests of the interpreter through its public API.
 
+mod analysis;
 mod host;
 mod language;
 mod limits;
+mod programs;
 
 use balas_lua::{Lua, Result, Value};
 

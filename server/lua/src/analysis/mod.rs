@@ -112,6 +112,8 @@ struct FunctionFacts<'l> {
     has_escaped: bool,
     /// The registers at the targets of jumps.
     at_targets: HashMap<usize, Vec<walk::Register>>,
+    /// The instructions that create tables, with the indexes of these.
+    constructors: Vec<(usize, usize)>,
     /// The functions that it calls.
     callees: Vec<usize>,
     /// The arguments of the commands that it calls.
@@ -133,8 +135,6 @@ struct Analysis<'l> {
     sets: Sets,
     functions: Vec<FunctionFacts<'l>>,
     tables: Vec<TableFacts>,
-    /// The index of a table by the function and the instruction that create it.
-    constructors: HashMap<(usize, usize), usize>,
     variables: HashMap<Variable, Set>,
 }
 
@@ -148,6 +148,7 @@ impl<'l> Analysis<'l> {
             results: List::default(),
             has_escaped: false,
             at_targets: HashMap::default(),
+            constructors: Vec::new(),
             callees: Vec::new(),
             commands: Vec::new(),
         };
@@ -165,8 +166,7 @@ impl<'l> Analysis<'l> {
         }
         functions[CHUNK].parameters = Some(List::default());
         let keys = TableFacts { unnamed: Set::DECLARED_KEY, all: Set::DECLARED_KEY, ..TableFacts::default() };
-        let (constructors, variables) = Default::default();
-        Analysis { lua, sets: Sets::new(), functions, tables: vec![keys], constructors, variables }
+        Analysis { lua, sets: Sets::new(), functions, tables: vec![keys], variables: HashMap::default() }
     }
 
     /// Walks all functions until nothing changes. The host calls `callbacks` with the keys and the other arguments.

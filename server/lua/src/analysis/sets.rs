@@ -8,6 +8,8 @@ use std::rc::Rc;
 const STEPS_MAX: usize = 4_000_000;
 /// A set with more constants has [`Atom::Unknown`] in their place.
 const CONSTANTS_MAX: usize = 32;
+/// It also gives up at a set with more members, because building one costs the square of its size.
+const ATOMS_MAX: usize = 256;
 
 /// A member of a set. Nil and the booleans need none: they cannot be called, indexed or sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -135,6 +137,9 @@ impl Sets {
         let scalars = atoms.partition_point(is_scalar);
         if atoms[0] == Atom::Unknown || scalars > CONSTANTS_MAX {
             atoms.splice(..scalars, [Atom::Unknown]);
+        }
+        if atoms.len() > ATOMS_MAX {
+            self.steps += STEPS_MAX;
         }
         self.handle_of(&atoms)
     }

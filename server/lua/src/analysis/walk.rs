@@ -5,6 +5,9 @@ use super::{Analysis, CHUNK, TableFacts};
 use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
 use crate::value::{Str, Value, View};
 
+/// Further constructors of a function count as the last of these. Otherwise, rows of data in the code would make huge sets.
+const CONSTRUCTORS_MAX: usize = 64;
+
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Register {
     values: Set,
@@ -80,13 +83,7 @@ impl Walk<'_, '_> {
                 }
                 self.analysis.load(table, name)?
             }
-            Op::NewTable => {
-                let Analysis { constructors, tables, sets, .. } = &mut *self.analysis;
-                sets.single(Atom::Table(*constructors.entry((self.function, self.pc)).or_insert_with(|| {
-                    tables.push(TableFacts::default());
-                    tables.len() - 1
-                })))
-            }
+            Op::NewTable => self.new_table(),
             // The metamethod of one operand also gets the other one.
             Op::Add | Op::Sub | Op::Mul | Op::Div | Op::Mod | Op::Pow => {
                 self.escape([i.operand_b(), i.operand_c()]).map(|()| Set::UNKNOWN)?
@@ -97,6 +94,20 @@ impl Walk<'_, '_> {
             _ => return self.statement(i, (a, b, c)),
         };
         self.set(a, value)
+    }
+
+    /// Returns the table of the constructor at this instruction.
+    fn new_table(&mut self) -> Set {
+        let Analysis { functions, tables, sets, .. } = &mut *self.analysis;
+        let constructors = &mut functions[self.function].constructors;
+        let known =
+            constructors.iter().find(|&&(pc, _)| pc == self.pc).or(constructors.get(CONSTRUCTORS_MAX - 1));
+        let table = known.map(|&(_, table)| table).unwrap_or_else(|| {
+            constructors.push((self.pc, tables.len()));
+            tables.push(TableFacts::default());
+            tables.len() - 1
+        });
+        sets.single(Atom::Table(table))
     }
 
     /// Follows an instruction that does more than to set its register `a`.
