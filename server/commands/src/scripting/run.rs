@@ -327,14 +327,15 @@ impl<'r, 'c> Run<'r, 'c> {
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
             self.check_routing(command, argv, &[place])?;
-            self.lock_places(command, &[place]);
+            self.lock_places(command, &[place])?;
             self.cx.keys.focus(Some(place.1));
             return Ok(());
         }
         let mut places = std::mem::take(&mut self.places);
         places.clear();
         collect_places(command, argv, db, &mut places);
-        let result = self.check_routing(command, argv, &places).map(|()| self.lock_places(command, &places));
+        let result =
+            self.check_routing(command, argv, &places).and_then(|()| self.lock_places(command, &places));
         self.places = places;
         result
     }
@@ -360,7 +361,7 @@ impl<'r, 'c> Run<'r, 'c> {
             if !in_slot && is_confined_to_slot(self.cx, self.task) {
                 return Err(OTHER_SLOT);
             }
-            self.lock_places(command, places);
+            self.lock_places(command, places)?;
         }
         let keys = &mut self.cx.keys;
         let checked = Checked {
@@ -397,22 +398,36 @@ impl<'r, 'c> Run<'r, 'c> {
     }
 
     /// Locks the slots that the command needs and that are not locked yet.
-    fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) {
-        let is_unbounded = command.spec.flags.intersects(UNBOUNDED);
+    fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         if self.cx.exclusive.is_some() {
-            if is_unbounded {
+            if command.spec.flags.intersects(UNBOUNDED) {
                 // The command locks slots by itself. Nobody else does meanwhile.
                 self.cx.keys.unlock();
             }
-            return;
+            return Ok(());
         }
-        debug_assert!(!is_unbounded, "{} is beyond the reach of the script", command.full_name);
-        for &place in places {
+        let needs_more = places.iter().any(|&place| !self.cx.keys.is_locked(place));
+        if !self.task.reach.allows_call(command.spec.flags, needs_more, self.cx.server.gate.threads()) {
+            return Err(self.refuse_beyond_reach(command));
+        }
+        for &place in places.iter().filter(|_| needs_more) {
             if !self.cx.keys.is_locked(place) {
-                debug_assert!(self.task.reach == Reach::NamedKeys && self.cx.server.gate.threads() == 1);
                 self.cx.keys.lock_more(place);
             }
         }
+        Ok(())
+    }
+
+    /// Reports a bug in the analysis of scripts. The call could deadlock, or see half of another command.
+    #[cold]
+    fn refuse_beyond_reach(&self, command: &Command) -> CallResult {
+        let (script, name) = (self.task.name(), &command.full_name);
+        log::warning(&format!(
+            "The script {script} has called '{name}' in a way that its analysis has not predicted, so the call is refused. \
+             This is a bug in Balas: please report it with the script."
+        ));
+        debug_assert!(false, "{name} is beyond the reach of the script");
+        CallResult::Refused("Script attempted a call for which the server holds no lock. See the server log")
     }
 
     /// Registers the run as slow. From now on, other clients are served meanwhile, and it can be killed.

@@ -24,6 +24,13 @@ pub enum Reach {
 }
 
 impl Reach {
+    /// Whether a run without exclusive access may call a command. That is always so, unless the proof is wrong.
+    ///
+    /// Further slots would be locked out of order, which is safe only if no other thread runs commands.
+    pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
+        !flags.intersects(UNBOUNDED) && (!needs_more_slots || self >= Reach::NamedKeys && io_threads == 1)
+    }
+
     pub(crate) fn of_call(call: &CommandCall<'_>) -> Reach {
         let of_name = |name| match name {
             Argument::Text(name) => table().find(name).map(|command| Reach::of_command(command, call)),
@@ -88,4 +95,19 @@ fn are_declared_from(begin: usize, find: Find, call: &CommandCall<'_>) -> bool {
     };
     let end = end.unwrap_or(usize::MAX).min(call.uniform_from().max(first) + step);
     (first..end).step_by(step).all(|at| call.argument(at).all(|key| key == Argument::DeclaredKey))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_beyond_the_proof_is_not_allowed() {
+        for reach in [Reach::DeclaredKeys, Reach::NamedKeys] {
+            assert!(reach.allows_call(Flags::WRITE, false, 2));
+            assert!(!reach.allows_call(Flags::WRITE, true, 2));
+            assert_eq!(reach.allows_call(Flags::WRITE, true, 1), reach == Reach::NamedKeys);
+            assert!(UNBOUNDED.iter().all(|flag| !reach.allows_call(flag, false, 1)));
+        }
+    }
 }
