@@ -36,11 +36,16 @@ pub struct Series {
     pub samples: VecDeque<Sample>,
     /// The maximum since the start or the last reset.
     pub max_millis: u64,
+    /// The sum and the number of all events in that time.
+    pub sum_millis: u64,
+    pub count: u64,
 }
 
 impl Series {
     fn add(&mut self, unix_seconds: i64, millis: u64) {
         self.max_millis = self.max_millis.max(millis);
+        self.sum_millis += millis;
+        self.count += 1;
         match self.samples.back_mut() {
             Some(last) if last.unix_seconds == unix_seconds => last.millis = last.millis.max(millis),
             _ => {
@@ -102,6 +107,7 @@ mod tests {
         }
         let samples: Vec<_> = series.samples.iter().map(|s| (s.unix_seconds, s.millis)).collect();
         assert_eq!((samples, series.max_millis), (vec![(1, 9), (2, 7)], 9));
+        assert_eq!((series.sum_millis, series.count), (23, 4));
         (3..200).for_each(|second| series.add(second, 1));
         assert_eq!((series.samples.len(), series.max_millis), (SAMPLES_MAX, 9));
     }

@@ -14,14 +14,19 @@ const HEIGHTS: &[u8] = b"_o#";
 
 fn latest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let events = cx.server.stats.latency.all();
+    let has_totals = cx.settings.identity == Identity::Valkey;
     cx.reply.array(events.len());
     for (event, series) in events {
         let last = series.samples.back().copied().unwrap_or(Sample { unix_seconds: 0, millis: 0 });
-        cx.reply.array(4);
+        cx.reply.array(if has_totals { 6 } else { 4 });
         cx.reply.text(event.into_str());
         cx.reply.integer(last.unix_seconds);
         cx.reply.integer(last.millis as i64);
         cx.reply.integer(series.max_millis as i64);
+        if has_totals {
+            cx.reply.integer(series.sum_millis as i64);
+            cx.reply.integer(series.count as i64);
+        }
     }
     Ok(())
 }

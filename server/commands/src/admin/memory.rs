@@ -31,14 +31,26 @@ fn number(reply: &mut Reply<'_>, name: &str, n: f64) {
     reply.double_text(&double_text(n));
 }
 
+/// The further fields of MEMORY STATS in Valkey. They measure structures that Balas lacks, or counts elsewhere.
+const STATS_OF_VALKEY: &[&str] = &[
+    "replicas.repl.buffer",
+    "cluster.slot_import",
+    "cluster.slot_export",
+    "overhead.db.hashtable.lut",
+    "overhead.db.hashtable.rehashing",
+    "db.dict.rehashing.count",
+    "allocator.muzzy",
+];
+
 fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let usage = Usage::now(cx.server);
     let dbs: Vec<_> = cx.server.data.keyspace().dbs().iter().filter(|db| !db.is_empty()).collect();
     let keys = cx.server.data.keyspace().len() as u64;
     let replicas = usage.replicas;
     let (scripts, functions) = (cx.server.scripts.cache.bytes(), functions_bytes(&cx.server.scripts));
+    let of_valkey = if cx.settings.identity == Identity::Valkey { STATS_OF_VALKEY } else { &[] };
     let reply = &mut cx.reply;
-    reply.map(27 + dbs.len());
+    reply.map(27 + of_valkey.len() + dbs.len());
     integer(reply, "peak.allocated", usage.peak as i64);
     integer(reply, "total.allocated", usage.used as i64);
     integer(reply, "startup.allocated", usage.startup as i64);
@@ -78,6 +90,7 @@ fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     integer(reply, "rss-overhead.bytes", usage.resident_overhead_bytes());
     number(reply, "fragmentation", usage.fragmentation_ratio());
     integer(reply, "fragmentation.bytes", usage.fragmentation_bytes());
+    of_valkey.iter().for_each(|name| integer(reply, name, 0));
     Ok(())
 }
 
