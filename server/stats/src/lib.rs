@@ -136,6 +136,12 @@ pub struct ThreadStats {
 }
 
 impl ThreadStats {
+    /// Creates counters that are in no sum.
+    pub fn unlisted() -> ThreadStats {
+        let commands = (0..table().id_count()).map(|_| CommandStats::default()).collect();
+        ThreadStats { commands, ..ThreadStats::default() }
+    }
+
     fn reset(&self) {
         for command in &self.commands {
             Counter::reset_all(&[&command.calls, &command.nanos, &command.rejected, &command.failed]);
@@ -220,8 +226,7 @@ const OWN_ERROR_CODES: &str = "ERR WRONGTYPE MOVED ASK TRYAGAIN CROSSSLOT CLUSTE
 impl Stats {
     /// Creates the counters of a thread.
     pub fn thread(&self) -> Arc<ThreadStats> {
-        let commands = (0..table().id_count()).map(|_| CommandStats::default()).collect();
-        let stats = Arc::new(ThreadStats { commands, ..ThreadStats::default() });
+        let stats = Arc::new(ThreadStats::unlisted());
         stats.tracks_times.store(self.tracks_times.load(Ordering::Relaxed), Ordering::Relaxed);
         self.threads.lock().push(stats.clone());
         stats

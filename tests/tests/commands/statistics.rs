@@ -125,3 +125,34 @@ fn info_counts_the_keys_and_timeouts_of_blocked_clients() {
         expect([0; 4]);
     }
 }
+
+#[test]
+fn the_commands_of_the_aof_are_no_traffic() {
+    let mut server = Server::start(Kind::Balas, &["appendonly yes", "slowlog-log-slower-than 0"]);
+    let mut client = server.client();
+    (0..200).for_each(|_| _ = client.call_line("INCR visits"));
+    server.restart();
+    assert!(slowlog(&server).iter().all(|(command, _)| !command.starts_with("INCR")));
+    assert_eq!(server.ask_line("GET visits"), "200");
+    assert!(!server.ask_line("INFO everything").contains("_incr:"));
+    assert!(server.info_number("total_commands_processed") < 200);
+    assert_eq!(server.info_number("rdb_changes_since_last_save"), 200);
+}
+
+#[test]
+fn latency_and_memory_statistics_have_the_fields_of_valkey_under_its_identity() {
+    let fields = |server: Server| {
+        server.ok(&["CONFIG", "SET", "latency-monitor-threshold", "10"]);
+        server.ok(&["SET", "key", "value"]);
+        server.ok(&["DEBUG", "SLEEP", "0.02"]);
+        let stats = server.call(&["MEMORY", "STATS"]);
+        let mut names = Vec::from_iter(stats.items().iter().step_by(2).map(Value::to_string));
+        names.sort();
+        (server.call(&["LATENCY", "LATEST"]).items()[0].items().len(), names)
+    };
+    let own = fields(Server::start(Kind::Balas, &["server-identity valkey", "enable-debug-command yes"]));
+    assert!(own.0 == 6 && own.1.contains(&"allocator.muzzy".to_owned()), "{own:?}");
+    if Kind::Valkey9.is_installed() {
+        assert_eq!(own, fields(Server::start(Kind::Valkey9, &["enable-debug-command yes"])));
+    }
+}

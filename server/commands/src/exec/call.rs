@@ -98,6 +98,9 @@ fn record_time(
         None => cx.timer.after(command, cx.batch.run_calls, cx.stats),
     };
     let Some(nanos) = nanos else { return };
+    if cx.session.is(SessionFlags::AOF_REPLAY) && !cx.session.is(SessionFlags::IMPORT) {
+        return;
+    }
     if cx.server.stats.hotkeys.is_running() {
         usage::note_keys(cx, command, argv, start, nanos);
     }

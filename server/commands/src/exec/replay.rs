@@ -13,6 +13,7 @@ use persistence::storage::{Disk, Storage};
 use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
 use session::{ExclusiveAccess, Failure, Session};
+use stats::ThreadStats;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -191,10 +192,28 @@ impl<'a> Loader<'a> {
         &self,
         path: &str,
         file: &PlannedFile,
+        input: (impl Read, u64),
+        exclusive: Option<&mut dyn ExclusiveAccess>,
+    ) -> Result<Option<Seal>, LoadError> {
+        // The commands are no traffic. As in Redis, only their changes and lookups count.
+        let replayed = Arc::new(ThreadStats::unlisted());
+        let executor = Executor::with_stats(replayed.clone(), self.server.clone(), 0);
+        let result = self.replay_with(executor, path, file, input, exclusive);
+        let stats = self.server.stats.thread();
+        stats.changes.add(replayed.changes.get());
+        stats.hits.add(replayed.hits.get());
+        stats.misses.add(replayed.misses.get());
+        result
+    }
+
+    fn replay_with(
+        &self,
+        mut executor: Executor,
+        path: &str,
+        file: &PlannedFile,
         (source, offset): (impl Read, u64),
         mut exclusive: Option<&mut dyn ExclusiveAccess>,
     ) -> Result<Option<Seal>, LoadError> {
-        let mut executor = Executor::new(self.server.clone(), 0);
         let mut session = Session::for_aof(clock::now_ms());
         let mut reader = AofReader::new(source, offset);
         let mut replies = Replies::default();
