@@ -6,6 +6,7 @@ use crate::args::{ClusterCommand, Command, SentinelCommand};
 const UP: &str =
     "The nodes that this command has started are stopped. Run the same command again to start them.";
 const DOWN: &str = "Some nodes may still run. Run the same command again to stop them.";
+const CHOSEN_DATA: &str = "The chosen node may be the master, and the others may be copying it. Run the same command again to finish.";
 
 /// Returns `None` for a command that only reads, or for which a signal is the normal end.
 pub(crate) fn advice(command: &Command) -> Option<&'static str> {
@@ -60,6 +61,7 @@ fn of_cluster(command: &ClusterCommand) -> Option<&'static str> {
         ClusterCommand::Failover(_) => {
             "The nodes complete or abort the failover by themselves, and lose no write. 'balas cluster status' shows the master."
         }
+        ClusterCommand::Recover(args) if args.data_from.is_some() => CHOSEN_DATA,
         ClusterCommand::Recover(_) => {
             "Only some replicas may be promoted. Run the same command again to finish."
         }
@@ -85,6 +87,7 @@ fn of_sentinel(command: &SentinelCommand) -> Option<&'static str> {
         SentinelCommand::Failover(_) | SentinelCommand::FailoverTest(_) => {
             "The Sentinels complete or abort the failover by themselves. 'balas sentinel status' shows the master."
         }
+        SentinelCommand::Recover(_) => CHOSEN_DATA,
         SentinelCommand::Status(_) | SentinelCommand::Check(_) => return None,
     })
 }

@@ -106,6 +106,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
             row("cluster remove-node", "CLUSTER FORGET", remove_node),
             asking("cluster add-node", "ACL SETUSER", add_node),
             Row { names_one_node: true, ..row("cluster create", "CLUSTER ADDSLOTS", create) },
+            asking("cluster recover", "CLUSTER FAILOVER", choose_data),
             asking("cluster recover", "CLUSTER FAILOVER", recover),
         ],
     ),
@@ -116,6 +117,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
             asking("sentinel failover-test", "SENTINEL FAILOVER", |world| {
                 sentinel_failover(world, "failover-test")
             }),
+            asking("sentinel recover", "SENTINEL FAILOVER", sentinel_recover),
         ],
     ),
     (
@@ -384,6 +386,26 @@ fn recover(world: &mut World) -> Case {
     world.nodes[3].wait_until_in_sync(&world.nodes[0]);
     world.nodes[0].kill();
     Case::new("cluster recover @", 3, |world| world.nodes[3].ask_line("GET b") == "kept")
+}
+
+fn choose_data(world: &mut World) -> Case {
+    world.start_cluster(&[]);
+    world.nodes[0].ok(&["SET", "b", "kept"]);
+    world.nodes[3].wait_until_in_sync(&world.nodes[0]);
+    Case::new(format!("cluster recover @ --data-from {}", world.nodes[3].id()), 3, |world| {
+        world.nodes[3].ask_line("GET b") == "kept" && world.nodes[0].is_linked()
+    })
+}
+
+fn sentinel_recover(world: &mut World) -> Case {
+    let Case { is_done, .. } = sentinel_failover(world, "recover");
+    let (old, new) = if world.nodes[0].is_master() { (0, 1) } else { (1, 0) };
+    world.nodes[new].wait_until_in_sync(&world.nodes[old]);
+    Case::new(
+        format!("sentinel recover @ --sentinel-user {USER} --data-from {}", world.nodes[new].address()),
+        2,
+        is_done,
+    )
 }
 
 fn sentinel_failover(world: &mut World, verb: &str) -> Case {

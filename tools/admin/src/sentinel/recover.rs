@@ -82,18 +82,24 @@ impl Recovery<'_> {
     /// Tells the Sentinels and the servers. One Sentinel is enough, because the others follow its config epoch.
     fn order(&self) -> Result<(), Error> {
         let (host, port) = (self.winner.host.as_str(), &self.winner.port.to_string());
-        let appoint = |sentinel: &Address| {
-            Client::open(sentinel, &self.logins.sentinels)?
-                .request(&["SENTINEL", "FAILOVER", self.name, "TO", host, port])
-        };
         let mut winner = Client::open(self.winner, &self.logins.servers)?;
-        let replies = Vec::from_iter(self.sentinels.iter().map(appoint));
-        if let (Some(Err(error)), false) = (replies.first(), replies.iter().any(Result::is_ok)) {
-            return Err(Error::Unhealthy(format!(
-                "no Sentinel accepts SENTINEL FAILOVER … TO, which needs this release of Balas, so nothing has changed: {error}"
-            )));
+        let mut is_appointed = false;
+        for sentinel in &self.sentinels {
+            let reply = Client::open(sentinel, &self.logins.sentinels).and_then(|mut client| {
+                client.request(&["SENTINEL", "FAILOVER", self.name, "TO", host, port])
+            });
+            match reply {
+                Ok(_) => is_appointed = true,
+                // Redis, Valkey and older releases lack the option TO.
+                Err(error) if is_appointed || error.cause.code() == "ERR" => {}
+                Err(error) => return Err(error.into()),
+            }
         }
-        // Redis, Valkey and older releases lack the option RECOVER.
+        if !is_appointed {
+            let text = "no Sentinel accepts SENTINEL FAILOVER … TO, so nothing has changed. One must run this release of Balas";
+            return Err(Error::Unhealthy(text.into()));
+        }
+        // They also lack the option RECOVER.
         if winner.request(&["FAILOVER", "RECOVER"]).is_err() {
             Client::open(self.winner, &self.logins.servers)?.request(&["REPLICAOF", "NO", "ONE"])?;
         }
