@@ -13,7 +13,7 @@ pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use old_files::{BACKUP_MARK, Worth, bring_back_old_files};
-pub use saves::has_keys;
+pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
 };

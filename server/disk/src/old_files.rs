@@ -9,6 +9,7 @@ use os::{clock, log};
 use persistence::storage::sync_folder;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -61,6 +62,19 @@ impl Disk {
     pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, worth: Worth) -> io::Result<Option<PathBuf>> {
         let settings = self.config.settings_shared();
         self.aof.freeze_files(proof, || set_aside(&settings, worth))
+    }
+
+    /// Removes the RDB file if it is the one that was set aside, as after a diskless sync. Its data is given up, and `cp` onto it
+    /// would overwrite the set too.
+    pub fn remove_dump_if_kept(&self) {
+        let settings = self.config.settings_shared();
+        let id = |path: &Path| fs::symlink_metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        let (own, kept) =
+            (settings.dir.join(&settings.dbfilename), newest(&settings).join(&settings.dbfilename));
+        if id(&own).is_some() && id(&own) == id(&kept) {
+            // If it stays, the next save replaces it.
+            let _ = fs::remove_file(own);
+        }
     }
 
     /// Removes a set that is too old or one too many. Also removes one if the disk has no room for the next save or rewrite,

@@ -144,13 +144,13 @@ impl Saves {
     }
 }
 
-/// Whether an RDB file exists, and has a key.
-pub fn has_keys(path: &str) -> bool {
+/// Whether an RDB file exists, and has a key or a function.
+pub fn has_data(path: &str) -> bool {
     let Ok(file) = File::open(path) else { return false };
     let mut reader = Reader::new(file, ReadOptions::default());
     let mut events =
         std::iter::from_fn(|| reader.next().ok()).take_while(|event| !matches!(event, Event::Eof(_)));
-    events.any(|event| matches!(event, Event::Entry(_)))
+    events.any(|event| matches!(event, Event::Entry(_) | Event::Function(_)))
 }
 
 /// Returns the replication ID and the offset in the header of an RDB file.

@@ -184,9 +184,9 @@ impl Replication {
             && !settings.dir.join(BACKUP_MARK).exists()
     }
 
-    /// Whether this node's shard has never had any data, and the RDB file has keys. Requires: only the AOF is loaded.
+    /// Whether this node's shard has never had any data, and the RDB file has some. Requires: only the AOF is loaded.
     pub fn is_first_import(&self) -> bool {
-        self.recorder.last.lineage.is_blank && self.is_blank() && disk::has_keys(&self.settings().dbfilename)
+        self.recorder.last.lineage.is_blank && self.is_blank() && disk::has_data(&self.settings().dbfilename)
     }
 
     /// Whether this master was stopped in order, and no node of its shard persists data. An absent node then has no data.
@@ -264,7 +264,7 @@ impl Replication {
             Files::Missing => false,
             Files::Dump { point } => point.is_some() && !last.lineage.is_blank,
             Files::Aof { .. } => {
-                notes.blank_until.is_some() && !has_data && disk::has_keys(&settings.dbfilename)
+                notes.blank_until.is_some() && !has_data && disk::has_data(&settings.dbfilename)
             }
         };
         notes.blank_until.take_if(|_| has_data || has_past);
@@ -309,7 +309,9 @@ impl Replication {
 
     /// This replica has the dataset of a master with this lineage.
     pub(crate) fn note_synchronized(&self, master: &Lineage) {
-        let blank_until = (master.is_blank && !self.has_data()).then(|| self.data.changes());
+        // A diskless sync leaves an old RDB file, which the next start must not take for an import.
+        let is_blank = master.is_blank && !self.has_data() && !disk::has_data(&self.settings().dbfilename);
+        let blank_until = is_blank.then(|| self.data.changes());
         self.recorder.notes.lock().blank_until = blank_until;
         self.recorder.ring();
     }

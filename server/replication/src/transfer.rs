@@ -356,6 +356,7 @@ impl LinkAttempt<'_> {
         let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
         replication.target.lock().synced(&self.master);
         replication.recorder.forget_files();
+        replication.disk.remove_dump_if_kept();
         replication.dialects.forget_history();
         let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
         replication.data.take_over_history(exclusive.proof(), position);

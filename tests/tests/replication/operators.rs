@@ -79,6 +79,49 @@ fn a_shard_that_never_had_a_key_takes_a_dump_even_after_a_failover() {
 }
 
 #[test]
+fn the_old_dump_of_a_replica_is_no_import() {
+    let mut shard = Shard::blank_in_cluster(NO_TIMEOUT_MS, "appendonly yes\nrepl-diskless-load swapdb");
+    let id = shard.first.id();
+    shard.second.ok(&["CLUSTER", "RESET", "SOFT"]);
+    insert_dump(&shard.second, "{b}deleted");
+    shard.second.ok(&["CLUSTER", "MEET", "127.0.0.1", &shard.first.port.to_string()]);
+    wait_until("it knows its master", SOON, || shard.second.ask(&["CLUSTER", "REPLICATE", &id]) == "OK");
+    shard.assert_keys(&[]);
+    wait_until("it has an AOF", SOON, || shard.second.info("aof_rewrite_in_progress") == "0");
+    shard.second.restart();
+    shard.assert_keys(&[]);
+    assert!(shard.first.is_master());
+}
+
+#[test]
+fn a_dump_with_only_functions_is_an_import() {
+    let (mut shard, source) =
+        (Shard::blank_in_cluster(NO_TIMEOUT_MS, "appendonly yes"), Server::start(Kind::Balas, &[]));
+    source.call(&["FUNCTION", "LOAD", "#!lua name=imported\nredis.register_function('f', function() end)"]);
+    source.ok(&["SAVE"]);
+    shard.second.wait_until_in_sync(&shard.first);
+    shard.first.terminate();
+    fs::copy(source.folder.join("dump.rdb"), shard.first.folder.join("dump.rdb")).unwrap();
+    shard.first.restart();
+    wait_until("both nodes have the library", SOON, || {
+        [&shard.first, &shard.second].iter().all(|node| node.ask_line("FUNCTION LIST").contains("imported"))
+    });
+}
+
+#[test]
+fn a_second_import_does_not_overwrite_the_first_after_a_diskless_sync() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "save 3600 1\nrepl-diskless-load swapdb");
+    shard.first.terminate();
+    wait_until("the replica takes over", SOON, || shard.second.is_master());
+    insert_dump(&shard.first, "{b}imported");
+    shard.first.restart();
+    shard.assert_keys(&["{b}old"]);
+    shard.first.kill();
+    fs::write(shard.first.folder.join("dump.rdb"), "another file").unwrap();
+    assert_eq!(kept_keys(&shard.first, SAVES), ["{b}imported"]);
+}
+
+#[test]
 fn a_master_that_was_rolled_back_keeps_its_files_and_logs_how_they_come_back() {
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
         let copy = snapshot(&shard.first);

@@ -87,7 +87,7 @@ impl<'a> Loader<'a> {
         data.history().set_unknown(data.is_replica());
         drop(exclusive);
         log::warning(&format!(
-            "The AOF has never had a key, but {} has keys: it replaces the AOF.",
+            "The AOF has never had a key, but {} has data: it replaces the AOF.",
             self.settings.dbfilename
         ));
         let files = plan(&self.storage, &self.names)?.files.into_iter().map(|file| file.name);

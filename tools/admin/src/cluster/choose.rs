@@ -33,6 +33,9 @@ pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
     let winner =
         cluster.find_master(&id).ok_or_else(|| Error::refused(&address, "is not the master any more"))?;
     let member = &mut cluster.members[winner];
+    if member.node.slots.is_empty() {
+        return Err(Error::refused(&address, "belongs to no shard with slots, so no data was replaced"));
+    }
     chosen_data::report(&address, &member.client.info()?, &others);
     if member.lacks_replicas() {
         print_line!("It refuses writes until it has enough replicas.");
