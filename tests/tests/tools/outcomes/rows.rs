@@ -93,7 +93,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
             row("backup", "PSYNC", backup),
             local("backup prune", true, prune),
             asking("restore", "RESTORE", restore),
-            row("cluster test", "SET", test),
+            row("cluster test", "CLUSTER NODES", test),
         ],
     ),
     (
