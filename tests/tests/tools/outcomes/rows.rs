@@ -6,6 +6,7 @@ use balas_tests::load::Router;
 use balas_tests::resp::Client;
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server, free_ports};
+use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
@@ -385,6 +386,9 @@ fn recover(world: &mut World) -> Case {
     world.nodes[0].ok(&["SET", "b", "kept"]);
     world.nodes[3].wait_until_in_sync(&world.nodes[0]);
     world.nodes[0].kill();
+    wait_until("the cluster is down", SOON, || {
+        world.running().all(|node| node.ask_line("GET b").contains("CLUSTERDOWN"))
+    });
     Case::new("cluster recover @", 3, |world| world.nodes[3].ask_line("GET b") == "kept")
 }
 
