@@ -33,6 +33,7 @@ x-server: &server
     balas-group server
     --appendonly yes
     --min-replicas-to-write 1
+    --min-replicas-max-lag 3
     --repl-diskless-sync-delay 0
     --shutdown-on-sigterm failover
 
