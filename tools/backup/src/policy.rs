@@ -231,7 +231,8 @@ mod tests {
             let (slots, id) = (vec![[at * width, (at + 1) * width - 1]], time.to_string());
             let bytes = keys.strip_suffix("MB").map_or(0, |size| size.parse::<u64>().unwrap() << 20);
             let file = Listed { keys: keys.parse().ok(), slots, bytes, ..Listed::default() };
-            entry.manifest.files.push(Listed { node: id.clone(), replication_id: id, ..file });
+            let replication_id = id.clone() + &"+".repeat(at.into());
+            entry.manifest.files.push(Listed { node: id, replication_id, ..file });
             entry.manifest.slot_count += usize::from(width);
             entry.files.insert(String::new(), bytes);
         }
