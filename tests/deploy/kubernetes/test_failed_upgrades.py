@@ -134,6 +134,22 @@ class Helm4(unittest.TestCase):
         with self.refuses("add first"):
             release.upgrade({"auth": {"rotation": "switch", "newPassword": "new"}})
 
+    def test_a_rotation_that_was_undone_is_no_step(self) -> None:
+        release = self.install({})
+        self.time_out(release, {"auth": {"rotation": "add", "newPassword": "new"}})
+        release.set_pods(updated=1, ready=5)
+        release.upgrade({}, "--reset-values")
+        release.set_pods()
+        with self.refuses("add first"):
+            release.upgrade({"auth": {"rotation": "switch", "newPassword": "new"}})
+
+    def test_backups_resume_after_a_suspension_that_has_timed_out(self) -> None:
+        release = self.install(BACKUP)
+        self.time_out(release, {"backup": BACKUP["backup"] | {"suspend": True}})
+        release.set_pods()
+        release.upgrade_anyway(BACKUP)
+        self.assertFalse(release.get("cronjobs/cache-balas-backup")["spec"]["suspend"])
+
     def test_a_configmap_stays_while_a_pod_may_need_it(self) -> None:
         def config_maps() -> set[str]:
             return set(release.items("configmaps")) - {"cache-balas-job"}
@@ -256,3 +272,10 @@ class Helm4(unittest.TestCase):
 
 class Helm3(Helm4):
     helm = HELM_3
+
+    def test_a_limit_that_helm_would_keep_is_undone_only_by_a_rollback(self) -> None:
+        release = self.install({})
+        self.time_out(release, SMALL)
+        release.set_pods(updated=1, ready=5)
+        with self.refuses("resources.limits.memory.*helm rollback"):
+            release.upgrade({}, "--reset-values")

@@ -26,8 +26,10 @@ The installed release as JSON, or {}:
 {{- end }}
 {{- $files := lookup "v1" "ConfigMap" $.Release.Namespace $installed.configMap | dig "data" dict }}
 {{- $_ := set $installed "config" (get $files "redis.conf") }}
-{{- range (first $set.spec.template.spec.containers).env }}
-{{- if eq .name "EXTRA_PASSWORD" }}
+{{- $container := first $set.spec.template.spec.containers }}
+{{- range $container.env }}
+{{- /* Helm 3 leaves the variable of a rotation that has timed out and was undone. */}}
+{{- if and (eq .name "EXTRA_PASSWORD") (has "--requirepass-extra" $container.args) }}
 {{- $_ := set $installed "rotation" (ternary "switch" "add" (eq (dig "valueFrom" "secretKeyRef" "key" "" .) "password")) }}
 {{- end }}
 {{- end }}

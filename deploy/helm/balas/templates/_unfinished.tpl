@@ -19,6 +19,12 @@
 {{- end }}
 {{- /* An update that is stuck at its first pod can be undone as a whole. */}}
 {{- $isStuck := and $installed.isRolling (le (dig "status" "updatedReplicas" 0 $set | int) 1) }}
+{{- /* But Helm 3 would keep a limit that the update has added, and remove its maxmemory. */}}
+{{- range $reverted }}
+{{- if and (hasPrefix "resources." .) (not (hasKey $values .)) (hasPrefix "v3." $root.Capabilities.HelmVersion.Version) }}
+{{- $isStuck = false }}
+{{- end }}
+{{- end }}
 {{- if and $isStuck (eq (include "balas.differences" (list $values $deployed)) "[]") }}
 {{- $reverted = list }}
 {{- end }}
@@ -33,7 +39,7 @@
 {{- with $reverted }}
 {{- $cause := printf "Helm's last operation has failed, but the pods may have the values of revision %d, which Helm does not reuse." $revision }}
 {{- $command := printf "helm get values %s -n %s --revision %d -o yaml" $root.Release.Name $root.Release.Namespace $revision }}
-{{- $risks = append $risks (printf "%s This upgrade would undo its %s. To keep them, upgrade with the output of '%s' first." $cause (join ", " .) $command) }}
+{{- $risks = append $risks (printf "%s This upgrade would undo its %s. To keep them, upgrade with the output of '%s' first. To undo them, use 'helm rollback'." $cause (join ", " .) $command) }}
 {{- end }}
 
 {{- /* The other checks compare with the installed template, which not all pods have during a rolling update. */}}

@@ -13,9 +13,8 @@ metadata:
   {{- include "balas.metadata" (dict "root" . "labels" (dict "app.kubernetes.io/component" "job")) | nindent 2 }}
 spec:
   schedule: {{ quote $backup.schedule }}
-  {{- if $backup.suspend }}
-  suspend: true
-  {{- end }}
+  {{- /* Helm 3 would not remove the field after an upgrade that has timed out. */}}
+  suspend: {{ not (empty $backup.suspend) }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
