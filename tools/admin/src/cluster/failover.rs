@@ -16,6 +16,7 @@ use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process::{self, Launcher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
+use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
 use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
@@ -42,6 +43,7 @@ struct Test<'a> {
     prefix: String,
     /// The victim replicates synchronously and has no warning, so a lost write fails the test.
     promises_no_loss: bool,
+    has_killed: AtomicBool,
 }
 
 /// The effects of killing the master.
@@ -76,6 +78,10 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
     let outage = test.kill_and_verify(&approval);
+    // A second process would overwrite the PID file of the node.
+    if !test.has_killed.load(Ordering::Relaxed) {
+        return outage.map(drop);
+    }
     // Restart the node even if the test has failed.
     let restarted = launcher
         .start(test.victim)
@@ -156,6 +162,7 @@ impl<'a> Test<'a> {
             node,
             prefix,
             promises_no_loss,
+            has_killed: AtomicBool::new(false),
         })
     }
 
@@ -249,6 +256,7 @@ impl<'a> Test<'a> {
         let mut replicas: Vec<Client> = replicas.collect::<Result<_, _>>()?;
         let watch = Stopwatch::start();
         process::kill(self.victim)?;
+        self.has_killed.store(true, Ordering::Relaxed);
         let (mut detected_ms, mut promotion, mut writable_ms) = (None, None, None);
         wait_for("a replica to be promoted", STEP_TIMEOUT_MS, self.interrupt, || {
             for client in &mut replicas {
