@@ -39,7 +39,9 @@ fn a_full_sync_needs_no_room_for_two_datasets() {
 #[test]
 fn the_gaps_of_evictions_are_closed_while_the_aof_is_loaded() {
     takes_long();
-    let mut server = start(&["appendonly yes", "auto-aof-rewrite-percentage 0"]);
+    // With LRU, the gaps would depend on how many seconds the writes take.
+    let mut server =
+        start(&["appendonly yes", "auto-aof-rewrite-percentage 0", "maxmemory-policy allkeys-random"]);
     // Each size leaves most pages of the last one with a few keys. Without defragmentation, they add up.
     for value_bytes in [1000, 2000, 4000, 8000] {
         fill(&server, value_bytes, 100);

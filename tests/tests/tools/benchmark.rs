@@ -175,7 +175,13 @@ fn the_output_has_the_layout_of_redis_benchmark() {
         let [ours, stock] =
             [Run::start, stock].map(|start| start(server.port, &format!("-n 40 {options}")).end());
         assert_eq!((ours.code, layout(&ours.out)), (Some(0), layout(&stock.out)), "{options}");
-        assert_eq!(ours.errors, stock.errors, "{options}");
+        // The advice after the first three words of a warning is our own.
+        let beginnings = |errors: &str| {
+            Vec::from_iter(
+                errors.lines().map(|line| Vec::from_iter(line.split([' ', '.', ':']).take(4)).join(" ")),
+            )
+        };
+        assert_eq!(beginnings(&ours.errors), beginnings(&stock.errors), "{options}");
     }
 }
 

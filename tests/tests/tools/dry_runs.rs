@@ -44,6 +44,8 @@ pub(super) fn state(port: u16) -> Vec<String> {
     let (info, view) = (client.ask(&["INFO", "everything"]), client.ask(&["CLUSTER", "NODES"]));
     let info = info.lines().filter(|line| fields.iter().any(|field| line.starts_with(field)));
     let slots = view.lines().filter(|line| line.contains("myself")).flat_map(|line| line.split(' ').skip(8));
+    // This estimate changes by itself.
+    let info = info.filter_map(|line| line.split(",avg_ttl=").next());
     info.chain(slots)
         .map(str::to_owned)
         .chain([client.ask(&["GET", "b"]), client.ask(&["ACL", "LIST"])])
