@@ -294,7 +294,7 @@ impl Operator<'_, '_> {
         };
         let sets =
             self.shard.nodes.iter().flat_map(sets).map(|(node, set)| (node, files::keys_in(&set), set));
-        let Some((node, keys, set)) = sets.filter(|(_, keys, _)| !keys.is_empty()).last() else { return };
+        let Some((node, keys, set)) = sets.rev().find(|(_, keys, _)| !keys.is_empty()) else { return };
         std::fs::write(set.join(BACKUP_MARK), "").expect("own files");
         self.shard.stop(node, Cause::Shutdown);
         self.shard.start(node);
@@ -317,7 +317,7 @@ impl Operator<'_, '_> {
 
     fn wreck(&mut self, steps: &[Step], winner: usize) {
         self.take_snapshots();
-        if winner % 2 == 0 {
+        if winner.is_multiple_of(2) {
             self.shard.fail_over();
         }
         // The end of this action may have to start all nodes.
