@@ -101,6 +101,16 @@ fn a_handover_to_a_frozen_replica_is_aborted() {
 
 /// The Sentinels of Redis cannot cancel a failover, so the tool must keep the writes waiting until its end.
 #[test]
+fn the_plan_warns_unless_a_sentinel_of_balas_limits_the_wait() {
+    for (last, is_warned) in [(Kind::Valkey9, true), (Kind::Balas, false)] {
+        let group = Group::start(&[Kind::Balas; 2], &[Kind::Valkey9, Kind::Valkey9, last], &[]);
+        wait_for_check(&group, 0, "All Sentinels agree");
+        let (code, plan) = text(tool("failover", &group).arg("--dry-run").output().unwrap());
+        assert_eq!((code, plan.contains("If the replica stalls")), (Some(0), is_warned), "{plan}");
+    }
+}
+
+#[test]
 fn with_stock_sentinels_the_pause_outlasts_a_signal() {
     let group = Group::start(&[Kind::Balas; 2], &[Kind::Stock; 3], &[]);
     let (master, replica, log) = (&group.servers[0], &group.servers[1], group.servers[0].folder.join("tool"));

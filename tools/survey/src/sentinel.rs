@@ -72,6 +72,8 @@ pub struct SentinelAnswer {
 pub struct Abilities {
     /// It knows SENTINEL FAILOVER … COORDINATED.
     pub can_coordinate: bool,
+    /// It gives up such a failover after 10 s, and not only after `failover-timeout`.
+    pub aborts_soon: bool,
     /// The commands that it has other names for. `None` if it does not tell them.
     pub renamed_commands: Option<Vec<String>>,
     /// Whether it accepts the commands of the other Sentinels.
@@ -91,6 +93,7 @@ impl Abilities {
             .map(|(_, names)| names.split_whitespace().map(str::to_owned).collect());
         Ok(Abilities {
             can_coordinate: info.is_balas() || valkey_major >= Some(9),
+            aborts_soon: info.is_balas(),
             renamed_commands: renamed,
             needs: Needs::of_sentinel(link)?,
         })

@@ -39,8 +39,8 @@ const ELECTION_MS: u64 = 3000;
 
 /// How the master is replaced.
 pub(super) enum Method {
-    /// The Sentinel at this address coordinates it.
-    Coordinated(Address),
+    /// This Sentinel coordinates it.
+    Coordinated { sentinel: Address, aborts_soon: bool },
     /// This process pauses the writes. The text says why no Sentinel can.
     Paused(String),
     /// SENTINEL FAILOVER alone, which loses writes.
@@ -50,15 +50,24 @@ pub(super) enum Method {
 impl Method {
     /// Returns the safest one for a group with one master.
     pub(super) fn of(group: &SentinelGroup) -> Method {
-        let Some((sentinel, _)) = group.answers().find(|(_, answer)| answer.abilities.can_coordinate) else {
+        let able = group.answers().filter(|(_, answer)| answer.abilities.can_coordinate);
+        let Some((sentinel, answer)) = able.min_by_key(|(_, answer)| !answer.abilities.aborts_soon) else {
             return Method::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
         };
         let obstacle = Refusals::of(group).of_handover.into_iter().next();
-        obstacle.map_or_else(|| Method::Coordinated(sentinel.clone()), Method::Paused)
+        obstacle.map_or_else(
+            || Method::Coordinated { sentinel: sentinel.clone(), aborts_soon: answer.abilities.aborts_soon },
+            Method::Paused,
+        )
     }
 
     /// Returns the line for the plan.
     pub(super) fn warning(&self) -> Option<String> {
+        if let Method::Coordinated { aborts_soon: false, .. } = self {
+            let text = "Warning: no Sentinel runs Balas. If the replica stalls, writes wait until it continues, which can take as \
+                        long as failover-timeout or longer.";
+            return Some(text.to_owned());
+        }
         let Method::Paused(reason) = self else { return None };
         Some(format!(
             "Warning: the Sentinels cannot coordinate this failover ({reason}). So this command pauses writes until the failover \
@@ -95,14 +104,15 @@ enum Outcome {
 impl Handover<'_> {
     pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<Done, Error> {
         interrupt.check()?;
-        let address = if let Method::Coordinated(sentinel) = &self.method { sentinel } else { self.seed };
+        let address =
+            if let Method::Coordinated { sentinel, .. } = &self.method { sentinel } else { self.seed };
         let sentinel = &mut Client::open(address, &self.logins.sentinels)?;
         if master_address(sentinel, self.name)? != *self.old {
             return Err(Error::refused(self.old, "is not the master any more, so no failover was ordered"));
         }
         let watch = Stopwatch::start();
         let master = match self.method {
-            Method::Coordinated(_) => self.coordinate(sentinel, interrupt)?,
+            Method::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
             Method::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
             Method::Forced => {
                 approval.require(&[Loss::deletion(self.old, Data::LastWrites(Keys::all()), None)])?;
