@@ -239,7 +239,7 @@ mod tests {
     fn a_graph_has_a_column_for_each_sample() {
         let samples = [(100, 10), (130, 40), (159, 25)];
         let samples = samples.map(|(unix_seconds, millis)| Sample { unix_seconds, millis });
-        let series = Series { samples: samples.into(), max_millis: 50 };
+        let series = Series { samples: samples.into(), max_millis: 50, ..Series::default() };
         let text = draw(Event::Command, &series, 160);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "command - high 40 ms, low 10 ms (all time high 50 ms)");
