@@ -4,7 +4,7 @@
 //! under load, one larger sample pays for a *round* of victims, because its keys can be loaded from memory together.
 //!
 //! **Invariant:** a round ends with its millisecond. So each victim is compared with keys as they are now, however seldom keys
-//! are evicted. A round is as long as the earlier ones of its millisecond together, so few keys are sampled in vain.
+//! are evicted. A round has as many victims as this millisecond or the last one with any, so few keys are sampled in vain.
 //!
 //! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
 
@@ -178,6 +178,8 @@ pub struct Evictor {
     now_ms: i64,
     /// The number of victims at that time.
     victims: usize,
+    /// Their number at the time before.
+    last_victims: usize,
     /// The number of victims until the next round.
     victims_left: usize,
     /// The size of the sample of one database in this round.
@@ -266,7 +268,7 @@ impl Evictor {
     /// Ends the round, and lets the candidates age.
     fn set_time(&mut self, now_ms: i64) {
         let Knobs { policy, lfu, .. } = self.knobs;
-        (self.now_ms, self.victims, self.victims_left) = (now_ms, 0, 0);
+        (self.now_ms, self.last_victims, self.victims, self.victims_left) = (now_ms, self.victims, 0, 0);
         for candidate in &mut self.pool {
             candidate.score = policy.score(candidate.stamp, now_ms, lfu);
         }
@@ -297,7 +299,8 @@ impl Evictor {
             self.pool.clear();
         }
         let keys_per_victim = self.knobs.keys_per_victim();
-        let victims = self.victims.min(ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
+        let expected = self.victims.max(self.last_victims);
+        let victims = expected.min(ROUND_KEYS / keys_per_victim).min(keys / ROUND_FRACTION).max(1);
         let victims_of_each = (victims * FULL_SAMPLES / populations.len()).clamp(1, victims);
         self.sample_keys = victims_of_each * keys_per_victim;
         self.victims_left = victims.min(self.sample(&populations, rng, gives_up)?);
