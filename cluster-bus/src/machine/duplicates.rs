@@ -61,7 +61,8 @@ impl Machine {
             }
         };
         if must_wait {
-            // The sender connects again at its next tick.
+            // Some process with this ID runs, so the node has not failed. The sender connects again at its next tick.
+            self.nodes[idx].data_received_ms = cx.now_ms;
             self.close_link(cx, link);
         }
         must_wait
