@@ -181,6 +181,11 @@ fn slots_migrate_in_both_directions() {
     ok(&first, &format!("CLUSTER SETSLOT 7 MIGRATING {ours}"));
     nodes[0].call(|machine, cx| machine.set_slot_node(cx, to_ours, ours.as_bytes(), 0)).unwrap();
     ok(&first, &format!("CLUSTER SETSLOT 7 NODE {ours}"));
+    // Redis takes an epoch above those that it knows, and its claim loses against any greater one.
+    drive_until("Redis knows the new epoch", &mut nodes, |nodes| {
+        let epoch = |view: &str| Some(line(view, &ours)?.split(' ').nth(6)?.to_owned());
+        epoch(&first.ask_line("CLUSTER NODES")) == epoch(&nodes[0].machine.nodes_text(Default::default()))
+    });
     ok(&first, &format!("CLUSTER SETSLOT 16000 IMPORTING {ours}"));
     nodes[0].call(|machine, cx| machine.set_slot_migrating(cx, to_stock, stock.as_bytes())).unwrap();
     ok(&first, &format!("CLUSTER SETSLOT 16000 NODE {stock}"));
