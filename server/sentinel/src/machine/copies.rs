@@ -134,7 +134,14 @@ impl Master {
             return None;
         }
         let address = self.longest_copy(cx, |replica| self.is_newer(cx, replica))?;
-        self.awaited_copy(cx).is_none().then_some(address)
+        (self.has_kept_running(address) || self.awaited_copy(cx).is_none()).then_some(address)
+    }
+
+    /// Returns whether the present process of a replica has followed the master. No restarted server is waited for then.
+    fn has_kept_running(&self, address: &Address) -> bool {
+        let replica = &self.replicas[address];
+        self.histories.contains(replica.server.info.replid.as_ref())
+            && replica.synced_ms >= replica.server.new_run_ms
     }
 
     /// Returns whether the master is a Balas server that has been a replica since its start.
@@ -196,6 +203,10 @@ impl Master {
             true => replica.server.info.is_loading || replica.server.info_ms < server.new_run_ms,
             false => !replica.server.down.is_down,
         };
+        if was_elected && !state.may_lack_data || longer.is_some_and(|address| self.has_kept_running(address))
+        {
+            return newest;
+        }
         if self.replicas.values().any(is_awaited) {
             return None;
         }

@@ -233,7 +233,7 @@ impl Master {
     fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let is_urgent = self.is_appointed(now_ms) || self.is_orphan(cx, address);
+        let is_urgent = self.is_appointed(now_ms) || self.has_started_with_old_master(cx, address);
         let wait_ms = if is_urgent { -1 } else { self.profile.options.failover_timeout_ms };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let wrong = !replica.follows(cx, &self.profile.address);
@@ -246,17 +246,22 @@ impl Master {
         }
     }
 
-    /// Returns whether a replica has started with a master that does not return. It may have the writes of that one, so it
-    /// must compare them with this master's.
-    fn is_orphan(&self, cx: &Cx<'_>, address: &Address) -> bool {
+    /// Returns whether a replica has started with another master, and is pointed to this one without the usual wait.
+    fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
         let Some(replica) = self.replicas.get(address) else { return false };
-        self.failover.is_none()
-            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
-            && !replica.master_link_up
+        let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
+        // It gets the master's writes already, so it needs no full sync.
+        let is_chained = replica.master_link_up
+            && followed.is_some_and(|old| old.master_link_up && old.follows(cx, &self.profile.address));
+        // It may have the writes of a master that does not return, and must compare them.
+        let is_orphan = !replica.master_link_up
             && replica.server.info.watch_state.is_some()
             && self.server.is_unconfirmed()
             && self.has_forgotten_failover(cx)
-            && self.followed_by(cx, &replica.server).is_none_or(|(_, old)| old.down.is_down)
+            && followed.is_none_or(|old| old.server.down.is_down);
+        self.failover.is_none()
+            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
+            && (is_chained || is_orphan)
     }
 
     /// Notes the progress of a replica that is being pointed to the new master.

@@ -142,7 +142,9 @@ impl Server {
     }
 
     pub(super) fn lineage(&self, writes: &Writes) -> Lineage {
-        let mut lineage = Lineage { has_keys: self.data != Data::EMPTY, ..self.lineage.clone() };
+        // As in a server, the keys that a master has got since its empty start do not count.
+        let has_keys = self.data != Data::EMPTY && self.lineage.terms.iter().any(|term| !term.is_provisional);
+        let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         lineage.terms.last_mut().into_iter().for_each(|term| term.end = writes.offset(self.data));
         lineage
     }
