@@ -18,7 +18,14 @@ fn history(seed: u64) -> Vec<String> {
     let run = simulate().args(["--seed", &seed.to_string(), "--logs"]).output().expect("it was built");
     let history = String::from_utf8_lossy(&run.stdout).into_owned();
     // The last line has the real time.
-    history.lines().filter(|line| !line.contains(" passed, ")).map(str::to_owned).collect()
+    history.lines().filter(|line| !line.contains(" passed, ")).map(without_process_id).collect()
+}
+
+/// The paths in a log contain the process ID of the simulator.
+fn without_process_id(line: &str) -> String {
+    let mut parts = line.split("balas-simulation-");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |line, part| line + part.trim_start_matches(|c: char| c.is_ascii_digit()))
 }
 
 /// Returns whether a seed gives the same history twice.
