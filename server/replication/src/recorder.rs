@@ -24,14 +24,14 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The period of a server that keeps no record.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
-/// What is known of the files that this process has loaded. All is false if they had no data, and after a sync.
+/// Describes the data files that were loaded at startup. Each flag is false if the files had no data, and is cleared by a sync.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LoadedFiles {
     /// This node has started as a master, or as a former master that had accepted no other.
     pub as_master: bool,
-    /// They are not of a history that this node has recorded.
+    /// The files do not belong to a replication history that this node has recorded.
     pub are_foreign: bool,
-    /// Clients have written to this node since.
+    /// Clients have written to this node since it loaded the files.
     pub have_new_writes: bool,
 }
 

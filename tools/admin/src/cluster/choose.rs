@@ -84,7 +84,7 @@ fn take_over(member: &mut Member) -> Result<(), Error> {
     }
 }
 
-/// Describes a node that does not know the new master, or has not copied it. Tells a replica that refuses it to accept it.
+/// Describes a node that does not know the new master, or has not copied it. Sends CLUSTER REPLICATE to a replica that refuses.
 fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
     let Some(winner) = cluster.find_master(id) else {
         return Ok(Some("the chosen node is no master".into()));
