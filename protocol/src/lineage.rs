@@ -132,8 +132,8 @@ impl Lineage {
             return false;
         }
         match self.fork(master) {
-            Some(_) => {
-                self.compare(master) == Relation::Ahead && (was_linked || master.start != Start::Unknown)
+            Some((_, its)) => {
+                self.compare(master) == Relation::Ahead && (was_linked || !master.may_be_backup_of(its))
             }
             // Every history begins without keys.
             None => counts(&self.terms) && !master.has_keys,
@@ -145,10 +145,18 @@ impl Lineage {
     pub fn succeeds(&self, master: &Lineage) -> bool {
         master.is_provisional()
             && !(self.is_blank && master.has_keys)
-            && master.start == Start::Own
-            && self
-                .fork(master)
-                .is_some_and(|(own, its)| counts(&self.terms[own + 1..]) && !counts(&master.terms[its + 1..]))
+            && matches!(master.start, Start::Own | Start::Unknown)
+            && self.fork(master).is_some_and(|(own, its)| {
+                counts(&self.terms[own + 1..])
+                    && !counts(&master.terms[its + 1..])
+                    && !master.may_be_backup_of(its)
+            })
+    }
+
+    /// Whether an operator may have gone back to the term at this index on purpose. A provisional term has begun with the
+    /// files in question, so a node that has that term has accepted them, and has continued from there.
+    fn may_be_backup_of(&self, index: usize) -> bool {
+        self.start == Start::Unknown && !self.terms[index].is_provisional
     }
 
     /// Returns the indexes of the newest common term, in this lineage and in the other.
@@ -275,6 +283,8 @@ mod tests {
             ("own 0 a:9 blank", "own 0 b:0? blank", false, false),
             ("own 1 a:9", "own 0 b:0? blank", true, true),
             ("own 1 a:9", "unknown 1 a:5,b:5?", true, false),
+            // The replica had copied that dump, and was the master afterwards.
+            ("own 1 a:5,b:6,c:9", "unknown 1 a:5,b:6?,d:6?", true, true),
             ("own 1 a:9", "replaced 1 a:5,b:5", false, false),
             ("restored 1 a:5", "own 1 a:9,b:20", true, true),
             ("restored 1 a:5", "restored 1 a:5,b:5", false, false),
@@ -296,6 +306,13 @@ mod tests {
                 "{master}"
             );
         }
+    }
+
+    #[test]
+    fn a_possible_backup_yields_only_to_a_successor_that_has_copied_it() {
+        let master = lineage("unknown 1 a:5,b:7?,d:7?");
+        assert!(lineage("own 1 a:5,b:6,c:9").succeeds(&master));
+        assert!(!lineage("own 1 a:6,c:9").succeeds(&master));
     }
 
     #[test]
