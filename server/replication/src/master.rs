@@ -1,8 +1,8 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
-use crate::Replication;
 use crate::full_sync::{Kind, Waiting};
 use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_label};
+use crate::{Replication, Watched};
 use disk::Recipient;
 use os::{Socket, clock, log};
 use session::{Conn, Feed, FeedState, Mail, ReplicaHandshake, Request};
@@ -69,7 +69,7 @@ impl Replication {
         }
     }
 
-    fn start_feed(&self, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
+    fn start_feed(self: &Arc<Self>, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
         // The stream must begin after the reply to PSYNC.
         if conn.flush().is_err() || !conn.output().is_empty() {
             conn.close_asap();
@@ -108,6 +108,8 @@ impl Replication {
         } else {
             self.data.share_history();
             self.recorder.note_replica(&address, !handshake.persists_nothing);
+            // A failover leaves a replica behind if no Sentinel knows it yet.
+            self.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
         }
         self.recorder.ring();
         conn.become_replica(feed);

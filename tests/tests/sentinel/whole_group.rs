@@ -85,3 +85,15 @@ fn only_a_server_of_the_same_history_is_shown_to_sentinels() {
         );
     }
 }
+
+#[test]
+fn a_sentinel_learns_of_a_new_replica_before_its_next_info() {
+    let group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[]);
+    group.wait_for_early_failover();
+    group.sentinels[0].ok(&["SENTINEL", "DEBUG", "INFO-PERIOD", "3600000"]);
+    let replica = Server::start(Kind::Balas, &[]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &group.servers[0].port.to_string()]);
+    wait_until("the Sentinel knows the replica", SOON, || {
+        group.sentinels[0].call(&["SENTINEL", "REPLICAS", MASTER]).items().len() == 2
+    });
+}
