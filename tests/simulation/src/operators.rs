@@ -388,7 +388,12 @@ impl Operator<'_, '_> {
         let keys = wait_for("a node does not answer", || {
             match self.shard.info(winner).text("master_sync_in_progress") {
                 "1" => fail("a full sync"),
-                _ => self.shard.keys_of(winner),
+                // A synchronous master shows no keys while it waits, and has taken no writes since its start.
+                _ => self.shard.keys_of(winner).or_else(|error| match self.shard.is_in_doubt(winner) {
+                    true if self.shard.persists() => Ok(files::keys_in(&self.folder(winner))),
+                    true => Ok(self.loaded.get(&winner).cloned().unwrap_or_default()),
+                    false => Err(error),
+                }),
             }
         });
         self.shard.recover(winner);

@@ -187,6 +187,13 @@ impl<'s, 'e> Shard<'s, 'e> {
         self.servers.info(node, "replication").is_ok_and(|info| info.text("role") == "master")
     }
 
+    /// Whether a node is a synchronous master that waits after its restart.
+    pub(super) fn is_in_doubt(&self, node: usize) -> bool {
+        self.setting("replication-mode") == "sync"
+            && self.is_master(node)
+            && !self.info(node).text("restart_wait").is_empty()
+    }
+
     /// Writes new keys to each node that accepts them at once. Returns those that were acknowledged.
     pub(super) fn write(&mut self) -> Keys {
         let mut written = Keys::new();
