@@ -26,6 +26,11 @@ impl View {
         address_of(&self.master)
     }
 
+    /// Returns the addresses of the master and its replicas.
+    pub fn servers(&self) -> impl Iterator<Item = Address> {
+        [&self.master].into_iter().chain(&self.replicas).map(address_of)
+    }
+
     /// Returns the number of Sentinels that count for the majority, which includes the one that is asked.
     pub fn sentinel_count(&self) -> usize {
         self.sentinels.len() + 1

@@ -11,7 +11,7 @@ use client::{Address, Auth, Client};
 use std::collections::BTreeSet;
 use survey::clock::wait_until_solved;
 use survey::rules::sentinel::is_same;
-use survey::sentinel::{View, address_of};
+use survey::sentinel::View;
 use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 const POLL_MAX_MS: u64 = 500;
@@ -19,7 +19,7 @@ const POLL_MAX_MS: u64 = 500;
 pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), Error> {
     let logins = &args.seed.login.load()?;
     let group = check::survey(&args.seed.sentinel, logins)?;
-    let has_winner = |view: &&View| servers_of(view).any(|server| is_same(&server, &args.data_from));
+    let has_winner = |view: &&View| view.servers().any(|server| is_same(&server, &args.data_from));
     let of_winner = group.first.views.iter().find(has_winner).map(View::name);
     let name = &select_master(&group, args.master.as_deref().or(of_winner))?;
     if let Some(other) = of_winner.filter(|other| other != name) {
@@ -45,10 +45,6 @@ pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), E
     Ok(())
 }
 
-fn servers_of(view: &View) -> impl Iterator<Item = Address> {
-    [&view.master].into_iter().chain(&view.replicas).map(address_of)
-}
-
 /// Returns the address under which the Sentinels know the chosen server, and the other servers that any of them knows.
 fn servers(
     group: &SentinelGroup,
@@ -66,7 +62,7 @@ fn servers(
         is_same(address, chosen) || info.as_ref().is_some_and(|info| info.text("run_id") == run_id)
     };
     let (names, others): (Vec<Holder>, _) =
-        BTreeSet::from_iter(views.flat_map(servers_of)).into_iter().map(holder).partition(is_chosen);
+        BTreeSet::from_iter(views.flat_map(View::servers)).into_iter().map(holder).partition(is_chosen);
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
 }
 

@@ -7,6 +7,7 @@ use crate::overview::{Problem, Role, Severity, Shard, Verdict};
 use crate::sentinel::address_of;
 use crate::target::Targets;
 use client::{Address, Info};
+use protocol::restart_wait::RestartWait;
 
 /// Texts for the user.
 #[derive(Default, Debug)]
@@ -224,6 +225,9 @@ fn different_modes(answers: &Answers<'_>) -> Option<String> {
 
 /// Returns the warnings of the nodes as they are. Nodes with the same one share a sentence.
 fn own_warnings<'a>(nodes: impl Iterator<Item = &'a Answer<'a>>) -> impl Iterator<Item = String> {
+    // The rules for restarts explain that wait, and name the one command that ends it.
+    let wait = |node: &Answer<'_>| RestartWait::parse(node.info.text(RestartWait::FIELD));
+    let nodes = nodes.filter(move |node| matches!(wait(node), None | Some(RestartWait::Masters)));
     let found = nodes.filter_map(|node| Some((node.in_sync.warning.as_ref()?, &node.address)));
     by_text(found.collect()).map(|(text, nodes)| format!("{nodes}: {text}"))
 }

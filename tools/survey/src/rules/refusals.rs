@@ -3,7 +3,7 @@
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
 use crate::needs::{Need, Needs, Obstacle};
-use crate::sentinel::{View, address_of};
+use crate::sentinel::View;
 use client::Address;
 
 /// Texts for the user.
@@ -34,7 +34,7 @@ impl Refusals {
             let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
             found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
         };
-        for address in group.first.views.iter().flat_map(servers_of) {
+        for address in group.first.views.iter().flat_map(View::servers) {
             if let Some(Ok(sample)) = group.servers.get(&address) {
                 add(address, &sample.needs);
             }
@@ -54,10 +54,6 @@ impl Refusals {
         }
         refusals
     }
-}
-
-fn servers_of(view: &View) -> impl Iterator<Item = Address> {
-    [&view.master].into_iter().chain(&view.replicas).map(address_of)
 }
 
 fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, String) {
