@@ -389,11 +389,11 @@ impl Operator<'_, '_> {
             match self.shard.info(winner).text("master_sync_in_progress") {
                 "1" => fail("a full sync"),
                 // A synchronous master shows no keys while it waits, and has taken no writes since its start.
-                _ => self.shard.keys_of(winner).or_else(|error| match self.shard.is_in_doubt(winner) {
-                    true if self.shard.persists() => Ok(files::keys_in(&self.folder(winner))),
-                    true => Ok(self.loaded.get(&winner).cloned().unwrap_or_default()),
-                    false => Err(error),
-                }),
+                _ if self.shard.is_in_doubt(winner) => {
+                    let has_keys = !self.shard.servers.info(winner, "keyspace")?.text("db0").is_empty();
+                    Ok(if has_keys { files::keys_in(&self.folder(winner)) } else { Keys::new() })
+                }
+                _ => self.shard.keys_of(winner),
             }
         });
         self.shard.recover(winner);

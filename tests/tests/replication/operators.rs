@@ -226,6 +226,7 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
         assert!(shard.first.is_master());
         for _ in 0..2 {
             assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other nodes have copied it");
+            assert!(shard.second.log().contains("An operator has chosen the dataset"));
             assert_eq!(shard.first.call(&["KEYS", "*"]).texts(), ["{b}old"]);
         }
         assert_eq!(kept_keys(&shard.first, "appendonly yes"), ["{b}wrong"]);

@@ -191,7 +191,7 @@ impl<'s, 'e> Shard<'s, 'e> {
     pub(super) fn is_in_doubt(&self, node: usize) -> bool {
         self.setting("replication-mode") == "sync"
             && self.is_master(node)
-            && !self.info(node).text("restart_wait").is_empty()
+            && self.info(node).text("in_sync_warning").contains("may lack acknowledged writes")
     }
 
     /// Writes new keys to each node that accepts them at once. Returns those that were acknowledged.
@@ -292,13 +292,16 @@ impl<'s, 'e> Shard<'s, 'e> {
                 &port,
             ]);
         }
-        self.servers.connect_when_ready(winner).ok(&["FAILOVER", "RECOVER"]);
-        self.servers.tell(winner, &["CONFIG", "REWRITE"]);
+        // The Sentinels disconnect the clients of a server whose role they set.
+        let insist = |node, words: &[&str]| {
+            drop(wait_for("a server does not obey", || self.servers.call(node, words)))
+        };
+        insist(winner, &["FAILOVER", "RECOVER"]);
+        insist(winner, &["CONFIG", "REWRITE"]);
         for node in self.running_nodes().into_iter().filter(|node| *node != winner) {
             // No Sentinel may know this server.
-            let mut client = self.servers.connect_when_ready(node);
-            client.call(&["REPLICAOF", &ip, &port]);
-            client.call(&["CONFIG", "REWRITE"]);
+            insist(node, &["REPLICAOF", &ip, &port]);
+            insist(node, &["CONFIG", "REWRITE"]);
         }
     }
 

@@ -7,7 +7,7 @@ use super::failover::select_master;
 use super::writer::master_address;
 use crate::args::SentinelRecover;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
-use client::{Address, Auth, Client};
+use client::{Address, Auth, Client, ClientError, NodeError};
 use std::collections::BTreeSet;
 use survey::clock::wait_until_solved;
 use survey::rules::sentinel::is_same;
@@ -15,6 +15,7 @@ use survey::sentinel::View;
 use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 const POLL_MAX_MS: u64 = 500;
+const ATTEMPTS: usize = 8;
 
 pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), Error> {
     let logins = &args.seed.login.load()?;
@@ -78,7 +79,9 @@ impl Recovery<'_> {
     /// Tells the Sentinels and the servers. One Sentinel is enough, because the others follow its config epoch.
     fn order(&self) -> Result<(), Error> {
         let (host, port) = (self.winner.host.as_str(), &self.winner.port.to_string());
-        let mut winner = Client::open(self.winner, &self.logins.servers)?;
+        let auth = &self.logins.servers;
+        // It may have stopped while the user was asked.
+        Client::open(self.winner, auth)?.info()?;
         let mut is_appointed = false;
         for sentinel in &self.sentinels {
             let reply = Client::open(sentinel, &self.logins.sentinels).and_then(|mut client| {
@@ -95,18 +98,18 @@ impl Recovery<'_> {
             let text = "no Sentinel accepts SENTINEL FAILOVER … TO, so nothing has changed. One must run this release of Balas";
             return Err(Error::Unhealthy(text.into()));
         }
-        // They also lack the option RECOVER.
-        if winner.request(&["FAILOVER", "RECOVER"]).is_err() {
-            Client::open(self.winner, &self.logins.servers)?.request(&["REPLICAOF", "NO", "ONE"])?;
+        match insist(self.winner, auth, &["FAILOVER", "RECOVER"]) {
+            // They also lack the option RECOVER.
+            Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => {
+                insist(self.winner, auth, &["REPLICAOF", "NO", "ONE"])?
+            }
+            result => result?,
         }
-        save_role(self.winner, &self.logins.servers);
+        save_role(self.winner, auth);
         // Unlike that of a Sentinel, this command also overrules a replica that keeps its data. If it fails, the Sentinels send theirs.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
-            if Client::open(other, &self.logins.servers)
-                .and_then(|mut client| client.request(&["REPLICAOF", host, port]))
-                .is_ok()
-            {
-                save_role(other, &self.logins.servers);
+            if insist(other, auth, &["REPLICAOF", host, port]).is_ok() {
+                save_role(other, auth);
             }
         }
         Ok(())
@@ -136,5 +139,16 @@ impl Recovery<'_> {
 
 /// Saves the role of a server, as a Sentinel would. That fails if it has no configuration file.
 fn save_role(server: &Address, auth: &Auth) {
-    let _ = Client::open(server, auth).and_then(|mut client| client.request(&["CONFIG", "REWRITE"]));
+    let _ = insist(server, auth, &["CONFIG", "REWRITE"]);
+}
+
+/// Sends a command until the server replies. Each Sentinel that sets the role of a server disconnects its clients.
+fn insist(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
+    let send = || Client::open(server, auth)?.request(words).map(drop);
+    let is_unanswered =
+        |error: &NodeError| matches!(error.cause, ClientError::Lost(_) | ClientError::NoReply(_));
+    (1..ATTEMPTS)
+        .map(|_| send())
+        .find(|result| !result.as_ref().is_err_and(is_unanswered))
+        .unwrap_or_else(send)
 }
