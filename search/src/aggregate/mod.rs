@@ -17,6 +17,7 @@ mod inputs;
 mod table;
 mod syntax;
 mod rounds;
+mod sorted_pages;
 mod scan;
 mod planner;
 mod hybrid;
@@ -49,8 +50,6 @@ pub struct Aggregation {
     pub cursor: Option<CursorOptions>,
     /// The round that this is.
     round: Option<Round>,
-    /// In the second round of a sorted cursor, the columns that keep their values from the first.
-    sort_columns: Vec<usize>,
     /// How to split it for one reply.
     pub rounds: Option<Rounds>,
     /// For shards without rounds, if a cursor can read its keys with INKEYS: the arguments that find these keys.

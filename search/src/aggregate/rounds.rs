@@ -10,7 +10,7 @@
 
 use super::inputs::Found;
 use super::rows::Rows;
-use super::stage::{End, Stage, Step};
+use super::stage::{End, Stage};
 use super::syntax::Round;
 use super::table::{Column, Table};
 use super::top::{Selection, SortKey};
@@ -30,6 +30,11 @@ pub struct Rounds {
 }
 
 impl Rounds {
+    /// Whether the rows of a cursor's second round need [`Aggregation::finish_page`].
+    pub fn has_sorted_pages(self) -> bool {
+        self.selecting > self.loading
+    }
+
     /// Returns the arguments of the first round, for those of the whole aggregation.
     pub fn select_args(self, args: &ArgVec) -> ArgVec {
         args.as_argv().iter().chain([b"_SELECT", self.selecting.to_string().as_bytes()]).collect()
@@ -71,7 +76,7 @@ impl Aggregation {
         let selecting = needs::for_selection(&self.stages);
         let has_late_input = self.inputs.from_key.iter().any(|input| !selecting.contains(&input.column));
         let is_sorted = selections.iter().any(|selection| !selection.keys.is_empty());
-        (is_sorted && has_late_input).then_some(Rounds { selecting: loading, loading })
+        (is_sorted && has_late_input).then_some(Rounds { selecting: loading, loading: 0 })
     }
 
     /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.
@@ -79,8 +84,8 @@ impl Aggregation {
         let (width, stages) = (self.stages[0].width, stages.min(self.selections().len()));
         let all = |keys| End::Select(Selection::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
-        if self.plan_pages().is_some_and(|rounds| rounds.selecting > 0) {
-            self.prepare_sorted_pages(&round);
+        if matches!(round, Round::Select) && self.plan_pages().is_some_and(Rounds::has_sorted_pages) {
+            self.drop_late_steps();
         }
         self.stages.truncate(stages);
         match round {
@@ -100,43 +105,6 @@ impl Aggregation {
         }
         self.inputs.schedule(&needs::of_columns(&self.stages, |_| loads));
         self.round = Some(round);
-    }
-
-    fn prepare_sorted_pages(&mut self, round: &Round) {
-        if let Round::Load(_) = round {
-            let keys = self.selections().into_iter().flat_map(|selection| &selection.keys);
-            self.sort_columns = keys.map(|key| key.column).collect();
-            return;
-        }
-        let selecting = needs::for_selection(&self.stages);
-        for stage in &mut self.stages {
-            stage.steps.retain(|step| !matches!(step, Step::Apply(_, column) if !selecting.contains(column)));
-        }
-    }
-
-    /// Gives the rows of a cursor's second round the values by which the first one has sorted them, so that writes do not
-    /// disturb their order. `selected` has the rows whose references were loaded.
-    pub fn keep_order(
-        &self,
-        mut selected: Table,
-        mut loaded: Table,
-        is_late: &dyn Fn() -> bool,
-    ) -> Result<Table, Error> {
-        if self.sort_columns.is_empty() {
-            return Ok(loaded);
-        }
-        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
-        let mut next_place = 0;
-        while let Some(mut row) = loaded.rows.pop(width, deadline)? {
-            let place = row.pop().and_then(|place| place.number()).ok_or(Error::DamagedRows)? as usize;
-            let skipped = place.checked_sub(next_place).ok_or(Error::DamagedRows)?;
-            selected.rows = selected.rows.skip(skipped, deadline)?;
-            let before = selected.rows.pop(width, deadline)?.ok_or(Error::DamagedRows)?;
-            self.sort_columns.iter().for_each(|&column| row[column] = before[column].clone());
-            rows.push(&row, deadline)?;
-            next_place = place + 1;
-        }
-        Ok(Table { rows, ..loaded })
     }
 
     pub(super) fn reference(&self, index: &Index, found: &Found) -> Value {

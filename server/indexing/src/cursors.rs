@@ -72,6 +72,7 @@ impl Unread {
         searches: &Searches,
         query: &Query<Q>,
         count: usize,
+        is_opening: bool,
         place: Place,
     ) -> Result<Table> {
         let is_late = &|| query.deadline.has_passed();
@@ -84,9 +85,12 @@ impl Unread {
             let in_keys = [b"INKEYS", len.as_bytes()].into_iter().chain(documents.iter().map(Vec::as_slice));
             self.args.as_argv().iter().chain(in_keys).collect()
         };
-        let load = query.other::<Aggregation>(args)?;
-        let loaded = searches.aggregate(&load, place)?;
-        let mut rows = load.request.keep_order(std::mem::take(&mut self.next), loaded, is_late)?;
+        let mut rows = searches.aggregate(&query.other(args)?, place)?;
+        let selected = std::mem::take(&mut self.next);
+        if self.rounds.is_some_and(Rounds::has_sorted_pages) {
+            let whole = query.other::<Aggregation>(self.args.clone())?.request;
+            rows = whole.finish_page([selected, rows], is_opening, is_late)?;
+        }
         // Each load parses the arguments. So if they are long, it makes about as many bytes of rows.
         let bytes = rows.shrink().max(documents.iter().map(Vec::len).sum()).max(1);
         self.batch = KEYS_MIN.max(documents.len() * self.args_bytes() / bytes);
@@ -182,7 +186,7 @@ impl Searches {
             let Some(unread) = cursor.unread.as_mut().filter(|unread| !unread.is_empty()) else {
                 return Ok((page, 0));
             };
-            match unread.load(self, query, count, place) {
+            match unread.load(self, query, count, cursor.id == 0, place) {
                 Ok(rows) => cursor.rows = rows,
                 Err(error @ (SearchError::Unsettled | SearchError::ClusterDown)) if cursor.id != 0 => {
                     cursor.rows = page;

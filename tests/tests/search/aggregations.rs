@@ -198,6 +198,35 @@ fn a_sorted_cursor_keeps_its_order_and_loads_other_fields_with_their_page() {
 }
 
 #[test]
+fn a_sorted_cursor_keeps_rows_whose_fields_are_deleted_or_changed() {
+    const PIPELINES: [(&str, &str); 4] = [
+        ("LOAD 2 x y FILTER @x>0 SORTBY 1 @n", "3 x 1 n 40 x 1 y z n 41 x 1 y 2 n 42 0"),
+        (
+            "LOAD 2 x y SORTBY 1 @n APPLY @n+1 AS m FILTER @x>0",
+            "3 x 1 n 40 m 41 x 1 y z n 41 m 42 x 1 y 2 n 42 m 43 0",
+        ),
+        ("LOAD 1 y APPLY @y*2 AS d APPLY @d+1 AS e SORTBY 1 @n", "3 n 40 y z n 41 y 2 d 4 e 5 n 42 0"),
+        ("LOAD 1 y APPLY @n*2 AS d APPLY @n+1 AS n SORTBY 1 @n", "3 n 41 y z n 42 d 82 y 2 n 43 d 84 0"),
+    ];
+    let (server, cluster) = node_and_cluster();
+    for ports in [vec![server.port], cluster.ports()] {
+        let (client, mut router) = (&mut Client::connect(ports[0]).unwrap(), Router::new(ports));
+        run(client, CREATE);
+        let mut write =
+            |line: &str| router.call(line.split(' ').nth(1).unwrap(), &Vec::from_iter(line.split(' ')));
+        (0..43).for_each(|n| _ = write(&format!("HSET doc:{n} n {n} x 1 y 2 other a")));
+        let open = |steps| format!("FT.AGGREGATE idx * {steps} WITHCURSOR COUNT 40");
+        let ids = PIPELINES.map(|(steps, _)| page(client, &open(steps)).1);
+        write("HDEL doc:40 n x y");
+        write("HSET doc:41 x 0 y z");
+        for (id, (steps, rest)) in ids.into_iter().zip(PIPELINES) {
+            assert_eq!(ask(client, &format!("FT.CURSOR READ idx {id}")), rest, "{steps}");
+        }
+        assert!(ask(client, &open("LOAD 1 typo APPLY upper(@typo) AS t SORTBY 1 @n")).starts_with('-'));
+    }
+}
+
+#[test]
 fn cursors_have_a_limit_and_expire() {
     let (_server, mut client) = start(&["search-index-cursor-limit 1"]);
     let (client, open) = (&mut client, "FT.AGGREGATE idx * WITHCURSOR COUNT 1");

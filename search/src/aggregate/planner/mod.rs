@@ -81,7 +81,6 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
         is_counted,
         cursor: syntax.cursor,
         round: None,
-        sort_columns: Vec::new(),
         rounds: None,
         args_for_keys,
     };

@@ -1,0 +1,63 @@
+//! The pages of a sorted cursor.
+//!
+//! The first round sorts and filters, and the cursor *keeps* the columns that this has needed. For each page, the shards only load
+//! the documents. The node of the client puts the kept values back, and runs the *late* steps, which make the other columns.
+
+use super::rows::Rows;
+use super::stage::Step;
+use super::table::Table;
+use super::{Aggregation, needs};
+use crate::deadline::Deadline;
+use crate::error::Error;
+use crate::expression::Value;
+use std::collections::BTreeMap;
+
+impl Aggregation {
+    pub(super) fn drop_late_steps(&mut self) {
+        let kept = needs::for_selection(&self.stages);
+        for stage in &mut self.stages {
+            stage.steps.retain(|step| !matches!(step, Step::Apply(_, column) if !kept.contains(column)));
+        }
+    }
+
+    /// Makes rows from the results of both rounds. `selected` has the rows whose references were loaded.
+    ///
+    /// Unless this `is_opening` the cursor, an APPLY that fails leaves its property out, because a write may have caused that.
+    pub fn finish_page(
+        &self,
+        [mut selected, mut loaded]: [Table; 2],
+        is_opening: bool,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Table, Error> {
+        let (deadline, width, mut rows) = (&Deadline::new(is_late), self.stages[0].width, Rows::default());
+        let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
+            if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
+        }));
+        // A kept value is the last one of its column. An APPLY that comes before it must see the earlier value.
+        let last_applies =
+            BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
+        let (kept, mut next_place) = (needs::for_selection(&self.stages), 0);
+        while let Some(mut row) = loaded.rows.pop(width + 1, deadline)? {
+            let place = row.pop().and_then(|place| place.number()).ok_or(Error::DamagedRows)? as usize;
+            let skipped = place.checked_sub(next_place).ok_or(Error::DamagedRows)?;
+            selected.rows = selected.rows.skip(skipped, deadline)?;
+            let mut before = selected.rows.pop(width, deadline)?.ok_or(Error::DamagedRows)?;
+            next_place = place + 1;
+            for &column in kept.iter().filter(|column| !last_applies.contains_key(column)) {
+                row[column] = std::mem::take(&mut before[column]);
+            }
+            for (at, &(expression, column)) in applies.iter().enumerate() {
+                row[column] = if kept.contains(&column) && last_applies[&column] == at {
+                    std::mem::take(&mut before[column])
+                } else {
+                    match expression.evaluate_until(&row, deadline) {
+                        Err(error) if !is_opening && !matches!(error, Error::Timeout) => Value::Missing,
+                        result => result?,
+                    }
+                };
+            }
+            rows.push(&row, deadline)?;
+        }
+        Ok(Table { columns: self.columns.clone(), rows })
+    }
+}
