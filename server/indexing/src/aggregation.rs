@@ -39,10 +39,8 @@ impl Question for Aggregation {
     ) -> Result<Rows> {
         let (live, written, lacks_keys) = (&query.index, query.index.journal().follow(), Cell::new(false));
         let read_key = |key: &[u8], read: &mut dyn FnMut(Source<'_>, bool)| {
-            if searches
-                .read_key(query, key, access, |source| read(source, written.may_contain(key)))?
-                .is_none()
-            {
+            let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
+            if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
                 // The key may have moved to a node that is asked later.
                 scope.iter().for_each(|scope| _ = scope.counted.borrow_mut().remove(key));

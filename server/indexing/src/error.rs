@@ -12,6 +12,8 @@ pub enum SearchError {
     ClusterDown,
     #[error("TRYAGAIN The nodes do not agree about the slots or the index yet")]
     Unsettled,
+    #[error("TRYAGAIN The index has a backlog, for which a running transaction or script cannot wait")]
+    Backlog,
     /// The node that was asked has no such index, or another version of it.
     #[error("NOINDEX This node has another definition of the index")]
     OtherIndex,

@@ -1,13 +1,15 @@
 //! A search in the keys of this node.
 
 use crate::question::{Query, Question, Scope, pattern_options};
-use crate::{Deadline, Result, SearchError, Searches, patterns};
+use crate::{Deadline, Reach, Result, SearchError, Searches, patterns};
 use config::Settings;
 use os::clock;
 use protocol::Slot;
 use search::{
     Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, Source, Stats, Visibility, limits,
 };
+use session::Session;
+use std::sync::Arc;
 use store::{Access, Fields, LiveIndex, WrittenKeys, with_source};
 
 /// A search is repeated this often if one of its hits changes before it is read.
@@ -153,6 +155,12 @@ impl Searches {
         access: Access,
         deadline: &Deadline,
     ) -> Result<u64> {
+        if let Access::Transaction { mark } = access
+            && self.data.is_replica()
+            && self.data.has_backlog_for(index, fields, mark)
+        {
+            return Err(SearchError::Backlog);
+        }
         let gives_up = || deadline.has_passed() || fields == Fields::All && self.data.lacks_memory_for(index);
         let error = || if deadline.has_passed() { SearchError::TIMEOUT } else { SearchError::Unfinished };
         let catch_up = || match scope {
@@ -162,6 +170,17 @@ impl Searches {
             None => self.data.catch_up(index, fields, access, &gives_up),
         };
         os::memory::as_data(catch_up).ok_or_else(error)
+    }
+
+    /// Has another thread index the backlog, for a client that must wait with [`Wait::Backlog`](session::Wait::Backlog).
+    pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
+        let deadline = Deadline::of_client(session, 0);
+        self.submit(Reach::ThisNode, Some(&index.clone()), session, move |searches, _| {
+            // If memory ends the scan, the command is admitted again, and its search reports that.
+            let fields = if searches.data.lacks_memory_for(&index) { Fields::Old } else { Fields::All };
+            let _ = searches.catch_up(&index, fields, None, Access::Background, &deadline);
+            Ok(())
+        })
     }
 
     /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
@@ -211,7 +230,7 @@ impl Searches {
                     let entry = slot.get(hit.key());
                     let read = |source: Source<'_>| {
                         query.request.load(hit, source, &|| query.deadline.has_passed());
-                        if written.may_contain(hit.key()) {
+                        if written.may_contain(hit.key()) || access.has_skipped(&query.index, hit.key()) {
                             changed.push((matches.len(), Document::extract(definition, source)));
                         }
                     };

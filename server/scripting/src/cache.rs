@@ -1,7 +1,7 @@
 //! The script cache: scripts by SHA1, shared by all threads. Each thread compiles them for itself.
 
-use crate::Reach;
 use crate::flags::{self, ScriptFlags};
+use crate::{Reach, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use sha1::{Digest, Sha1};
@@ -54,6 +54,8 @@ pub struct Script {
     pub flags: ScriptFlags,
     /// The length of the first line if that is not Lua code.
     pub head_len: usize,
+    /// See [`names_search_command`].
+    pub may_search: bool,
     /// Set when it is first compiled.
     pub(crate) reach: OnceLock<Reach>,
     /// The number of its last use among those of evictable scripts. 0 if it never was one.
@@ -63,8 +65,8 @@ pub struct Script {
 impl Script {
     pub fn new(body: &[u8], sha: Sha) -> Result<Script, Vec<u8>> {
         let (flags, head_len) = flags::flags_of_script(body)?;
-        let reach = OnceLock::new();
-        Ok(Script { sha, body: body.into(), flags, head_len, reach, last_use: AtomicU64::new(0) })
+        let (reach, may_search) = (OnceLock::new(), names_search_command(body));
+        Ok(Script { sha, body: body.into(), flags, head_len, may_search, reach, last_use: AtomicU64::new(0) })
     }
 
     #[inline]

@@ -22,7 +22,7 @@ mod lua;
 pub use cache::{Retention, Script, Sha};
 pub use flags::{ScriptFlags, flags_of_script};
 pub use libraries::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet};
-pub use lua::reach::{Reach, UNBOUNDED};
+pub use lua::reach::{Reach, UNBOUNDED, names_search_command};
 
 use cache::ScriptCache;
 use libraries::Libraries;

@@ -1,7 +1,7 @@
 //! Function libraries and the functions that they register.
 
 use crate::flags::{self, ScriptFlags};
-use crate::{Reach, Scripts, engine};
+use crate::{Reach, Scripts, engine, names_search_command};
 use foldhash::HashMap;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -31,6 +31,8 @@ pub struct Library {
     /// Its functions can keep values from one call to the next. These are in the interpreter of one thread, so only the first
     /// thread runs them.
     pub keeps_state: bool,
+    /// See [`names_search_command`].
+    pub may_search: bool,
 }
 
 impl Library {
@@ -205,6 +207,7 @@ impl Scripts {
             return Err(b"No functions registered".to_vec());
         }
         let id = self.libraries.next_id.fetch_add(1, Ordering::Relaxed);
-        Ok(Arc::new(Library { id, name: head.name, body: body.into(), functions, keeps_state }))
+        let may_search = names_search_command(body);
+        Ok(Arc::new(Library { id, name: head.name, body: body.into(), functions, keeps_state, may_search }))
     }
 }

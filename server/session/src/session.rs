@@ -139,6 +139,8 @@ pub struct Session {
     pub(crate) blocked: Option<Arc<Waiter>>,
     /// Tells a search in another thread that the client still waits.
     presence: Option<Arc<()>>,
+    /// Tells which keys were stale when the current command arrived, if it has had to [wait for them](crate::Wait::Backlog).
+    pub(crate) stale_mark: Option<u64>,
     /// The offset in the write log after the client's last write, for WAIT and held replies.
     pub(crate) last_write_offset: u64,
     /// The writes that the new replies must wait for, on a synchronous master.
@@ -181,6 +183,7 @@ pub(crate) struct Totals {
 impl Session {
     reader!(id: u64);
     reader!(thread: usize);
+    reader!(stale_mark: Option<u64>);
     reader!(flags: SessionFlags);
     reader!(user: Option<&Arc<User>>);
     reader!(membership: Option<&Membership>);
@@ -389,6 +392,11 @@ impl Session {
     /// Returns a reference that can be upgraded until the session ends.
     pub fn presence(&mut self) -> Weak<()> {
         Arc::downgrade(self.presence.get_or_insert_default())
+    }
+
+    /// Keeps a mark until the current command has ended.
+    pub fn set_stale_mark(&mut self, mark: u64) {
+        self.stale_mark = Some(mark);
     }
 
     /// Adds to [`Session::failures`], unless the client reads its replies.

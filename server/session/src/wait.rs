@@ -40,6 +40,9 @@ pub enum Wait {
     Search,
     /// The client has written faster than the search indexes follow. Another thread updates them, and sends the reply.
     Indexing,
+    /// Another thread indexes the keys that a transaction or script would search. Afterwards, the command runs as if it had just
+    /// arrived.
+    Backlog,
     /// A wait for replicas has been ended with an error, which is in the mailbox. Nothing else can end it any more.
     Answered,
 }
@@ -61,12 +64,20 @@ impl Wait {
 
     /// Whether the command runs from its beginning after the wait.
     fn repeats_command(&self) -> bool {
-        matches!(self, Wait::Unpaused | Wait::Stalled | Wait::SlotHeld { .. } | Wait::Exclusive)
+        matches!(
+            self,
+            Wait::Unpaused | Wait::Stalled | Wait::SlotHeld { .. } | Wait::Exclusive | Wait::Backlog
+        )
+    }
+
+    /// Whether a thread `search` works for the client, and ends the wait by mail.
+    pub fn is_for_search(&self) -> bool {
+        matches!(self, Wait::Search | Wait::Backlog)
     }
 
     /// Whether the client's thread checks again and again if the wait is over.
     pub fn is_polled(&self) -> bool {
-        self.repeats_command()
+        self.repeats_command() && !self.is_for_search()
             || matches!(self, Wait::Replicas { .. } | Wait::Snapshot { .. } | Wait::Answered)
     }
 

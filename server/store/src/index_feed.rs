@@ -4,7 +4,7 @@
 //! only their names are noted, and they are read when the queue has room.
 
 use crate::effects::{ChangeKind, Effects};
-use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition};
+use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition, stale_mark};
 use crate::{Dataset, evict};
 use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
@@ -37,6 +37,16 @@ pub enum Access {
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
+    /// Likewise, for a search in a transaction or script that has arrived at this [`stale_mark`]. Later stale keys are not indexed
+    /// for it, because replication would wait meanwhile.
+    Transaction { mark: u64 },
+}
+
+impl Access {
+    /// Whether the index may have an old state of a key, although it has [caught up](Dataset::catch_up).
+    pub fn has_skipped(self, index: &LiveIndex, key: &[u8]) -> bool {
+        matches!(self, Access::Transaction { .. }) && index.is_stale(key)
+    }
 }
 
 /// The fields that a search needs.
@@ -245,16 +255,16 @@ impl Dataset {
         true
     }
 
-    /// Queues some stale keys of wanted slots, from the slot `from` on, that lack one of the first `count` changes. Returns the
+    /// Queues some stale keys of wanted slots, from the slot `from` on, that were stale at the `mark`. Returns the
     /// slot in which it has stopped, or `None` if there were no such keys.
     fn feed_stale(
         &self,
         index: &LiveIndex,
         access: Access,
-        (from, count): (usize, u64),
+        (from, mark): (usize, u64),
         is_wanted: &dyn Fn(Slot) -> bool,
     ) -> Option<usize> {
-        let first = |from| index.queue.lock().first_stale(from, count, is_wanted);
+        let first = |from| index.queue.lock().first_stale(from, mark, is_wanted);
         let mut from = first(from)?.0.index();
         self.beside_commands(access, || {
             let (now_ms, mut bytes) = (clock::now_ms(), 0);
@@ -319,6 +329,14 @@ impl Dataset {
         *index.scan.lock() = position;
     }
 
+    /// Whether a search that has arrived at a [`stale_mark`] would first have to index more than the queue. On a master, the scan
+    /// for a new index does not count, because no stream waits for it.
+    pub fn has_backlog_for(&self, index: &LiveIndex, fields: Fields, mark: u64) -> bool {
+        let needs_scan = fields == Fields::All && (self.is_replica() || !index.is_new);
+        needs_scan && index.scan.lock().is_some() && !self.lacks_memory_for(index)
+            || index.queue.lock().first_stale(0, mark, &|_| true).is_some()
+    }
+
     /// Makes an index show all keys as they are now, except for the stale ones of hidden slots. Returns the number of
     /// [changes](LiveIndex::changes) that it has applied then, or `None` if it has become too late.
     pub fn catch_up(
@@ -340,11 +358,11 @@ impl Dataset {
         access: Access,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
-        let (now_ms, earlier_changes, mut stale_from) = (clock::now_ms(), index.changes(), Some(0));
+        let mark = if let Access::Transaction { mark } = access { mark } else { stale_mark() };
+        let (now_ms, mut stale_from) = (clock::now_ms(), Some(0));
         let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
         let mut feed_stale = || {
-            stale_from = stale_from
-                .and_then(|from| self.feed_stale(index, access, (from, earlier_changes), is_wanted));
+            stale_from = stale_from.and_then(|from| self.feed_stale(index, access, (from, mark), is_wanted));
             stale_from.is_some()
         };
         while feed_stale() || feed(self, index, access, now_ms) {

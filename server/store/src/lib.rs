@@ -50,7 +50,7 @@ pub use expiry_help::ExpiryHelper;
 pub use history::{Files, History, Position};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{Access, Fields, with_source};
-pub use indexes::{Contents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_of_writers};
+pub use indexes::{Contents, IndexProgress, IndexSet, LiveIndex, WrittenKeys, nanos_of_writers, stale_mark};
 pub use keys::{ChangedFields, Guards, Keys, Rules, SlotBusy, VisibleHash, lock_slot};
 pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};

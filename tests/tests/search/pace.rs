@@ -11,11 +11,15 @@ const PENDING_MAX: i64 = 50;
 
 /// Writes keys of slot 0, which take far longer to index than to send.
 fn fill(server: &Server) {
+    fill_some(server, KEYS);
+}
+
+fn fill_some(server: &Server, keys: i64) {
     let tags = |n| Vec::from_iter((0..200).map(|tag| format!("{n:03}{tag:03}"))).join(",");
     let command = |n| ["HSET".to_owned(), format!("doc:{{06S}}{n}"), "tag".to_owned(), tags(n)];
     let mut client = server.client();
-    client.send_all(&Vec::from_iter((0..KEYS).map(command)));
-    assert!((0..KEYS).all(|_| !client.receive().is_error()));
+    client.send_all(&Vec::from_iter((0..keys).map(command)));
+    assert!((0..keys).all(|_| !client.receive().is_error()));
 }
 
 fn two_masters(directives: &[&str]) -> Cluster {
@@ -78,6 +82,71 @@ fn a_replica_applies_its_stream_ahead_of_the_index_and_searches_the_latest_value
     assert_eq!(found(client, "idx", "@tag:{000000|001000|298000|299000|new}"), "2 doc:{06S}1 doc:{06S}299");
     assert_eq!(found(client, "idx", "@tag:{001000}"), "0");
     assert_eq!(["sync_full", "total_error_replies"].map(|name| master.info_number(name)), [1, 0]);
+}
+
+/// Returns a master with an index, and a replica whose backlog stays until a search needs it.
+fn master_and_replica_without_indexer() -> (Server, Server) {
+    let master = Server::start_for_replication(Kind::Balas, &[]);
+    let replica = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    replica.replicate(master.port);
+    replica.wait_until_in_sync(&master);
+    // The cron starts the indexer when it sees the first index.
+    replica.ok(&["DEBUG", "PAUSE-CRON", "1"]);
+    run(&mut master.client(), CREATE);
+    (master, replica)
+}
+
+fn await_replica(master: &Server) {
+    run(&mut master.client(), "SET last 1\n WAIT 1 0");
+}
+
+#[test]
+fn transactions_and_scripts_wait_for_a_backlog_before_they_stop_replication() {
+    const SEARCH: &str = "return(redis.call('FT.SEARCH','idx','*','LIMIT',0,0))";
+    const STALE: i64 = 80;
+    let (master, replica) = master_and_replica_without_indexer();
+    let spec = format!("{{function_name='f', flags={{'no-writes'}}, callback=function() {SEARCH} end}}");
+    master.call(&["FUNCTION", "LOAD", &format!("#!lua name=l\nredis.register_function{spec}")]);
+    run(&mut master.client(), "FT.CREATE other PREFIX 1 other: SCHEMA n NUMERIC");
+    let client = &mut replica.client();
+    let calls = [
+        "MULTI\nFT.SEARCH idx * LIMIT 0 0\nEXEC".to_owned(),
+        format!("MULTI\nEVAL {SEARCH} 0\nEXEC"),
+        format!("EVAL {SEARCH} 0"),
+        format!("EVALSHA_RO {} 0", client.ask(&["SCRIPT", "LOAD", SEARCH])),
+        "FCALL f 0".to_owned(),
+        "EVAL return(redis.call(unpack(ARGV))) 0 ft.aggregate idx * LIMIT 0 0".to_owned(),
+    ];
+    for (call, keys) in calls.iter().zip(STALE..) {
+        fill_some(&master, keys);
+        await_replica(&master);
+        // These neither wait, nor index the backlog with exclusive access.
+        let hidden = client.ask(&["EVAL", "return redis.call('F'..'T.SEARCH','idx','*') -- left.", "0"]);
+        assert!(hidden.starts_with("-TRYAGAIN"), "{hidden}");
+        run(client, "MULTI\n FT.SEARCH other *\n FT.INFO idx\n EXEC");
+        assert_eq!(replica.info_number("search_pending_changes"), keys);
+
+        let lines = Vec::from_iter(call.lines().chain(["PING"]).map(|line| Vec::from_iter(line.split(' '))));
+        client.send_all(&lines);
+        let replies = Vec::from_iter(lines.iter().map(|_| client.receive().to_string()));
+        assert_eq!(replies[lines.len() - 2..], [&keys.to_string(), "PONG"], "{call}");
+    }
+}
+
+#[test]
+fn a_transaction_returns_no_key_that_has_stopped_matching_while_it_waited() {
+    let (master, replica) = master_and_replica_without_indexer();
+    let (writer, client) = (&mut master.client(), &mut replica.client());
+    run(writer, "HSET doc:a tag old\n HSET doc:b tag old");
+    fill(&master);
+    await_replica(&master);
+    run(client, "MULTI\n HGET doc:a tag\n FT.SEARCH idx @tag:{old}\n FT.AGGREGATE idx @tag:{old} LOAD *");
+    client.send(&["EXEC"]);
+    wait_until("the indexing has begun", SOON, || replica.info_number("search_pending_changes") < KEYS);
+    run(writer, "HSET doc:a tag new");
+    let reply = client.receive().to_string().replace('\n', " ");
+    let if_write_is_late = "old 2 doc:a tag old doc:b tag old 2 tag old tag old";
+    assert!(reply == "new 1 doc:b tag old 1 tag old" || reply == if_write_is_late, "{reply}");
 }
 
 #[test]

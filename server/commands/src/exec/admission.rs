@@ -2,6 +2,7 @@
 
 use super::checks::{self, Checked};
 use super::commit::shows_data;
+use super::indexes::awaits_backlog;
 use super::refusal::{close_http, is_http};
 use super::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
 use command_table::{Command, Flags, Target, table};
@@ -134,6 +135,12 @@ pub(super) fn admit(
         }
         if access.exclusive.is_none() && needs_exclusive(&server.gate, session, command) {
             return Break(Outcome::NeedsExclusive);
+        }
+        if access.exclusive.is_some()
+            && server.data.indexes().is_any()
+            && awaits_backlog(server, session, command, argv)
+        {
+            return Break(Outcome::Backlog);
         }
     }
     replies.show_keys |= found.shows_keys();

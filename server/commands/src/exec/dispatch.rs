@@ -74,6 +74,8 @@ pub enum Outcome {
     Stalled,
     /// The command must be called again when its slot has been handed over, or is kept. It has not changed anything.
     SlotHeld,
+    /// The command must be called again when another thread has indexed what it would search. It has not changed anything.
+    Backlog,
 }
 
 /// Runs the commands of one thread.

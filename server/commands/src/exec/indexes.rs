@@ -1,6 +1,70 @@
-//! What the executor does for the search indexes after each command.
+//! What the executor does for the search indexes before and after a command.
 
-use super::Cx;
+use super::{Cx, queue};
+use command_table::{Acl, Command, Flags};
+use node::Server;
+use protocol::Argv;
+use scripting::{Scripts, Sha, names_search_command};
+use session::Session;
+use std::sync::Arc;
+use store::{Fields, IndexSet, LiveIndex};
+
+/// Lets a transaction or script wait before it runs, if it may search an index with a backlog. Otherwise, it would index the
+/// backlog with exclusive access, and so stop replication. Returns whether it waits.
+///
+/// Requires: exclusive access, so that no backlog begins before it runs.
+#[cold]
+pub(super) fn awaits_backlog(
+    server: &Server,
+    session: &mut Session,
+    command: &Command,
+    argv: Argv<'_>,
+) -> bool {
+    // In a cluster, it cannot search.
+    if session.must_obey() || server.cluster.is_some() {
+        return false;
+    }
+    let (set, mark) =
+        (server.data.indexes().current(), session.stale_mark().unwrap_or_else(store::stale_mark));
+    let with_backlog = |command, argv| {
+        searched(&server.scripts, &set, command, argv)
+            .find(|index| server.data.has_backlog_for(index, Fields::All, mark))
+    };
+    let index = match queue::run_by(session, command) {
+        Some(multi) if multi.aborted() => None,
+        Some(multi) => multi.queue().iter().find_map(|queued| with_backlog(queued.command, queued.argv)),
+        None => with_backlog(command, argv),
+    };
+    let Some(index) = index.cloned() else { return false };
+    session.set_stale_mark(mark);
+    server.searches.clear_backlog(index, session).is_ok()
+}
+
+/// Returns the index that a command searches, or all indexes for a script that may search.
+fn searched<'s>(
+    scripts: &Scripts,
+    set: &'s IndexSet,
+    command: &Command,
+    argv: Argv<'_>,
+) -> impl Iterator<Item = &'s Arc<LiveIndex>> + use<'s> {
+    let searches = command.has(Flags::WALKS) && command.spec.acl.contains(Acl::SEARCH | Acl::READ);
+    let named = searches.then(|| set.resolve(argv.get(1 + usize::from(command.is_subcommand())))).flatten();
+    let all = (command.has(Flags::RUNS_SCRIPT) && may_search(scripts, command, argv)).then(|| set.iter());
+    named.into_iter().chain(all.into_iter().flatten())
+}
+
+/// Whether the code of a script, or the start of an argument, has the name of a search command.
+fn may_search(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> bool {
+    let text = argv.get(1);
+    let is_in_code = if command.has(Flags::RUNS_FUNCTION) {
+        scripts.libraries.find(text).is_some_and(|(library, _)| library.may_search)
+    } else if command.has(Flags::BY_SHA) {
+        Sha::parse(text).and_then(|sha| scripts.cache.peek(&sha)).is_some_and(|script| script.may_search)
+    } else {
+        names_search_command(text)
+    };
+    is_in_code || argv.tail(3).iter().any(|arg| arg.get(..3).is_some_and(names_search_command))
+}
 
 /// Slows a client down that writes faster than the search indexes follow.
 #[cold]

@@ -94,8 +94,10 @@ pub(super) fn run(
         (false, false) => {
             cx.keys.unlock();
             let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
+            let access =
+                Access::Transaction { mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark) };
             let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
-            Ok(limit.run(|| job(&cx.server.searches, Place::Here(Access::Exclusive), out))?)
+            Ok(limit.run(|| job(&cx.server.searches, Place::Here(access), out))?)
         }
     }
 }

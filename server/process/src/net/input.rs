@@ -5,7 +5,7 @@ use super::lookahead::Lookahead;
 use super::turn::Turn;
 use protocol::link::LinkEnd;
 use protocol::request::Progress;
-use session::{Conn, SessionFlags, Wait};
+use session::{Conn, SessionFlags};
 use stats::ThreadStats;
 use std::collections::BTreeSet;
 use std::io;
@@ -114,6 +114,6 @@ impl Input {
 pub(super) fn is_suspended(conn: &Conn) -> bool {
     let has_sent_much = || conn.input().len() >= MOST_WAITING_BYTES;
     conn.wait().is_some_and(|wait| {
-        wait.stops_reading() || has_sent_much() || conn.peer_closed() && matches!(wait, Wait::Search)
+        wait.stops_reading() || has_sent_much() || conn.peer_closed() && wait.is_for_search()
     })
 }

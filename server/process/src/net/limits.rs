@@ -77,7 +77,7 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
 /// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,
 /// and while a disk hangs, their attempts would use up `maxclients`.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
-    if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search)) {
+    if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search | Wait::Backlog)) {
         return is_full || is_abandoned(conn, now_ms);
     }
     conn.peer_closed()
@@ -93,7 +93,7 @@ pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     conn.peer_closed()
         && match conn.wait() {
             Some(Wait::Indexing) => false,
-            Some(Wait::Search) => idle_ms > SEARCH_LINGER_MS,
+            Some(Wait::Search | Wait::Backlog) => idle_ms > SEARCH_LINGER_MS,
             Some(Wait::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
                 usage.is_at_connection_limit()
                     || idle_ms + usage.wait_ms(clock::steady_ms()).unwrap_or(0) > LINGER_MS

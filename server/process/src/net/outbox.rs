@@ -346,7 +346,9 @@ impl Outbox {
     #[cold]
     fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
         let wait = conn.wait();
-        if !conn.is_interrupted() && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search)) {
+        if !conn.is_interrupted()
+            && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search | Wait::Backlog))
+        {
             return Err(Closed);
         }
         conn.abandon_output();

@@ -178,6 +178,7 @@ pub(super) fn write_reply(
         | Wait::HandedOver
         | Wait::Search
         | Wait::Indexing
+        | Wait::Backlog
         | Wait::Answered => {}
     }
 }
@@ -228,6 +229,7 @@ impl<'s> WaitCheck<'s> {
             | Wait::HandedOver
             | Wait::Search
             | Wait::Indexing
+            | Wait::Backlog
             | Wait::Answered => false,
         }
     }

@@ -346,6 +346,7 @@ impl Worker {
             Outcome::SlotHeld => {
                 conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds().slot_changes() })
             }
+            Outcome::Backlog => conn.start_waiting(Wait::Backlog),
             Outcome::Wait(wait) => conn.start_waiting(wait),
             Outcome::NeedsFirstThread => {
                 self.leaving.push(conn.session().id());
@@ -358,7 +359,11 @@ impl Worker {
         }
         !matches!(
             outcome,
-            Outcome::Postponed | Outcome::Stalled | Outcome::SlotHeld | Outcome::NeedsFirstThread
+            Outcome::Postponed
+                | Outcome::Stalled
+                | Outcome::SlotHeld
+                | Outcome::Backlog
+                | Outcome::NeedsFirstThread
         )
     }
 

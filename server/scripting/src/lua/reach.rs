@@ -52,6 +52,12 @@ impl Reach {
     }
 }
 
+/// Whether a text has a word that begins with `FT.`, as the search commands do. This is a hint, and no proof.
+pub fn names_search_command(text: &[u8]) -> bool {
+    let begins_word = |at: usize| text[..at].last().is_none_or(|byte| !byte.is_ascii_alphanumeric());
+    text.windows(3).enumerate().any(|(at, start)| start.eq_ignore_ascii_case(b"ft.") && begins_word(at))
+}
+
 fn can_be(call: &CommandCall<'_>, position: usize, word: &str) -> bool {
     call.argument(position).any(|argument| match argument {
         Argument::Text(text) => text.eq_ignore_ascii_case(word.as_bytes()),

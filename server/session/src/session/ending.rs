@@ -49,6 +49,7 @@ impl Session {
     #[inline]
     pub fn end_command(&mut self, out: &mut Vec<u8>, start: usize) {
         self.settle_reply(out, start);
+        self.stale_mark = None;
         if self.is(SessionFlags::TRACKING) {
             self.end_caching();
         }

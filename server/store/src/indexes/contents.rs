@@ -133,6 +133,10 @@ impl Contents {
         self.queue.lock().stale_keys()
     }
 
+    pub fn is_stale(&self, key: &[u8]) -> bool {
+        self.queue.lock().is_stale(key)
+    }
+
     /// Returns the number of changes so far.
     pub fn changes(&self) -> u64 {
         self.queue.lock().pushed()

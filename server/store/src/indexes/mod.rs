@@ -24,6 +24,7 @@ pub use journal::WrittenKeys;
 pub use live::LiveIndex;
 pub(crate) use live::{Scan, ScanPosition};
 pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
+pub use stale::stale_mark;
 
 use crate::lazyfree;
 use arc_swap::ArcSwap;

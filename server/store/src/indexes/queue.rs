@@ -183,7 +183,7 @@ impl Queue {
             return false;
         }
         self.pushed += 1;
-        self.stale.insert(key, self.pushed);
+        self.stale.insert(key);
         true
     }
 
@@ -191,14 +191,18 @@ impl Queue {
         self.stale.len()
     }
 
+    pub(super) fn is_stale(&self, key: &[u8]) -> bool {
+        self.stale.contains(key)
+    }
+
     /// See [`StaleKeys::first`].
     pub(crate) fn first_stale(
         &self,
         from: usize,
-        count: u64,
+        mark: u64,
         is_wanted: &dyn Fn(Slot) -> bool,
     ) -> Option<(Slot, Key)> {
-        self.stale.first(from, count, is_wanted)
+        self.stale.first(from, mark, is_wanted)
     }
 
     pub(super) fn len(&self) -> usize {

@@ -6,13 +6,22 @@ use os::Shrink;
 use os::work_memory::{Charge, QUEUED};
 use protocol::Slot;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The tree takes about so much for each key.
 const TREE_BYTES: usize = 64;
 
+/// The number of keys that have become stale, in all indexes.
+static COUNT: AtomicU64 = AtomicU64::new(0);
+
+/// Returns a mark that tells the keys which are stale now from those which become stale later.
+pub fn stale_mark() -> u64 {
+    COUNT.load(Relaxed)
+}
+
 /// Has each key once. The keys are grouped by slot, because a search does not wait for slots that are being imported.
 pub(super) struct StaleKeys {
-    /// The number of each key's first change that the index lacks.
+    /// The [`stale_mark`] after each key's first change that the index lacks.
     numbers: HashMap<Key, u64>,
     by_slot: BTreeMap<(Slot, u64), Key>,
     key_bytes: usize,
@@ -35,12 +44,15 @@ impl StaleKeys {
         self.numbers.len()
     }
 
-    /// Requires: `number` is greater than all earlier ones.
-    pub(super) fn insert(&mut self, key: &[u8], number: u64) {
-        if self.numbers.contains_key(key) {
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.numbers.contains_key(key)
+    }
+
+    pub(super) fn insert(&mut self, key: &[u8]) {
+        if self.contains(key) {
             return;
         }
-        let key = Key::from(key);
+        let (key, number) = (Key::from(key), COUNT.fetch_add(1, Relaxed) + 1);
         self.key_bytes += memory_bytes_of(&key);
         self.by_slot.insert((Slot::of(&key), number), key.clone());
         self.numbers.insert(key, number);
@@ -60,11 +72,11 @@ impl StaleKeys {
         self.memory.set(self.key_bytes + self.len() * TREE_BYTES + table_bytes);
     }
 
-    /// Returns the oldest key of the first wanted slot, from `from` on, that lacks one of the first `count` changes.
+    /// Returns the oldest key of the first wanted slot, from `from` on, that was stale at the `mark`.
     pub(super) fn first(
         &self,
         mut from: usize,
-        count: u64,
+        mark: u64,
         is_wanted: &dyn Fn(Slot) -> bool,
     ) -> Option<(Slot, Key)> {
         let (&(last, _), _) = self.by_slot.last_key_value()?;
@@ -72,7 +84,7 @@ impl StaleKeys {
             let mut slots = (from..=last.index()).filter_map(|index| Slot::new(index as u16));
             let wanted = slots.find(|&slot| is_wanted(slot))?;
             let (&(slot, number), key) = self.by_slot.range((wanted, 0)..).next()?;
-            if number <= count && is_wanted(slot) {
+            if number <= mark && is_wanted(slot) {
                 return Some((slot, key.clone()));
             }
             from = slot.index() + 1;
@@ -88,11 +100,11 @@ mod tests {
     fn only_earlier_changes_of_wanted_slots_are_found() {
         let mut stale = StaleKeys::default();
         // The slots of these tags are in the order b, c, a.
-        for (key, number) in ["{a}1", "{b}1", "{c}1", "{a}1", "{a}2", "{b}2", "{a}3"].into_iter().zip(1..) {
-            stale.insert(key.as_bytes(), number);
-        }
+        ["{a}1", "{b}1", "{c}1", "{a}1", "{a}2"].iter().for_each(|key| stale.insert(key.as_bytes()));
+        let mark = stale_mark();
+        ["{b}2", "{a}3", "{a}2"].iter().for_each(|key| stale.insert(key.as_bytes()));
         let mut found = Vec::new();
-        while let Some((_, key)) = stale.first(0, 5, &|slot| slot != Slot::of(b"c")) {
+        while let Some((_, key)) = stale.first(0, mark, &|slot| slot != Slot::of(b"c")) {
             stale.remove(&key);
             found.push(String::from_utf8_lossy(&key).into_owned());
         }
