@@ -11,11 +11,14 @@ use keyspace::expire::{ExpireCycle, FieldCycle};
 use keyspace::{Db, SlotGuard};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 /// A thread helps after so many changes, because finding the backlog has a fixed cost.
 const CHANGES_MIN: usize = 128;
-/// It removes at most so many at once, because a flush counts as a change of each key.
+/// It removes at most so many at once.
 const CHANGES_MAX: usize = 1 << 16;
+/// Setting an expiry takes longer than this. Faster changes oblige to nothing: a flush counts each key, and LTRIM each element.
+const CHANGE_MIN_NANOS: u64 = 50;
 /// It stops when there is no backlog among at least so many visited keys.
 const SAMPLE_KEYS: usize = 5 * STEP;
 
@@ -50,12 +53,13 @@ impl ExpiryHelper {
         ExpiryHelper { cycle: ExpireCycle::new(seed), settled_changes: 0, turns: 0 }
     }
 
-    /// Must be called at the end of a batch, with the number of all changes of this thread. Returns the number of removed keys.
+    /// Must be called at the end of a batch, with the number of all changes of this thread, and the time that the batch `took`.
+    /// Returns the number of removed keys.
     ///
     /// Requires: the thread is still in its batch, and no slot is locked.
     #[inline]
-    pub fn help(&mut self, data: &Dataset, changes: u64, now_ms: i64) -> u64 {
-        let owed = CHANGES_MAX.min((changes - self.settled_changes) as usize);
+    pub fn help(&mut self, data: &Dataset, changes: u64, took: Duration, now_ms: i64) -> u64 {
+        let owed = owed_for(changes - self.settled_changes, took);
         let is_behind = data.expiry_backlog.is_any.load(Relaxed);
         if is_behind && owed < CHANGES_MIN {
             return 0;
@@ -102,6 +106,13 @@ impl ExpiryHelper {
     }
 }
 
+/// Returns the number of removals for the changes of a batch. Up to [`CHANGES_MIN`] of them can be from earlier batches.
+#[inline]
+fn owed_for(changes: u64, took: Duration) -> usize {
+    let possible = CHANGES_MIN as u64 + took.as_nanos() as u64 / CHANGE_MIN_NANOS;
+    CHANGES_MAX.min(changes.min(possible) as usize)
+}
+
 fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut Effects) {
     let (mut cycle, mut fields) = (FieldCycle::begin(&data.keyspace, now_ms), 0);
     while fields < owed && !cycle.is_done() {
@@ -109,5 +120,17 @@ fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut Effects
             fields += data.expire_some_fields(slot, key, now_ms, effects).max(1);
             fields < owed
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quick_command_with_many_changes_owes_few_removals() {
+        let owed = |changes, micros| owed_for(changes, Duration::from_micros(micros));
+        assert_eq!([owed(CHANGES_MIN as u64, 0), owed(1000, 100)], [CHANGES_MIN, 1000]);
+        assert_eq!([owed(1_000_000, 10), owed(1_000_000, 1_000_000)], [CHANGES_MIN + 200, CHANGES_MAX]);
     }
 }

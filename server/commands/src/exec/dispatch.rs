@@ -90,6 +90,7 @@ pub struct Executor {
     /// Messages to the client itself, which must follow its reply.
     pushes: Vec<u8>,
     pub(super) timer: Timer,
+    batch_began: Instant,
     expiry: ExpiryHelper,
 }
 
@@ -109,6 +110,7 @@ impl Executor {
             effects: Effects::default(),
             pushes: Vec::new(),
             timer: Timer::start(),
+            batch_began: clock::monotonic(),
             expiry: ExpiryHelper::new(seed),
         }
     }
@@ -125,7 +127,8 @@ impl Executor {
     /// Must be called before the first command of a batch. Returns the time.
     pub fn start_batch(&mut self) -> Instant {
         self.timer.restart();
-        self.timer.mark()
+        self.batch_began = self.timer.mark();
+        self.batch_began
     }
 
     /// Must be called after the last command of a batch. Returns the time at which that has ended.
@@ -137,7 +140,8 @@ impl Executor {
     /// Removes expired keys for the writes of a batch, if the expire cycles are behind. Requires: the batch has just ended.
     #[inline]
     pub fn help_expiry(&mut self, batch: &Batch) {
-        let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), batch.now_ms);
+        let took = self.timer.mark().duration_since(self.batch_began);
+        let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), took, batch.now_ms);
         self.stats.expired.add(expired);
     }
 
