@@ -351,6 +351,9 @@ impl Operator<'_, '_> {
                         && self.shard.starts_left() >= reserve + self.shard.voters.len() =>
                 {
                     self.shard.voters.clone().for_each(|node| self.shard.stop(node, Cause::Shutdown));
+                    let absent =
+                        self.shard.nodes.iter().copied().filter(|node| !self.shard.is_running(*node));
+                    self.shard.forgotten = absent.collect();
                     for node in self.shard.voters.clone() {
                         self.shard.write_first_configuration(node);
                         self.shard.start(node);

@@ -30,6 +30,8 @@ pub(super) struct Shard<'s, 'e> {
     /// The nodes that are not retired.
     pub nodes: Vec<usize>,
     pub voters: Range<usize>,
+    /// The nodes that were away when the Sentinels lost their state. As in Redis, they can return as replicas of a replica.
+    pub forgotten: Vec<usize>,
     starts: usize,
     keys_made: usize,
 }
@@ -45,7 +47,17 @@ impl<'s, 'e> Shard<'s, 'e> {
         let spare = servers.all().end - 1;
         let voters = spare - voters(plan.kind)..spare;
         let nodes = Vec::from_iter(0..voters.start);
-        let mut shard = Shard { plan, servers, running, scope, nodes, voters, starts: 0, keys_made: 0 };
+        let mut shard = Shard {
+            plan,
+            servers,
+            running,
+            scope,
+            nodes,
+            voters,
+            forgotten: Vec::new(),
+            starts: 0,
+            keys_made: 0,
+        };
         for node in shard.all() {
             shard.write_first_configuration(node);
             shard.start(node);
@@ -220,7 +232,7 @@ impl<'s, 'e> Shard<'s, 'e> {
             let is_member =
                 self.setting("replication-mode") != "sync" || info.text("in_sync_status") == "member";
             if info.text("master_link_status") != "up"
-                || info.text("master_host") != ip
+                || info.text("master_host") != ip && !self.is_unknown(replica)?
                 || !is_member
                 || self.keys_of(replica)? != keys
             {
@@ -241,6 +253,17 @@ impl<'s, 'e> Shard<'s, 'e> {
             }
         }
         Ok(master)
+    }
+
+    /// Whether the Sentinels have forgotten a node, and none has found it again.
+    fn is_unknown(&self, node: usize) -> io::Result<bool> {
+        let (address, mut is_unknown) =
+            (self.servers.address(node).to_string(), self.forgotten.contains(&node));
+        for voter in self.voters.clone().filter(|_| !self.is_cluster()) {
+            let replicas = self.servers.call(voter, &["SENTINEL", "REPLICAS", MASTER_NAME])?;
+            is_unknown &= !replicas.to_string().contains(&address);
+        }
+        Ok(is_unknown)
     }
 
     /// Waits until the shard is healthy and stays so. Returns its master and its keys.
