@@ -96,7 +96,16 @@ fn tool_args(args: &[String]) -> Vec<OsString> {
 /// Returns the arguments of a tool that contain a password: the values of options such as `-a x` and `--pass=x`, and
 /// URIs with a login.
 fn passwords(args: &[String]) -> Vec<String> {
-    const OPTIONS: [&str; 4] = ["-a", "--pass", "--sentinel-pass", "--cluster-from-pass"];
+    const OPTIONS: [&str; 8] = [
+        "-a",
+        "--pass",
+        "--sentinel-pass",
+        "--cluster-from-pass",
+        "--a-pass",
+        "--b-pass",
+        "--a-sentinel-pass",
+        "--b-sentinel-pass",
+    ];
     let is_secret = |at: usize, arg: &str| {
         let before = at.checked_sub(1).map_or("", |before| &args[before]);
         let has_name_and_value = arg.split_once('=').is_some_and(|(name, _)| OPTIONS.contains(&name))

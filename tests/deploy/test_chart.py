@@ -79,7 +79,7 @@ class Values(unittest.TestCase):
         backup = {"url": "s3://b", "extraVolumes": [volume], "extraVolumeMounts": [mount]}
         pod = Release(tls=TLS, backup=backup).backup_pod["spec"]
         for found in pod["volumes"], pod["containers"][0]["volumeMounts"]:
-            self.assertEqual([one["name"] for one in found], ["tls", "ca"])
+            self.assertEqual([one["name"] for one in found], ["tls", "ca", "balas-tmp"])
 
     def test_config_follows_the_defaults(self) -> None:
         lines = Release(config="maxmemory 75%\ncluster-node-timeout 9000\n").files["redis.conf"].splitlines()

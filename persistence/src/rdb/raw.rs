@@ -123,7 +123,7 @@ impl RawForm {
     }
 
     /// Decodes and validates a value. Returns `None` for an empty collection.
-    pub(crate) fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
+    pub fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
         let (limits, mut input) = (&Limits::default(), Input::with_buffer(value, value.len()));
         let (dialect, templates) = (self.dialect, &Templates::default());
         let mut value = Decoder { input: &mut input, limits, dialect, templates }.value(self.form.kind)?;
@@ -185,16 +185,23 @@ impl RawForm {
         value: &mut dyn Read,
         take: &mut dyn FnMut(Value) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut input = Input::new(value);
+        self.parts_of(&mut Input::new(value), take)
+    }
+
+    pub(super) fn parts_of<E: From<RdbError>>(
+        self,
+        input: &mut Input<&mut dyn Read>,
+        take: &mut dyn FnMut(Value) -> Result<(), E>,
+    ) -> Result<(), E> {
         let Some((fields, item)) = Layout::of(self.form.kind, self.dialect).and_then(Layout::items) else {
             return Err(input.corrupt("The value has no parts").into());
         };
         let (mut head, mut items) = (Vec::new(), Vec::new());
-        Walk::new(&mut input, &mut head, u64::MAX).fields(fields)?;
+        Walk::new(input, &mut head, u64::MAX).fields(fields)?;
         let mut left = input.len()?;
         while left > 0 {
             items.clear();
-            let (mut walk, mut count) = (Walk::new(&mut input, &mut items, u64::MAX), 0);
+            let (mut walk, mut count) = (Walk::new(input, &mut items, u64::MAX), 0);
             while count < left && walk.bytes < PART_BYTES {
                 walk.fields(item)?;
                 count += 1;

@@ -237,6 +237,9 @@ class Operator:
         fits = is_own and not is_merge and not cluster.settings.has(Feature.LAST_RELEASE)
         with self._without_limit([] if fits else cluster.members):
             output = self._terminal.run(line, self._masters)
+            if not is_merge and not cluster.settings.has(Feature.FULL_CACHE):
+                ranges = ",".join(f"{each[0]}-{each[-1]}" for each in slots)
+                self._terminal.require(f"diff {source} {{any}} --slots {ranges} --keys-only")
         for key in cluster.keys:
             if any(key.slot in each for each in slots):
                 saved = backup.history.possible(key, since=backup.begin)

@@ -167,6 +167,7 @@ class Releases(unittest.TestCase):
         self.assertIn(f"Restored {len(KEYS)} keys", run_job(source, "restore", "restore", url, "--replace"))
         self.assertEqual(source.ask_for_each(KEYS, "get {}"), KEYS)
         self.assertEqual(source.cli(0, "exists", "later"), "0")
+        self.assertIn("A and B are equal", run_job(source, "diff", "diff", url))
         source.runner.close()
 
         target = install(suspend=True)

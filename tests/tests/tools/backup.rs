@@ -72,7 +72,7 @@ fn restored(directory: &str) -> Dataset {
 }
 
 /// Sets the flag also if the test fails.
-struct SetAtEnd<'s>(&'s AtomicBool);
+pub(super) struct SetAtEnd<'s>(pub &'s AtomicBool);
 
 impl Drop for SetAtEnd<'_> {
     fn drop(&mut self) {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The subcommands that only read, or change only what they have started themselves.
 #[rustfmt::skip]
 pub(super) const WITHOUT_PLAN: &[&str] = &[
-    "backup", "check-move", "completions", "memory", "top", "cluster check", "cluster run", "cluster status",
+    "backup", "check-move", "completions", "diff", "memory", "top", "cluster check", "cluster run", "cluster status",
     "cluster control", "sentinel check", "sentinel status", "backup list", "backup verify", "backup release", "man",
 ];
 

@@ -1,8 +1,9 @@
-//! The tools of Balas: `backup`, `restore`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
+//! The tools of Balas: `backup`, `restore`, `diff`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
 
 mod backup;
 mod backup_faults;
 mod backup_s3;
+mod backup_scan;
 mod backup_series;
 mod benchmark;
 mod benchmark_cluster;
@@ -11,6 +12,7 @@ mod check_move;
 mod cli;
 mod cluster;
 mod command_line;
+mod diff;
 mod dry_runs;
 mod identity;
 mod local_cluster;

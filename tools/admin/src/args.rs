@@ -51,6 +51,8 @@ pub(crate) enum Command {
     Backup(backup::args::Backup),
     /// Loads a backup or RDB files into a running server or cluster
     Restore(backup::args::Restore),
+    /// Compares the data of two servers, clusters, backups or RDB files. Only reads
+    Diff(Box<backup::diff::Args>),
     /// Tells whether a running Redis or Valkey deployment can move to Balas. Only reads
     CheckMove(CheckMove),
     /// Creates the search indexes of a running Redis or Valkey on Balas

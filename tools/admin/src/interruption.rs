@@ -30,6 +30,7 @@ pub(crate) fn advice(command: &Command) -> Option<&'static str> {
         }
         Command::Top(_)
         | Command::Memory(_)
+        | Command::Diff(_)
         | Command::CheckMove(_)
         | Command::Completions { .. }
         | Command::Man { .. } => {

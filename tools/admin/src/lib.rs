@@ -40,7 +40,7 @@ pub use program::reference::reference_page;
 /// Runs a command or prints its help, and passes the arguments of `balas top` to `top`. `args` begin with the subcommand.
 ///
 /// Returns 0 if the command has succeeded. `check`, `status` and `test` succeed only if the cluster is healthy.
-/// Otherwise prints the reason to stderr and returns 1.
+/// Otherwise prints the reason to stderr and returns 1. `balas diff` has the exit codes of `diff`.
 pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),
@@ -51,6 +51,7 @@ pub fn run(args: &[OsString], top: fn(&Top) -> ExitCode, abilities: Abilities) -
         Ok(Command::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
         Ok(Command::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(Command::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
+        Ok(Command::Diff(args)) => Ok(backup::diff::run(&args)),
         Ok(Command::Change(command)) => change::run(command).map(|()| ExitCode::SUCCESS),
         Ok(Command::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
         Ok(Command::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),

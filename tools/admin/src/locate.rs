@@ -81,6 +81,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
         }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
         | Command::CopyIndexes(_)
+        | Command::Diff(_)
         | Command::Man { .. }
         | Command::Completions { .. } => {}
     }

@@ -1,7 +1,8 @@
 //! The files to verify or restore: those of a backup, or plain RDB files.
 
+use crate::gzip;
 use crate::lease::{Lease, Stage};
-use crate::manifest::{self, Listed, Manifest};
+use crate::manifest::{self, Listed, Manifest, SCANNED};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
@@ -14,6 +15,9 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::path::PathBuf;
 use survey::{Error, table};
+
+/// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
+const EOF_MARK_BYTES: u64 = 40;
 
 pub struct Archive {
     pub manifest: Option<Manifest>,
@@ -95,10 +99,16 @@ impl Archive {
     pub fn description(&self) -> String {
         let files = counted(self.files.len() as u64, "RDB file", "RDB files");
         let files = format!("{files}, {}", table::bytes(self.bytes()));
-        let Some(manifest) = &self.manifest else { return format!("{files}.") };
+        let is_scanned =
+            self.files.iter().any(|file| file.listed.as_ref().is_some_and(|listed| listed.scanned));
+        let Some(manifest) = &self.manifest else {
+            return format!("{files}.{}", if is_scanned { format!(" It {SCANNED}.") } else { String::new() });
+        };
         let at = manifest.created();
         let mut text = format!("A backup of {} from {at}: {files}.", printable(&manifest.source));
-        if !manifest.one_moment {
+        if let Some(remark) = manifest.scan_remark() {
+            text += &format!(" It {remark}.");
+        } else if !manifest.one_moment {
             text += " Its shards are not of one moment.";
         }
         if manifest.is_during_restore() {
@@ -130,6 +140,7 @@ impl RdbFile {
 
     fn open(location: &Location) -> Result<RdbFile, Error> {
         let file = location.open().map_err(|error| location.error("read", error))?;
+        let file = gzip::unpacked(file, location)?;
         let (path, bytes) = (location.path.clone(), file.bytes);
         Ok(RdbFile {
             path,
@@ -185,6 +196,14 @@ impl RdbFile {
         )))
     }
 
+    /// Fails if more data follows the end of the RDB file, such as the commands of an AOF.
+    pub fn check_end(&self, end: &End) -> Result<(), Error> {
+        if [0, EOF_MARK_BYTES].contains(&(self.bytes - end.offset)) {
+            return Ok(());
+        }
+        Err(self.fault(format!("more data follows the end of the RDB file at offset {}", end.offset)))
+    }
+
     pub fn fault(&self, reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
         Error::file("use", &self.path, io::Error::other(reason))
     }
@@ -225,7 +244,7 @@ impl RdbFile {
         self.scan(&mut Joined(sections.collect()), Pass::Without(large), visit)
     }
 
-    fn scan(
+    pub(crate) fn scan(
         &self,
         input: &mut dyn Read,
         pass: Pass<'_>,

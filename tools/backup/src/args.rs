@@ -89,6 +89,15 @@ pub struct Backup {
     /// Save one shard after the other, without a pause of writes. They are then not of one moment
     #[arg(long)]
     pub one_by_one: bool,
+    /// Read key by key with SCAN and DUMP, for a server that forbids PSYNC. Such a backup is not point-in-time
+    #[arg(long)]
+    pub scan: bool,
+    /// With --scan: read at most so many keys per second
+    #[arg(long, value_name = "KEYS", requires = "scan", value_parser = clap::value_parser!(u64).range(1..))]
+    pub rate: Option<u64>,
+    /// With --scan: save no functions, for a server that forbids FUNCTION LIST
+    #[arg(long, requires = "scan")]
+    pub keys_only: bool,
     /// The longest pause of writes in which the snapshots of all shards must begin
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub max_pause: u64,
@@ -156,6 +165,7 @@ impl Backup {
         let faults = [
             (actions.count() > 1, "give only one of --dated, list, verify and prune"),
             (self.release && only_reads, "release cannot be used with list, verify or --dry-run"),
+            (self.scan && !self.saves(), "--scan cannot be used with list, verify, prune or release"),
             (self.latest && !self.verify, "--latest needs --verify"),
             (self.release && !self.dated && place.is_given(), "--release with a server needs --dated"),
             (self.json && !self.list && !self.verify, "--json needs --list or --verify"),
@@ -226,11 +236,11 @@ pub struct Restore {
     pub access: Access,
 }
 
-fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
+pub(crate) fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
     SlotRange::parse(text).ok_or("expected a slot or FIRST-LAST, from 0 to 16383")
 }
 
-fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {
+pub(crate) fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {
     let map = text
         .split_once(':')
         .and_then(|(from, to)| Some(DatabaseMap { from: from.parse().ok()?, to: to.parse().ok()? }));

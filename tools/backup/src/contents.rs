@@ -18,9 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use survey::Error;
 
-/// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
-const EOF_MARK_BYTES: u64 = 40;
-
 /// The number of a file in its archive, and the offset of a value in it.
 pub(crate) type Position = (usize, u64);
 
@@ -115,11 +112,7 @@ impl Contents {
             }
             Ok(())
         })?;
-        if ![0, EOF_MARK_BYTES].contains(&(file.bytes - end.offset)) {
-            return Err(
-                file.fault(format!("more data follows the end of the RDB file at offset {}", end.offset))
-            );
-        }
+        file.check_end(&end)?;
         io::copy(&mut input, &mut io::sink()).map_err(|error| Error::file("read", &file.path, error))?;
         let sha256 = hex(input.hash.finish().as_ref());
         match &file.listed {
@@ -188,9 +181,7 @@ impl Contents {
     }
 
     fn add_library(&mut self, code: Vec<u8>) {
-        let mut name = library::name(&code).to_vec();
-        // Servers list the name without its quotes.
-        name.retain(|byte| !matches!(byte, b'"' | b'\''));
+        let name = library_name(&code);
         if *self.libraries.entry(name.clone()).or_insert_with(|| code.clone()) != code {
             let name = printable(name);
             self.notes.insert(format!(
@@ -198,6 +189,11 @@ impl Contents {
             ));
         }
     }
+}
+
+/// Returns the name of a function library as servers list it: without quotes.
+pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
+    library::name(code).iter().copied().filter(|byte| !matches!(byte, b'"' | b'\'')).collect()
 }
 
 /// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.

@@ -24,7 +24,7 @@ pub(crate) struct Deployment {
     pub seed: Address,
     pub kind: Kind,
     logins: Logins,
-    master_name: Option<String>,
+    pub master_name: Option<String>,
     /// The nodes of a cluster, which are asked if the seed does not answer, or has left.
     members: Vec<Address>,
     /// The last INFO of a single server, and its age.
@@ -67,7 +67,15 @@ impl Layout {
 
 impl Deployment {
     pub(crate) fn find(access: &Access) -> Result<Deployment, Error> {
-        let (seed, logins) = (&access.node, access.login.load()?);
+        Deployment::at(&access.node, access.login.load()?, access.master.clone())
+    }
+
+    /// `master_name` chooses among the masters of a Sentinel.
+    pub(crate) fn at(
+        seed: &Address,
+        logins: Logins,
+        master_name: Option<String>,
+    ) -> Result<Deployment, Error> {
         let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
             Err(error)
                 if matches!(error.cause, ClientError::Reply(_))
@@ -84,7 +92,7 @@ impl Deployment {
             .into_iter()
             .find(|(mode, _)| is(*mode));
         let kind = kind.map_or(Kind::Server, |(_, kind)| kind);
-        if access.master.is_some() && kind != Kind::Sentinel {
+        if master_name.is_some() && kind != Kind::Sentinel {
             return Err(Error::Usage(format!(
                 "--master needs the address of a Sentinel, and {seed} is none"
             )));
@@ -93,7 +101,7 @@ impl Deployment {
             seed: if kind == Kind::Cluster { Client::entrance(seed, &logins.servers)? } else { seed.clone() },
             kind,
             logins,
-            master_name: access.master.clone(),
+            master_name,
             members: Vec::new(),
             server: None,
         })

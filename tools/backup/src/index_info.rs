@@ -7,12 +7,25 @@ use std::collections::BTreeMap;
 
 /// Whether a Balas node gives this reply for an index with this definition.
 pub fn describes(info: &Value, definition: &Definition) -> bool {
+    let found = PARTS.map(|name| field(info, name).cloned());
+    description(definition).is_some_and(|expected| expected == found)
+}
+
+/// Returns a text that is equal for two definitions if FT.INFO of Balas shows no difference.
+pub(crate) fn fingerprint(definition: &Definition) -> Vec<u8> {
+    description(definition)
+        .map_or_else(|| definition.arguments().join(&0), |parts| format!("{parts:?}").into())
+}
+
+/// The fields of FT.INFO that do not depend on the documents.
+const PARTS: [&str; 4] = ["index_options", "index_definition", "attributes", "stopwords_list"];
+
+fn description(definition: &Definition) -> Option<[Option<Value>; 4]> {
     let mut bytes = Vec::new();
     search::info(definition, &Stats::default(), 1.0, &mut bytes, false);
     let limits = Limits { line_bytes: bytes.len(), bulk_bytes: bytes.len(), elements: bytes.len(), depth: 8 };
-    let Ok(Some(expected)) = Decoder::new(limits).decode(&mut &bytes[..]) else { return false };
-    let parts = ["index_options", "index_definition", "attributes", "stopwords_list"];
-    parts.into_iter().all(|name| field(info, name) == field(&expected, name))
+    let info = Decoder::new(limits).decode(&mut &bytes[..]).ok()??;
+    Some(PARTS.map(|name| field(&info, name).cloned()))
 }
 
 /// Options of FT.CREATE, with their names in the replies of Redis and Valkey.

@@ -1,4 +1,4 @@
-//! `balas backup` and `balas restore`. `docs/internals/backup.md` has the reasons, and the format of the manifest.
+//! `balas backup`, `balas restore` and `balas diff`. `docs/internals/backup.md` has the reasons, and the format of the manifest.
 //!
 //! ```text
 //!  nodes ──▶ save ──▶ RDB files, manifest ──▶ archive ──▶ contents ──▶ restore ──▶ nodes
@@ -8,6 +8,7 @@
 //! ```
 //!
 //! `storage` has the files, on a disk or in S3. `series` and `prune` work on a directory of backups, as `policy` decides.
+//! `scanning` reads nodes key by key, for `save` and for `diff`, which compares them with each other or with an archive.
 
 #![forbid(unsafe_code)]
 
@@ -16,15 +17,18 @@ pub mod index_info;
 mod patience;
 mod deployment;
 mod storage;
+mod gzip;
 mod manifest;
 mod lease;
 mod archive;
+mod scanning;
 mod save;
 mod contents;
 mod policy;
 mod series;
 mod prune;
 mod restore;
+pub mod diff;
 
 pub use restore::usable_bytes;
 
@@ -98,6 +102,7 @@ fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
             "keys": contents.keys + contents.expired_keys,
             "expired_keys": contents.expired_keys,
             "libraries": contents.libraries.len(),
+            "point_in_time": archive.manifest.as_ref().map(|manifest| manifest.one_moment),
         });
         print_line!("{report}");
         return Ok(());

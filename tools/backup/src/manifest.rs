@@ -16,6 +16,8 @@ pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const FORMAT: u64 = 1;
 /// More than a manifest with a file for each slot has.
 pub(crate) const BYTES_MAX: u64 = 16 << 20;
+/// Describes a backup with [`Listed::scanned`].
+pub(crate) const SCANNED: &str = "was read with SCAN and DUMP, so it is not point-in-time";
 
 #[derive(Serialize, Deserialize, Debug, Default)]
 pub struct Manifest {
@@ -34,6 +36,11 @@ pub struct Manifest {
     pub one_moment: bool,
     /// Whether the files are of a cluster. Earlier releases do not say.
     pub cluster: Option<bool>,
+    /// The source has function libraries or search indexes that the backup lacks, or may have.
+    #[serde(default)]
+    pub lacks_functions: bool,
+    #[serde(default)]
+    pub lacks_indexes: bool,
     /// The number of slots in all files.
     pub slot_count: usize,
     pub files: Vec<Listed>,
@@ -54,6 +61,9 @@ pub struct Listed {
     /// A restore into the source was unfinished, so the backup can lack keys.
     #[serde(default)]
     pub during_restore: bool,
+    /// The keys were read one after the other, and do not come from a snapshot.
+    #[serde(default)]
+    pub scanned: bool,
     /// The address of the node that has sent the file.
     pub node: String,
     pub replication_id: String,
@@ -80,6 +90,21 @@ impl Manifest {
 
     pub fn is_during_restore(&self) -> bool {
         self.files.iter().any(|file| file.during_restore)
+    }
+
+    pub fn is_scanned(&self) -> bool {
+        self.files.iter().any(|file| file.scanned)
+    }
+
+    /// Returns the predicate of a sentence about a backup that was made with `--scan`.
+    pub fn scan_remark(&self) -> Option<String> {
+        let lacking = match (self.lacks_functions, self.lacks_indexes) {
+            (true, true) => ". It lacks the functions and search indexes of its source",
+            (true, false) => ". It lacks the functions of its source",
+            (false, true) => ". It lacks the search indexes of its source",
+            (false, false) => "",
+        };
+        self.is_scanned().then(|| format!("{SCANNED}{lacking}"))
     }
 
     /// Whether the backup is meant to have a whole cluster, and lacks slots.

@@ -122,7 +122,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
     Ok(Some(entry))
 }
 
-/// Returns a sentence about a backup that is not like the others.
+/// Returns sentences about a backup that is not like the others.
 pub(crate) fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
         "is the last backup from before a loss of data. It is kept until you run 'balas backup release'"
@@ -133,9 +133,13 @@ pub(crate) fn remark(entry: &Entry) -> Option<String> {
     } else if entry.is_in_use(unix_ms()) {
         "is the source of an unfinished restore"
     } else {
-        return None;
+        ""
     };
-    Some(format!("{} {text}.", printable(&entry.name)))
+    let texts =
+        Some(text.to_owned()).filter(|text| !text.is_empty()).into_iter().chain(entry.manifest.scan_remark());
+    texts
+        .map(|text| format!("{} {text}.", printable(&entry.name)))
+        .reduce(|first, second| first + "\n" + &second)
 }
 
 /// Returns a table with the remarks below it.
@@ -221,6 +225,7 @@ pub(crate) fn list(directory: &Location, name: Option<&str>, is_json: bool) -> R
             "location": entry.location.path.to_string_lossy(),
             "series": series.name(),
             "held": entry.is_held,
+            "point_in_time": entry.manifest.one_moment,
             "keys": entry.manifest.keys(),
             "bytes": entry.manifest.bytes(),
             "manifest": entry.manifest,

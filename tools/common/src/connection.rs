@@ -157,13 +157,38 @@ pub struct Login {
 impl Login {
     pub fn auth(&self) -> Result<Auth, Error> {
         let defaults = self.defaults.clone();
-        let mut access = Access {
+        self.auth_of(Access {
             user: self.user.clone().map(String::into_bytes).or(defaults.user),
             password: self.password.given().map(Vec::from).or(defaults.password),
             has_tls: self.tls.tls.then_some(true).or(defaults.has_tls),
             tls: self.tls.flags(),
             ..defaults
-        };
+        })
+    }
+
+    /// Returns the login for one of two deployments. Its `own` settings replace the options, which are for both.
+    fn auth_for(&self, own: Access, other_has_tls: bool) -> Result<Auth, Error> {
+        let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
+        // The options for TLS can be meant for the other deployment alone.
+        let mut tls =
+            if other_has_tls && has_tls != Some(true) { TlsFlags::default() } else { self.tls.flags() };
+        if !own.tls.cacert.is_empty() {
+            (tls.cacert, tls.cacertdir) = (own.tls.cacert, String::new());
+        }
+        if !own.tls.cert.is_empty() {
+            (tls.cert, tls.key) = (own.tls.cert, own.tls.key);
+        }
+        tls.sni = own.tls.sni.or(tls.sni);
+        self.auth_of(Access {
+            user: own.user.or_else(|| self.user.clone().map(String::into_bytes)),
+            password: own.password.or_else(|| self.password.given().map(Vec::from)),
+            has_tls,
+            tls,
+            ..Access::default()
+        })
+    }
+
+    fn auth_of(&self, mut access: Access) -> Result<Auth, Error> {
         let has_tls_options = access.tls != TlsFlags::default();
         access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
         let tls = if self.folder_tls.is_some() && !has_tls_options {
@@ -195,12 +220,20 @@ pub struct SentinelLogin {
 
 impl SentinelLogin {
     pub fn load(&self) -> Result<Logins, Error> {
-        let servers = self.servers.auth()?;
+        Ok(self.with_servers(self.servers.auth()?))
+    }
+
+    /// Like [`SentinelLogin::load`], for one of two deployments. Its `own` settings replace the options.
+    pub fn load_for(&self, own: Access, other_has_tls: bool) -> Result<Logins, Error> {
+        Ok(self.with_servers(self.servers.auth_for(own, other_has_tls)?))
+    }
+
+    fn with_servers(&self, servers: Auth) -> Logins {
         let variable = std::env::var("BALASCLI_SENTINEL_AUTH").ok().filter(|text| !text.is_empty());
         let password =
             self.sentinel_pass.clone().or(variable).map(String::into_bytes).or(servers.password.clone());
         let sentinels = Auth { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
-        Ok(Logins { servers, sentinels })
+        Logins { servers, sentinels }
     }
 }
 

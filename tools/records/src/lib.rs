@@ -1,10 +1,32 @@
-//! What `balas backup` and `balas restore` do for each key. This is apart from `admin`, which the release build does not
-//! optimise.
+//! What `balas backup`, `balas restore` and `balas diff` do for each key. This is apart from `backup`, which the release
+//! build does not optimize.
+//!
+//! ```text
+//!  RDB file ──▶ read ──┬──────────────────────▶ batch: the commands of a restore
+//!                      ├─▶ summary ──▶ spill ──▶ inventory: pairs the keys ──▶ verdict ──▶ recheck
+//!  node ─────▶ live ───┴──────────────────────▶ export: an RDB file
+//! ```
 
 #![forbid(unsafe_code)]
 
 mod read;
 mod batch;
+mod pace;
+mod live;
+mod spill;
+mod summary;
+mod digest;
+mod verdict;
+mod recheck;
+mod inventory;
+mod export;
 
 pub use batch::{Batch, PAYLOAD_AT, with_command};
+pub use export::Export;
+pub use inventory::{Inventory, Mismatch, Scope, pair_keys, read_summaries};
+pub use live::{KeyReader, Position, is_before_redis_7};
+pub use pace::Pace;
 pub use read::{CHECKPOINT_KEY, DatabaseMap, End, Key, ReadError, Record, Selection, read};
+pub use recheck::{Reading, Stage, Suspect};
+pub use summary::Summary;
+pub use verdict::{Difference, Rules, Verdict};

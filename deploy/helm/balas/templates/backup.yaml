@@ -36,7 +36,7 @@ spec:
                 - |
                   set -f
                   case ${BALAS_COMMAND-} in
-                  '' | 'restore '*) ;;
+                  '' | 'restore '* | 'diff '*) ;;
                   *) exec balas $BALAS_COMMAND ;;
                   esac
                   for state in ok fail; do
@@ -67,6 +67,9 @@ spec:
                 {{- end }}
               env:
                 {{- include "balas.login" . | nindent 16 }}
+                # For comparisons and compressed files. The root file system is read-only.
+                - name: TMPDIR
+                  value: /balas-tmp
                 - name: NODES
                   value: >-
                     {{- range include "balas.nodeCount" . | int | until }}
@@ -82,6 +85,8 @@ spec:
               resources: {{- toYaml $backup.resources | nindent 16 }}
               {{- $mounts := $backup.extraVolumeMounts | default list }}
               {{- $volumes := $backup.extraVolumes | default list }}
+              {{- $mounts = append $mounts (dict "name" "balas-tmp" "mountPath" "/balas-tmp") }}
+              {{- $volumes = append $volumes (dict "name" "balas-tmp" "emptyDir" dict) }}
               {{- if .Values.tls.enabled }}
               {{- $mounts = concat (include "balas.tlsMount" . | fromYamlArray) $mounts }}
               {{- $volumes = concat (include "balas.tlsVolume" . | fromYamlArray) $volumes }}

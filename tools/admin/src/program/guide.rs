@@ -19,6 +19,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
     ("Inspect", &[
         ("cluster check", &["10.0.0.1:6379"]),
         ("memory", &["10.0.0.1:6379", "dump.rdb --json"]),
+        ("diff", &["10.0.0.1:6379 10.0.1.1:6379", "backup-monday 10.0.0.1:6379 --match 'user:*' --json"]),
         ("check-rdb", &["dump.rdb"]),
         ("check-aof", &["--fix appendonlydir/appendonly.aof.manifest"]),
     ]),

@@ -78,7 +78,8 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             print_error!("{}", error.to_string().trim_end());
         }
     }
-    ExitCode::FAILURE
+    // For `diff`, 1 means that the data differs.
+    if begins_with("diff") { ExitCode::from(backup::diff::TROUBLE) } else { ExitCode::FAILURE }
 }
 
 fn unknown_command(

@@ -128,6 +128,7 @@ impl<'d> Download<'d> {
             keys: counts.map(|[keys, _]| keys),
             other_keys: counts.map(|[_, other_keys]| other_keys),
             during_restore,
+            scanned: false,
             node,
             replication_id: position.id,
             replication_offset: position.offset,

@@ -3,8 +3,9 @@
 mod directory;
 mod download;
 mod metric;
-mod owners;
+pub(crate) mod owners;
 mod pause;
+mod scan;
 mod source;
 
 use crate::args::Backup;
@@ -40,10 +41,13 @@ enum Failure {
     Late(Error),
 }
 
+#[derive(Default)]
 struct Saved {
     files: Vec<(Listed, NewFile)>,
     /// How long writes were paused, if they were.
     paused_ms: Option<u64>,
+    lacks_functions: bool,
+    lacks_indexes: bool,
 }
 
 struct Saver<'s> {
@@ -90,12 +94,14 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
                 if saver.deployment.kind == Kind::Cluster && !args.only_node && error.is_temporary() {
                     print_error!("With --only-node, each node that answers can be saved on its own.");
                 }
+                advise_on_refusal(error, args);
             })?,
             Err(Failure::Late(error)) if location.adapt_to(&error) => {}
             Err(Failure::Late(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX || !error.is_temporary() || args.access.wait == 0 {
                     advise_on_lost_master(&error, args);
+                    advise_on_refusal(&error, args);
                     return Err(error);
                 }
                 patience.wait_without_limit(&error);
@@ -110,8 +116,10 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
         machine: manifest::machine_of(seed),
         master: args.access.master.clone(),
         series: args.access.series.clone(),
-        one_moment: saved.paused_ms.is_some() || listed.len() == 1,
+        one_moment: !args.scan && (saved.paused_ms.is_some() || listed.len() == 1),
         cluster: Some(saver.is_cluster),
+        lacks_functions: saved.lacks_functions,
+        lacks_indexes: saved.lacks_indexes,
         slot_count: listed.iter().map(slot_count).sum(),
         files: listed,
     };
@@ -153,6 +161,14 @@ fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
     Some(client.request(&[&b"EXISTS"[..], CHECKPOINT_KEY]).ok()?.integer()? > 0)
 }
 
+fn advise_on_refusal(error: &Error, args: &Backup) {
+    if !args.scan && matches!(error, Error::Node(error) if error.cause.is_unavailable()) {
+        print_error!(
+            "If the server forbids PSYNC or REPLCONF, as a managed service does, --scan saves it key by key."
+        );
+    }
+}
+
 fn advise_on_lost_master(error: &Error, args: &Backup) {
     match error {
         Error::Node(error) if error.cause.code() == "MASTERDOWN" => {
@@ -172,6 +188,11 @@ fn advise_on_lost_master(error: &Error, args: &Backup) {
 
 impl Saver<'_> {
     fn attempt(&mut self) -> Result<Saved, Failure> {
+        if self.args.scan {
+            let (saved, is_cluster) = scan::attempt(&mut self.deployment, &self.directory, self.args)?;
+            self.is_cluster = is_cluster;
+            return Ok(saved);
+        }
         let (layout, owners) = self.survey().map_err(Failure::Early)?;
         let shards = &layout.shards;
         let transfers = Transfers::new(&self.directory, progress::of_keys("saving", 0));
@@ -184,7 +205,7 @@ impl Saver<'_> {
             let files =
                 shards.iter().enumerate().map(save).collect::<Result<_, _>>().map_err(Failure::Late)?;
             owners.check_again().map_err(Failure::Late)?;
-            return Ok(Saved { files, paused_ms: None });
+            return Ok(Saved { files, ..Saved::default() });
         }
         let is_paused = shards.len() > 1 && owners.can_pause;
         let sources =
@@ -196,7 +217,7 @@ impl Saver<'_> {
                 in_parallel(all, |(number, (shard, source))| self.save(&transfers, number, shard, source));
             let files =
                 files.and_then(|files| owners.check_again().map(|()| files)).map_err(Failure::Late)?;
-            return Ok(Saved { files, paused_ms: None });
+            return Ok(Saved { files, ..Saved::default() });
         }
         match sources.iter().find(|source| source.is_busy()) {
             Some(source) => Err(Failure::Busy(source.address().clone())),
@@ -210,7 +231,7 @@ impl Saver<'_> {
         }
         let layout = self.deployment.layout()?;
         self.is_cluster = layout.view.is_some();
-        let owners = Owners::check(&self.deployment, &layout)?;
+        let owners = Owners::check(&self.deployment, &layout, true)?;
         Ok((layout, owners))
     }
 
@@ -247,7 +268,7 @@ impl Saver<'_> {
             let address = download.address().clone();
             self.choice.blaming(address, || transfers.run(|| download.save(number, &shard.slots)))
         })?;
-        Ok(Saved { files, paused_ms: Some(paused_ms) })
+        Ok(Saved { files, paused_ms: Some(paused_ms), ..Saved::default() })
     }
 }
 
@@ -270,10 +291,11 @@ fn report(manifest: &Manifest, path: &Path, paused_ms: Option<u64>, elapsed_ms: 
         ]);
     }
     print_line!("{}", rows.to_string().trim_end());
-    match paused_ms {
-        Some(ms) => print_line!("All shards are of one moment. Writes have waited for {ms} ms."),
-        None if !manifest.one_moment => print_line!("Each shard is of its own moment."),
-        None => {}
+    match (paused_ms, manifest.scan_remark()) {
+        (_, Some(remark)) => print_line!("The backup {remark}."),
+        (Some(ms), _) => print_line!("All shards are of one moment. Writes have waited for {ms} ms."),
+        _ if !manifest.one_moment => print_line!("Each shard is of its own moment."),
+        _ => {}
     }
     if manifest.slot_count < SLOT_COUNT {
         print_line!("The backup has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);

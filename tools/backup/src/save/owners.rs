@@ -12,12 +12,14 @@ use survey::Error;
 
 /// The default checks nothing.
 #[derive(Default)]
-pub(super) struct Owners {
+pub(crate) struct Owners {
     auth: Auth,
     masters: Vec<Address>,
     view: Option<View>,
     /// What each master has said about itself.
     claims: Vec<Claim>,
+    /// Whether the masters are asked for `can_pause`, which needs the permission to run REPLCONF.
+    wants_pause: bool,
     /// All masters know REPLCONF BACKUP-PAUSE.
     pub can_pause: bool,
 }
@@ -31,7 +33,11 @@ struct Claim {
 }
 
 impl Owners {
-    pub(super) fn check(deployment: &Deployment, layout: &Layout) -> Result<Owners, Error> {
+    pub(crate) fn check(
+        deployment: &Deployment,
+        layout: &Layout,
+        wants_pause: bool,
+    ) -> Result<Owners, Error> {
         if deployment.kind == Kind::Server {
             return Ok(Owners::default());
         }
@@ -40,6 +46,7 @@ impl Owners {
             auth: deployment.auth().clone(),
             masters,
             view: layout.view.clone(),
+            wants_pause,
             ..Owners::default()
         };
         owners.claims = owners.ask()?;
@@ -47,7 +54,7 @@ impl Owners {
         Ok(owners)
     }
 
-    pub(super) fn check_again(&self) -> Result<(), Error> {
+    pub(crate) fn check_again(&self) -> Result<(), Error> {
         match self.ask()?.iter().zip(&self.claims).position(|(now, before)| now != before) {
             Some(at) => Err(Error::not_ready(&self.masters[at], "has restarted, or has got other slots")),
             None => self.check_masters_without_slots(),
@@ -73,7 +80,7 @@ impl Owners {
             Ok(Claim {
                 run_id: info.text("run_id").to_owned(),
                 config_epoch,
-                can_pause: can_pause(&mut client, &info)?,
+                can_pause: self.wants_pause && can_pause(&mut client, &info)?,
             })
         })
     }
@@ -101,7 +108,7 @@ fn disagrees(address: &Address) -> Error {
 }
 
 /// Returns the seed as the only shard. In a cluster, it has the slots of its master, and those that it imports key by key.
-pub(super) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
+pub(crate) fn of_one_node(deployment: &Deployment) -> Result<Layout, Error> {
     let (master, mut slots) = (deployment.seed.clone(), vec![ALL_SLOTS]);
     if deployment.kind == Kind::Cluster {
         let view = view_of(&mut Client::open(&master, deployment.auth())?)?;

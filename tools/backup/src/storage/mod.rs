@@ -120,8 +120,7 @@ impl Location {
         if !fs::metadata(&self.path)?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
-        let file = File::open(&self.path)?;
-        Ok(OpenFile { bytes: file.metadata()?.len(), handle: Handle::Local(file) })
+        OpenFile::local(File::open(&self.path)?)
     }
 
     /// Returns the beginning of a file.
@@ -217,6 +216,10 @@ enum Handle {
 pub(crate) type Section<'f> = Box<dyn Read + Send + 'f>;
 
 impl OpenFile {
+    pub fn local(file: File) -> io::Result<OpenFile> {
+        Ok(OpenFile { bytes: file.metadata()?.len(), handle: Handle::Local(file) })
+    }
+
     pub fn section(&self, range: Range<u64>) -> Section<'_> {
         match &self.handle {
             Handle::Local(file) => Box::new(LocalReader { file, range }),

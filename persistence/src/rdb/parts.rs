@@ -1,0 +1,184 @@
+//! Takes DUMP payloads apart, and decodes large values in parts, for tools that must not hold them in memory.
+
+use std::io::{self, Read};
+
+use super::decode::{Decoder, Form, Value, is_value_kind};
+use super::dialect::{Dialect, Fork};
+use super::dump::check_footer;
+use super::encode::put_len;
+use super::error::RdbError;
+use super::format::{FOOTER_BYTES, kind, opcode};
+use super::input::Input;
+use super::raw::RawForm;
+use super::supplement::SUPPLEMENT;
+use super::types::hash::Templates;
+use super::walk::{Layout, Walk};
+use keyspace::Type;
+use keyspace::types::Limits;
+
+/// The type byte and the ID of a module.
+const HEAD_BYTES: u64 = 10;
+const BAD_FOOTER: RdbError =
+    RdbError::Corrupt { offset: 0, what: "The DUMP payload has an unknown version or a wrong checksum" };
+
+pub enum Part<'p> {
+    /// The next bytes of a string.
+    Text(&'p [u8]),
+    /// A whole value.
+    Whole(Value),
+    /// The next elements of a collection, as a value of the same type.
+    Elements(Value),
+    /// A stream without its entries, which have come before.
+    StreamState(Value),
+}
+
+/// An intact reply of DUMP.
+pub struct Payload<'p> {
+    pub form: RawForm,
+    pub value: &'p [u8],
+    /// Empty if the value has no [supplement](super::supplement).
+    pub supplement: &'p [u8],
+}
+
+impl<'p> Payload<'p> {
+    pub fn parse(payload: &'p [u8]) -> Result<Payload<'p>, RdbError> {
+        let (body, dialect) = check_footer(payload).ok_or(BAD_FOOTER)?;
+        let form = RawForm::of_head(body, dialect)?;
+        let (mut value, mut supplement) = (&body[1..], &[][..]);
+        if matches!(Layout::of(form.form.kind, dialect), Some(Layout::Stream)) {
+            let mut input = Input::with_buffer(value, value.len());
+            Walk::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
+            (value, supplement) = value.split_at(input.offset() as usize);
+        }
+        Ok(Payload { form, value, supplement: supplement.strip_prefix(SUPPLEMENT).unwrap_or_default() })
+    }
+
+    /// Passes the form and the value of a payload with `len` bytes to `take`. Does not verify the checksum.
+    pub fn read(
+        payload: &mut dyn Read,
+        len: u64,
+        take: &mut dyn FnMut(RawForm, &mut dyn Read) -> Result<(), RdbError>,
+    ) -> Result<(), RdbError> {
+        let failed = |source| RdbError::Io { offset: 0, source };
+        let (mut body, mut head) = (payload.take(len.saturating_sub(FOOTER_BYTES as u64)), Vec::new());
+        (&mut body).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
+        // The version comes last. The forks differ only in two types, which Redis has used for release candidates.
+        let is_of_valkey = matches!(head.first(), Some(&(kind::HASH_2 | kind::PATH_HASH)));
+        let form = RawForm::of_head(
+            &head,
+            Dialect::newest_of(if is_of_valkey { Fork::Valkey } else { Fork::Redis }),
+        )?;
+        take(form, &mut head[1..].chain(&mut body))?;
+        let mut footer = [0; FOOTER_BYTES];
+        io::copy(&mut body, &mut io::sink()).and_then(|_| payload.read_exact(&mut footer)).map_err(failed)?;
+        let dialect = Dialect::of_version(u16::from_le_bytes([footer[0], footer[1]]).into());
+        let fits = |dialect: &Dialect| !is_of_valkey || dialect.reads(Dialect::Valkey9);
+        dialect.filter(fits).map(drop).ok_or(BAD_FOOTER)
+    }
+
+    /// Appends what precedes the value of this key in an RDB file.
+    pub fn append_key(&self, out: &mut Vec<u8>, key: &[u8], expire_at_ms: Option<i64>) {
+        let put_string = |out: &mut Vec<u8>, text: &[u8]| {
+            put_len(out, text.len() as u64);
+            out.extend_from_slice(text);
+        };
+        if !self.supplement.is_empty() {
+            let mut field = Vec::new();
+            put_string(&mut field, key);
+            field.extend_from_slice(self.supplement);
+            out.push(opcode::AUX);
+            put_string(out, SUPPLEMENT);
+            put_string(out, &field);
+        }
+        if let Some(at_ms) = expire_at_ms {
+            out.push(opcode::EXPIRETIME_MS);
+            out.extend_from_slice(&at_ms.to_le_bytes());
+        }
+        out.push(self.form.form.kind);
+        put_string(out, key);
+    }
+
+    /// Fails unless a reader of a file would find the end of the value.
+    pub fn check_length(&self) -> Result<(), RdbError> {
+        let (mut input, kind) = (Input::with_buffer(self.value, self.value.len()), self.form.form.kind);
+        if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
+            self.form.decode_from(&mut input)?;
+        } else {
+            Walk::new(&mut input, &mut Vec::new(), 0).value(kind, self.form.dialect)?;
+        }
+        if input.offset() == self.value.len() as u64 {
+            Ok(())
+        } else {
+            Err(input.corrupt("More data follows the value"))
+        }
+    }
+}
+
+impl RawForm {
+    /// Reads the beginning of a payload.
+    fn of_head(head: &[u8], dialect: Dialect) -> Result<RawForm, RdbError> {
+        let (&kind, rest) = head.split_first().ok_or(RdbError::Eof { offset: 0 })?;
+        if !is_value_kind(kind, dialect) {
+            return Err(RdbError::UnknownType { offset: 0, kind });
+        }
+        let module_id = (kind == kind::MODULE_2).then(|| Input::with_buffer(rest, 0).len()).transpose()?;
+        Ok(RawForm { form: Form { kind, module_id }, dialect })
+    }
+
+    /// Returns the name of a type that Balas lacks.
+    pub fn unsupported_type(self) -> Option<String> {
+        let what = self.form.unsupported().filter(|_| !self.is_supported())?;
+        Some(what.type_name().unwrap_or("module").to_owned())
+    }
+
+    /// Returns the text of a string that is stored as it is.
+    pub fn plain_string(self, value: &[u8]) -> Option<&[u8]> {
+        let (len, text) = match value {
+            _ if self.form.kind != kind::STRING => return None,
+            [len @ ..0x40, text @ ..] => (usize::from(*len), text),
+            [high @ ..0x80, low, text @ ..] => (usize::from(high & 0x3F) << 8 | usize::from(*low), text),
+            _ => return None,
+        };
+        (text.len() == len).then_some(text)
+    }
+
+    fn decode_from(self, input: &mut Input<impl Read>) -> Result<Option<Value>, RdbError> {
+        let (limits, templates) = (&Limits::default(), &Templates::default());
+        Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
+    }
+
+    /// Decodes a value in parts, as far as its form allows. A supplement is given, or follows the value as in a payload.
+    ///
+    /// Requires: the form [is supported](RawForm::is_supported).
+    pub fn read_parts(
+        self,
+        value: &mut dyn Read,
+        supplement: &[u8],
+        take: &mut dyn FnMut(Part<'_>),
+    ) -> Result<(), RdbError> {
+        let (mut input, kind) = (Input::new(value), self.form.kind);
+        if kind == kind::STRING {
+            return input.string_in_pieces(|piece| take(Part::Text(piece)));
+        }
+        // The groups of the oldest form of streams cannot be decoded without the entries.
+        if kind == kind::STREAM_LISTPACKS || Layout::of(kind, self.dialect).and_then(Layout::items).is_none()
+        {
+            self.decode_from(&mut input)?.into_iter().for_each(|value| take(Part::Whole(value)));
+            return Ok(());
+        }
+        self.parts_of(&mut input, &mut |part| {
+            take(Part::Elements(part));
+            Ok::<(), RdbError>(())
+        })?;
+        if self.value_type() == Some(Type::Stream) {
+            let mut tail = Vec::new();
+            Walk::new(&mut input, &mut tail, u64::MAX).stream_tail(kind)?;
+            let offset = input.offset();
+            let (mut rest, value) = input.into_parts();
+            value.read_to_end(&mut rest).map_err(|source| RdbError::Io { offset, source })?;
+            let (_, state) = self.decode_tail(&tail, rest.strip_prefix(SUPPLEMENT).unwrap_or(supplement))?;
+            state.into_iter().for_each(|state| take(Part::StreamState(state)));
+        }
+        Ok(())
+    }
+}

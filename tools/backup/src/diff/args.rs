@@ -1,0 +1,146 @@
+//! The arguments of `balas diff`.
+
+use crate::args::{Storage, WAIT_S, database_map, slot_range};
+use clap::ValueHint;
+use client::topology::SlotRange;
+use client::{Access, TlsFlags};
+use common::connection::SentinelLogin;
+use records::DatabaseMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+#[derive(clap::Args)]
+#[command(
+    after_help = "Exit codes: 0 if A and B are equal, 1 if they differ, 2 after an error or if something was not compared."
+)]
+pub struct Args {
+    /// A server, a Sentinel or a node of a cluster, as HOST:PORT or as a URI, which can name one database. Or a backup, an RDB file or a directory of RDB files, also with gzip or as s3://BUCKET/PREFIX
+    #[arg(value_name = "A", value_hint = ValueHint::AnyPath)]
+    pub(super) first: PathBuf,
+    /// The other side, in the same forms
+    #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
+    pub(super) second: PathBuf,
+    /// Compare only the keys that match this glob-style pattern, and no functions or indexes
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub(super) pattern: Option<OsString>,
+    /// Compare only the keys in these slots, such as 0-5460,6000
+    #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
+    pub(super) slots: Vec<SlotRange>,
+    /// Compare only the database FROM of A with the database TO of B
+    #[arg(long, value_name = "FROM:TO", value_parser = database_map)]
+    pub(super) map_db: Option<DatabaseMap>,
+    /// Compare no functions or search indexes
+    #[arg(long)]
+    pub(super) keys_only: bool,
+    /// A node of a cluster stands only for itself and the slots of its shard, also if it is a replica
+    #[arg(long)]
+    pub(super) only_node: bool,
+    /// For a directory of backups, use the one that 'restore --latest' would load
+    #[arg(long)]
+    pub(super) latest: bool,
+    /// With --latest: the series to use if a directory has several
+    #[arg(long, value_name = "NAME", requires = "latest")]
+    pub(super) series: Option<String>,
+    /// Expiry times that differ by at most this much are equal
+    #[arg(long, value_name = "MS", default_value_t = 100)]
+    pub(super) ttl_tolerance: u64,
+    /// Read at most so many keys per second from each server or cluster
+    #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) rate: Option<u64>,
+    /// How long to reread keys that keep changing, or wait for a replica that lags
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    pub(super) recheck: u32,
+    /// List at most so many differences. All are counted
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
+    pub(super) limit: usize,
+    /// Print the progress to stderr each second, also without a terminal
+    #[arg(long)]
+    pub(super) progress: bool,
+    /// Print one line of JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
+    #[arg(long = "timeout", visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S)]
+    pub(super) wait: u32,
+    /// The name of the master, for each side that is a Sentinel [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    pub(super) master: Option<String>,
+    #[command(flatten)]
+    pub(super) storage: Storage,
+    #[command(flatten)]
+    of_a: OfA,
+    #[command(flatten)]
+    of_b: OfB,
+    #[command(flatten)]
+    pub(super) login: SentinelLogin,
+}
+
+/// The settings for one side. They replace its URI and the options for both sides.
+pub(super) struct Own {
+    pub access: Access,
+    pub master: Option<String>,
+    pub sentinel_password: Option<String>,
+}
+
+macro_rules! side_options {
+    ($name:ident, $prefix:literal, $side:literal) => {
+        #[derive(clap::Args)]
+        #[command(next_help_heading = concat!("Only for ", $side))]
+        struct $name {
+            #[arg(id = concat!($prefix, "user"), long = concat!($prefix, "user"), value_name = "NAME")]
+            #[arg(help = "Replaces --user")]
+            user: Option<String>,
+            #[arg(id = concat!($prefix, "pass"), long = concat!($prefix, "pass"), value_name = "PASSWORD")]
+            #[arg(help = concat!("Replaces --pass [default: BALASCLI_", $side, "_AUTH]"))]
+            password: Option<String>,
+            #[arg(id = concat!($prefix, "sentinel-pass"), long = concat!($prefix, "sentinel-pass"))]
+            #[arg(value_name = "PASSWORD", help = "Replaces --sentinel-pass")]
+            sentinel_password: Option<String>,
+            #[arg(id = concat!($prefix, "master"), long = concat!($prefix, "master"), value_name = "NAME")]
+            #[arg(help = "Replaces --master")]
+            master: Option<String>,
+            #[arg(id = concat!($prefix, "cacert"), long = concat!($prefix, "cacert"), value_name = "FILE")]
+            #[arg(help = "Replaces --cacert, and turns TLS on")]
+            cacert: Option<String>,
+            #[arg(id = concat!($prefix, "cert"), long = concat!($prefix, "cert"), value_name = "FILE")]
+            #[arg(requires = concat!($prefix, "key"), help = "Replaces --cert, and turns TLS on")]
+            cert: Option<String>,
+            #[arg(id = concat!($prefix, "key"), long = concat!($prefix, "key"), value_name = "FILE")]
+            #[arg(requires = concat!($prefix, "cert"), help = "Replaces --key")]
+            key: Option<String>,
+            #[arg(id = concat!($prefix, "sni"), long = concat!($prefix, "sni"), value_name = "HOST")]
+            #[arg(help = "Replaces --sni, and turns TLS on")]
+            sni: Option<String>,
+        }
+
+        impl $name {
+            fn over(&self, uri: Access) -> Own {
+                let text = |option: &Option<String>| option.clone().unwrap_or_default();
+                let (cacert, cert, key) = (text(&self.cacert), text(&self.cert), text(&self.key));
+                let tls = TlsFlags { cacert, cert, key, sni: self.sni.clone(), ..TlsFlags::default() };
+                let variable =
+                    std::env::var(concat!("BALASCLI_", $side, "_AUTH")).ok().filter(|text| !text.is_empty());
+                let password = self.password.clone().map(String::into_bytes).or(uri.password);
+                let access = Access {
+                    user: self.user.clone().map(String::into_bytes).or(uri.user),
+                    password: password.or(variable.map(String::into_bytes)),
+                    has_tls: (tls != TlsFlags::default()).then_some(true).or(uri.has_tls),
+                    tls,
+                    ..uri
+                };
+                Own { access, master: self.master.clone(), sentinel_password: self.sentinel_password.clone() }
+            }
+        }
+    };
+}
+
+side_options!(OfA, "a-", "A");
+side_options!(OfB, "b-", "B");
+
+impl Args {
+    /// Returns the settings of each side that is an address.
+    pub(super) fn servers(&self) -> [Option<Own>; 2] {
+        let [a, b] = [&self.first, &self.second].map(|path| common::connection::Place::address_in(path));
+        [a.map(|uri| self.of_a.over(uri)), b.map(|uri| self.of_b.over(uri))]
+    }
+}

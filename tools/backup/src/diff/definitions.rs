@@ -1,0 +1,125 @@
+//! The function libraries and the search indexes of a side.
+
+use super::report::{NAMES, Report};
+use crate::contents::library_name;
+use crate::index_info;
+use crate::scanning::Node;
+use client::printable;
+use persistence::index_catalog::{self, Kind};
+use records::{Difference, Record};
+use search::Definition;
+use std::collections::{BTreeMap, BTreeSet};
+use survey::Error;
+
+/// The libraries or the indexes of one node or file.
+#[derive(Clone, PartialEq, Default)]
+struct Named {
+    /// The content of each name. `None` if it cannot be read.
+    contents: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Why there can be further names.
+    gap: Option<String>,
+}
+
+/// Those of one node or file.
+#[derive(Clone, PartialEq, Default)]
+pub(super) struct Definitions {
+    libraries: Named,
+    indexes: Named,
+    /// The modules with data that belongs to no key.
+    modules: BTreeSet<String>,
+}
+
+impl Definitions {
+    pub(super) fn of_node(node: &mut Node) -> Result<Definitions, Error> {
+        let mut all = Definitions::default();
+        match node.libraries()? {
+            Ok(libraries) => {
+                all.libraries.contents.extend(libraries.into_iter().map(|(name, code)| (name, Some(code))))
+            }
+            Err(refusal) => all.libraries.gap = Some(refusal.to_string()),
+        }
+        for name in node
+            .index_names()?
+            .map_err(|refusal| all.indexes.gap = Some(refusal.to_string()))
+            .unwrap_or_default()
+        {
+            let definition =
+                node.index_info(&name)?.ok().and_then(|info| index_info::definition(&name, &info).ok());
+            all.indexes.contents.insert(name, definition.as_ref().map(index_info::fingerprint));
+        }
+        Ok(all)
+    }
+
+    /// For a file of a backup that was made without them.
+    pub(super) fn lacking(libraries: bool, indexes: bool) -> Definitions {
+        let named = |lacks: bool| Named {
+            gap: lacks.then(|| "the backup was made without them".into()),
+            ..Named::default()
+        };
+        Definitions { libraries: named(libraries), indexes: named(indexes), ..Definitions::default() }
+    }
+
+    pub(super) fn add(&mut self, record: Record<'_>) {
+        match record {
+            Record::Library(code) => drop(self.libraries.contents.insert(library_name(&code), Some(code))),
+            Record::Indexes(catalog) => {
+                for (name, record) in catalog.iter(Kind::Index) {
+                    let words =
+                        Vec::from_iter([name].into_iter().chain(record.words.iter().map(Vec::as_slice)));
+                    let definition = Definition::parse(&words).ok();
+                    self.indexes
+                        .contents
+                        .insert(name.to_vec(), definition.as_ref().map(index_info::fingerprint));
+                }
+            }
+            Record::ModuleData(name) if index_catalog::is_of_stock(&name) => {
+                self.indexes.gap = Some("Balas cannot read those in a file of Redis or Valkey".into());
+            }
+            Record::ModuleData(name) => drop(self.modules.insert(name)),
+            Record::Key(_) | Record::UnfinishedRestore => {}
+        }
+    }
+}
+
+/// Compares those of all nodes or files of each side.
+pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
+    let of = |part: fn(&Definitions) -> &Named| sides.map(|all| Vec::from_iter(all.iter().map(part)));
+    report.libraries = Some(compare_named("function", "functions", of(|all| &all.libraries), report));
+    let indexes = compare_named("index", "search indexes", of(|all| &all.indexes), report);
+    report.indexes = Some(indexes);
+    if indexes > 0 {
+        report.note("The aliases, synonyms and dictionaries of search indexes are not compared.".into());
+    }
+    for name in sides.into_iter().flatten().flat_map(|all| &all.modules) {
+        report.note(format!(
+            "The data of the module '{}' that belongs to no key is not compared.",
+            printable(name)
+        ));
+    }
+}
+
+/// Returns the number of equal ones. Each node of a cluster needs its own copy, so one that lacks it is a difference.
+fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&Named>; 2], report: &mut Report) -> u64 {
+    let all = || sides.iter().flatten();
+    let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
+    if let Some((side, reason)) = NAMES.into_iter().zip(gaps).find_map(|(side, gap)| Some((side, gap?))) {
+        report.gap(format!("the {plural} of {side}: {reason}. --keys-only leaves them out"));
+        return 0;
+    }
+    let mut equal = 0;
+    for name in BTreeSet::from_iter(all().flat_map(|named| named.contents.keys())) {
+        let contents = BTreeSet::from_iter(all().map(|named| named.contents.get(name)));
+        if let Some(side) =
+            sides.iter().position(|side| side.iter().all(|named| !named.contents.contains_key(name)))
+        {
+            report.add_definition(kind, name, Difference::OnlyIn(1 - side));
+        } else if contents.contains(&Some(&None)) {
+            report.gap(format!("the {kind} '{}': its definition cannot be read", printable(name)));
+        } else if contents.len() > 1 {
+            report.add_definition(kind, name, Difference::Value);
+        } else {
+            equal += 1;
+        }
+    }
+    equal
+}

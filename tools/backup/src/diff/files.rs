@@ -1,0 +1,84 @@
+//! A side that is a backup, an RDB file, or a directory of RDB files.
+
+use super::args::Args;
+use super::definitions::Definitions;
+use super::progress::Progress;
+use crate::archive::{Archive, RdbFile};
+use crate::scanning::in_few_threads;
+use crate::storage::Location;
+use crate::{manifest, series};
+use client::printable;
+use persistence::rdb::Pass;
+use records::{Inventory, Record, Scope};
+use std::io::Read;
+use std::path::Path;
+use survey::Error;
+
+/// The progress moves after so many keys.
+const KEYS_PER_UPDATE: u64 = 4096;
+
+pub(super) struct Files {
+    pub archive: Archive,
+    pub description: String,
+    /// Those of each file, once it is read.
+    pub definitions: Vec<Definitions>,
+}
+
+impl Files {
+    pub(super) fn open(path: &Path, args: &Args) -> Result<Files, Error> {
+        let location = Location::parse(path, args.storage, args.wait)?;
+        let failed = |error| location.error("read", error);
+        let (mut sources, mut is_series) = (vec![location.clone()], false);
+        if location.is_directory().map_err(failed)? {
+            let files = location.list().map_err(failed)?.files;
+            let names = Vec::from_iter(
+                files.keys().filter(|name| name.ends_with(".rdb") || name.ends_with(".rdb.gz")),
+            );
+            if files.contains_key(manifest::NAME) || names.is_empty() {
+                is_series = args.latest;
+            } else {
+                sources = names.into_iter().map(|name| location.join(name)).collect();
+            }
+        }
+        let archive = series::open(&sources, is_series, args.series.as_deref().filter(|_| is_series))?;
+        let description = format!("{}. {}", printable(path.display().to_string()), archive.description());
+        Ok(Files { archive, description, definitions: Vec::new() })
+    }
+
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+        let manifest = self.archive.manifest.as_ref();
+        progress.bar.inc_length(manifest.and_then(|manifest| manifest.keys()).unwrap_or(0));
+        let lacking =
+            manifest.map(|manifest| Definitions::lacking(manifest.lacks_functions, manifest.lacks_indexes));
+        self.definitions = vec![lacking.unwrap_or_default(); self.archive.files.len()];
+        let all = self.archive.files.iter().zip(&mut self.definitions).collect();
+        in_few_threads(all, |inventory, (file, definitions)| {
+            read_file(file, scope, progress, inventory, definitions)
+        })
+    }
+}
+
+fn read_file(
+    file: &RdbFile,
+    scope: &Scope,
+    progress: &Progress,
+    inventory: &mut Inventory,
+    definitions: &mut Definitions,
+) -> Result<(), Error> {
+    let (mut keys, sections) = (0, |range| file.section(range) as Box<dyn Read>);
+    let end = file.scan(&mut file.whole(), Pass::Skipping, |record| {
+        if let Record::Key(key) = &record {
+            inventory.add_saved(key, scope, &sections)?;
+            keys += 1;
+            if keys % KEYS_PER_UPDATE == 0 {
+                progress.advance(KEYS_PER_UPDATE);
+            }
+        } else {
+            definitions.add(record);
+        }
+        Ok(())
+    })?;
+    progress.advance(keys % KEYS_PER_UPDATE);
+    file.check_end(&end)?;
+    file.check_shard(&scope.slots, keys, end.other_keys)
+}

@@ -1,0 +1,229 @@
+//! `balas diff`: compares the keys, functions and indexes of two sides by their content.
+//!
+//! ```text
+//!  servers, files ──▶ a summary of each key ──▶ pairs ──▶ judge: reads unequal keys again ──▶ report
+//!                 ╰─▶ definitions ──────────────────────────────────────────────────────────▶
+//! ```
+//!
+//! **Invariant:** the exit code is 0 only if each key in the scope was read on both sides. All else is an error, or a gap in
+//! the report.
+
+mod args;
+mod definitions;
+mod files;
+mod judge;
+mod progress;
+mod report;
+mod servers;
+mod side;
+
+pub use args::Args;
+
+use crate::deployment::Kind;
+use crate::patience::sleep;
+use crate::scanning::Node;
+use args::Own;
+use common::parallel::in_parallel;
+use common::{output, print_error};
+use files::Files;
+use judge::Judge;
+use progress::Progress;
+use protocol::slot_set::SlotSet;
+use records::{DatabaseMap, Scope};
+use report::{NAMES, Outcome, Report};
+use servers::Servers;
+use side::Side;
+use std::os::unix::ffi::OsStrExt;
+use std::process::ExitCode;
+use survey::Error;
+
+/// The exit code after an error, or if something was not compared.
+pub const TROUBLE: u8 = 2;
+/// A clock that differs by this much from that of this machine gets a note.
+const SKEW_MS_NOTED: u64 = 1000;
+/// The time that a new function or index gets to reach a replica.
+const DEFINITIONS_LAG_MS: u64 = 300;
+
+pub fn run(args: &Args) -> ExitCode {
+    output::reserve_for_json(args.json);
+    ExitCode::from(match compare(args) {
+        Ok(report) => {
+            let outcome = report.outcome();
+            report.print(args.json);
+            match outcome {
+                Outcome::Equal => 0,
+                Outcome::Different => 1,
+                Outcome::Incomplete => TROUBLE,
+            }
+        }
+        Err(error) => {
+            print_error!("balas: {error}");
+            TROUBLE
+        }
+    })
+}
+
+fn compare(args: &Args) -> Result<Report, Error> {
+    let own = args.servers();
+    let databases = databases(&own, args.map_db)?;
+    let mut sides = open(own, databases, args)?;
+    let mut report = Report::default();
+    report.limit = args.limit;
+    let slots = scope_of_slots(&sides, args)?;
+    let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
+    let scopes = [0, 1].map(|side| Scope {
+        db: databases.map(|both| both[side]),
+        slots: slots.clone(),
+        pattern: pattern.clone(),
+    });
+    let has_definitions = !args.keys_only && pattern.is_none() && databases.is_none_or(|both| both == [0, 0]);
+    note_scope(&scopes, has_definitions, &mut report);
+
+    let progress = Progress::new(args.progress);
+    let inventories =
+        in_parallel(sides.iter_mut().zip(&scopes), |(side, scope)| side.read(scope, &progress))?;
+    // A failover during the scan can have made a replica the master of the other side.
+    check_distinct(&sides, databases)?;
+    report.sides = sides.each_ref().map(Side::description);
+    sides.iter().zip(NAMES).for_each(|(side, name)| note_servers(side, name, &slots, &mut report));
+
+    let mut judge = Judge { sides: &mut sides, report: &mut report, databases, args, progress: &progress };
+    let mut queue = judge.queue();
+    let identical =
+        records::pair_keys([&inventories[0], &inventories[1]], &mut |key| judge.add(&mut queue, key))?;
+    judge.decide(&mut queue, 0)?;
+    report.equal_keys += identical;
+    if has_definitions {
+        compare_definitions(&mut sides, &mut report)?;
+    }
+    check_distinct(&sides, databases)?;
+    Ok(report)
+}
+
+/// Returns the only database of each side. If one URI names a database, it counts for both.
+fn databases(own: &[Option<Own>; 2], map: Option<DatabaseMap>) -> Result<Option<[u64; 2]>, Error> {
+    let named = |own: &Option<Own>| {
+        let db = own.as_ref().and_then(|own| own.access.database).map(u64::try_from).transpose();
+        db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))
+    };
+    let (a, b) = (named(&own[0])?, named(&own[1])?);
+    match map {
+        Some(DatabaseMap { from, to }) if a.is_some_and(|a| a != from) || b.is_some_and(|b| b != to) => {
+            Err(Error::Usage("a URI names another database than --map-db".into()))
+        }
+        Some(DatabaseMap { from, to }) => Ok(Some([from, to])),
+        None => Ok(a.or(b).zip(b.or(a)).map(Into::into)),
+    }
+}
+
+fn open(own: [Option<Own>; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<[Side; 2], Error> {
+    let has_tls = own.iter().flatten().any(|own| own.access.uses_tls());
+    let open = |own: Option<Own>, path| {
+        Ok::<_, Error>(match own {
+            Some(own) => Side::Servers(Box::new(Servers::find(own, has_tls, args)?)),
+            None => Side::Files(Box::new(Files::open(path, args)?)),
+        })
+    };
+    let [a, b] = own;
+    let mut sides = [open(a, &args.first)?, open(b, &args.second)?];
+    // Two nodes of one cluster can only be meant as themselves.
+    if let [Side::Servers(a), Side::Servers(b)] = &mut sides
+        && databases.is_none_or(|[a, b]| a == b)
+        && !a.retry(|a| a.members())?.is_disjoint(&b.retry(|b| b.members())?)
+    {
+        for servers in [a, b] {
+            servers.only_node = true;
+            servers.nodes.clear();
+        }
+    }
+    for side in &mut sides {
+        if let Side::Servers(servers) = side {
+            servers.retry(|_| Ok(()))?;
+            // The user may want to stop here.
+            if let Some(node) = servers.nodes.iter().find(|node| node.disturbs_eviction()) {
+                print_error!("Warning: reading {} changes which keys it evicts next.", node.address());
+            }
+        }
+    }
+    check_distinct(&sides, databases).map(|()| sides)
+}
+
+/// Fails if a node would be compared with itself.
+fn check_distinct(sides: &[Side; 2], databases: Option<[u64; 2]>) -> Result<(), Error> {
+    let [Some(a), Some(b)] = sides.each_ref().map(Side::servers) else { return Ok(()) };
+    let is_same = |a: &Node, b: &Node| match a.info.text("run_id") {
+        "" => a.address() == b.address(),
+        run_id => run_id == b.info.text("run_id"),
+    };
+    match a.nodes.iter().find(|a| b.nodes.iter().any(|b| is_same(a, b))) {
+        Some(node) if databases.is_none_or(|[a, b]| a == b) => {
+            Err(Error::Usage(format!("A and B are the same server: {}", node.address())))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// One node of a cluster, also behind a Sentinel, limits the comparison to its shard.
+fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
+    let given = if args.slots.is_empty() { SlotSet::all() } else { SlotSet::of(args.slots.iter().copied()) };
+    let servers = sides.iter().filter_map(Side::servers);
+    let shards = servers.filter(|servers| servers.only_node || servers.deployment.kind == Kind::Sentinel);
+    let slots = shards.fold(given, |slots, shard| slots.and(&shard.slots()));
+    if slots.is_empty() {
+        return Err(Error::Usage(
+            "A and B have no slot in common. Of one cluster, name two nodes of the same shard".into(),
+        ));
+    }
+    Ok(slots)
+}
+
+fn note_scope([a, b]: &[Scope; 2], has_definitions: bool, report: &mut Report) {
+    match a.db.zip(b.db) {
+        Some((a, b)) if a == b => report.note(format!("Only database {a} is compared.")),
+        Some((a, b)) => report.note(format!("Only database {a} of A is compared, with database {b} of B.")),
+        None => {}
+    }
+    if !a.slots.is_all() {
+        report.note(format!("Only the slots {} are compared.", a.slots.text(",")));
+    }
+    if let Some(pattern) = &a.pattern {
+        report.note(format!("Only the keys that match '{}' are compared.", client::printable(pattern)));
+    }
+    if !has_definitions {
+        report.note("Functions and search indexes are not compared.".into());
+    }
+}
+
+fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
+    let Some(servers) = side.servers() else { return };
+    let uncovered = slots.without(&servers.slots());
+    if !uncovered.is_empty() {
+        report.gap(format!("the slots {}, which have no master in {name}", uncovered.text(",")));
+    }
+    servers.refusals.iter().for_each(|(db, reply)| report.gap(format!("database {db} of {name}: {reply}")));
+    for node in &servers.nodes {
+        node.warnings().for_each(|warning| report.note(warning));
+        let offset_ms = node.reader.clock_offset_ms;
+        if offset_ms.unsigned_abs() >= SKEW_MS_NOTED {
+            let (seconds, way) =
+                (offset_ms.abs() as f64 / 1000.0, if offset_ms > 0 { "ahead of" } else { "behind" });
+            report.note(format!(
+                "The clock of {} is {seconds:.1} s {way} that of this machine.",
+                node.address()
+            ));
+        }
+    }
+}
+
+fn compare_definitions(sides: &mut [Side; 2], report: &mut Report) -> Result<(), Error> {
+    let is_live = sides.iter().any(|side| side.servers().is_some());
+    let mut read = || in_parallel(sides.iter_mut(), Side::definitions);
+    let (mut found, mut trial) = (read()?, Report::default());
+    definitions::compare([&found[0], &found[1]], &mut trial);
+    if is_live && trial.differences() > 0 {
+        sleep(DEFINITIONS_LAG_MS);
+        found = read()?;
+    }
+    definitions::compare([&found[0], &found[1]], report);
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! Shows how many keys both sides have read, and how many are rechecked.
+
+use common::{print_error, progress};
+use indicatif::ProgressBar;
+use std::sync::atomic::{AtomicU64, Ordering};
+use survey::clock::Stopwatch;
+
+pub(super) struct Progress {
+    pub bar: ProgressBar,
+    /// For `--progress`.
+    watch: Option<Stopwatch>,
+    next_line_s: AtomicU64,
+}
+
+impl Progress {
+    pub(super) fn new(prints_lines: bool) -> Progress {
+        let bar = if prints_lines { ProgressBar::hidden() } else { progress::of_keys("reading", 0) };
+        bar.set_length(0);
+        Progress { bar, watch: prints_lines.then(Stopwatch::start), next_line_s: AtomicU64::new(0) }
+    }
+
+    pub(super) fn advance(&self, keys: u64) {
+        self.bar.inc(keys);
+        let done = self.bar.position();
+        // The number of keys in a plain RDB file is unknown.
+        let total = self.bar.length().unwrap_or(0).max(done);
+        self.bar.set_length(total);
+        self.line(|| format!("Read {done} of about {total} keys of both sides."));
+    }
+
+    /// Prints at most one line per second.
+    pub(super) fn line(&self, text: impl FnOnce() -> String) {
+        let Some(now_s) = self.watch.map(|watch| watch.elapsed_ms() / 1000) else { return };
+        if self.next_line_s.fetch_max(now_s + 1, Ordering::Relaxed) <= now_s {
+            print_error!("{}", text());
+        }
+    }
+}

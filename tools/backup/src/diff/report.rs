@@ -1,0 +1,238 @@
+//! The result of a comparison, as text and as JSON.
+
+use crate::manifest::hex;
+use client::printable;
+use common::print_line;
+use common::progress::counted;
+use records::{Difference, Summary, Verdict};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+pub(super) const NAMES: [&str; 2] = ["A", "B"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Outcome {
+    Equal,
+    Different,
+    /// No difference was found, but not all was compared.
+    Incomplete,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    /// `key`, `function` or `index`.
+    what: &'static str,
+    kind: &'static str,
+    db: Option<u64>,
+    name: String,
+    /// The exact bytes, which `name` may not show.
+    name_hex: String,
+    text: String,
+}
+
+#[derive(Serialize)]
+struct Gap {
+    text: String,
+    /// The number of keys, if it is known.
+    keys: Option<u64>,
+    first_key: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    /// A description of each side.
+    pub sides: [String; 2],
+    /// The most differences in `listed`.
+    pub limit: usize,
+    pub equal_keys: u64,
+    /// The numbers of equal ones, unless they are left out.
+    pub libraries: Option<u64>,
+    pub indexes: Option<u64>,
+    expired_keys: u64,
+    near_ttls: u64,
+    unreplicated_counters: u64,
+    counts: BTreeMap<&'static str, u64>,
+    listed: Vec<Listed>,
+    gaps: Vec<Gap>,
+    notes: Vec<String>,
+}
+
+fn kind_of(difference: Difference) -> &'static str {
+    match difference {
+        Difference::OnlyIn(0) => "only_in_a",
+        Difference::OnlyIn(_) => "only_in_b",
+        Difference::Type => "type",
+        Difference::Value => "value",
+        Difference::StreamGroups => "stream_groups",
+        Difference::Ttl => "ttl",
+        Difference::FieldTtl => "field_ttl",
+        Difference::StreamCounters => "stream_counters",
+    }
+}
+
+fn describe(difference: Difference, sides: [Option<&Summary>; 2]) -> String {
+    let types = sides.map(|summary| printable(summary.and_then(Summary::type_name).unwrap_or_default()));
+    match difference {
+        Difference::OnlyIn(side) => format!("only in {}", NAMES[side]),
+        Difference::Type => format!("the type is {} in A, and {} in B", types[0], types[1]),
+        Difference::Value => format!("the value of the {} differs", types[0]),
+        Difference::StreamGroups => "the consumer groups or their pending entries differ".into(),
+        Difference::Ttl => match sides.map(|summary| summary.and_then(Summary::expire_at_ms)) {
+            [Some(a), Some(b)] => {
+                format!("the TTL is {} ms {} in B", a.abs_diff(b), if a < b { "longer" } else { "shorter" })
+            }
+            [a, _] => format!("it has a TTL only in {}", NAMES[usize::from(a.is_none())]),
+        },
+        Difference::FieldTtl => "the TTLs of its fields differ".into(),
+        Difference::StreamCounters => {
+            "the stream's counters, delivery counts or idle consumers differ".into()
+        }
+    }
+}
+
+impl Report {
+    pub(super) fn note(&mut self, text: String) {
+        if !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+
+    /// Records something that was not compared.
+    pub(super) fn gap(&mut self, text: String) {
+        if self.gaps.iter().all(|gap| gap.text != text) {
+            self.gaps.push(Gap { text, keys: None, first_key: None });
+        }
+    }
+
+    pub(super) fn add_key(&mut self, db: u64, key: &[u8], verdict: Verdict, sides: [Option<&Summary>; 2]) {
+        match verdict {
+            Verdict::Gone => self.expired_keys += 1,
+            Verdict::Equal | Verdict::NearTtl | Verdict::UnreplicatedCounters => {
+                self.equal_keys += 1;
+                self.near_ttls += u64::from(verdict == Verdict::NearTtl);
+                self.unreplicated_counters += u64::from(verdict == Verdict::UnreplicatedCounters);
+            }
+            Verdict::Different(difference) => {
+                self.add("key", Some(db), key, kind_of(difference), || describe(difference, sides));
+            }
+            Verdict::Unknown(text) => match self.gaps.iter_mut().find(|gap| gap.text == text) {
+                Some(gap) => *gap.keys.get_or_insert(0) += 1,
+                None => self.gaps.push(Gap { text, keys: Some(1), first_key: Some(printable(key)) }),
+            },
+        }
+    }
+
+    pub(super) fn add_definition(&mut self, what: &'static str, name: &[u8], difference: Difference) {
+        self.add(what, None, name, what, || match difference {
+            Difference::OnlyIn(side) => format!("only in {}", NAMES[side]),
+            _ => "it is not the same on all nodes and in all files".into(),
+        });
+    }
+
+    fn add(
+        &mut self,
+        what: &'static str,
+        db: Option<u64>,
+        name: &[u8],
+        kind: &'static str,
+        text: impl FnOnce() -> String,
+    ) {
+        *self.counts.entry(kind).or_default() += 1;
+        if self.listed.len() < self.limit {
+            self.listed.push(Listed {
+                what,
+                kind,
+                db,
+                name: printable(name),
+                name_hex: hex(name),
+                text: text(),
+            });
+        }
+    }
+
+    pub(super) fn differences(&self) -> u64 {
+        self.counts.values().sum()
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        match (self.differences(), &self.gaps[..]) {
+            (0, []) => Outcome::Equal,
+            (0, _) => Outcome::Incomplete,
+            _ => Outcome::Different,
+        }
+    }
+
+    pub(super) fn print(mut self, is_json: bool) {
+        let counts = [
+            (self.expired_keys, "expired, or were deleted from both sides meanwhile"),
+            (self.near_ttls, "expiry times that differ within --ttl-tolerance, or by the skew of the clocks"),
+            (
+                self.unreplicated_counters,
+                "stream counters that differ, which replication does not keep equal",
+            ),
+        ];
+        for (count, text) in counts.into_iter().filter(|(count, _)| *count > 0) {
+            self.note(format!("{} {text}.", counted(count, "key has", "keys have")));
+        }
+        self.listed.sort_by(|a, b| (a.what, a.db, &a.name).cmp(&(b.what, b.db, &b.name)));
+        if is_json { self.print_json() } else { self.print_text() }
+    }
+
+    fn print_json(&self) {
+        common::output::print_json(serde_json::json!({
+            "result": self.outcome(),
+            "equal": self.outcome() == Outcome::Equal,
+            "a": self.sides[0],
+            "b": self.sides[1],
+            "equal_keys": self.equal_keys,
+            "expired_keys": self.expired_keys,
+            "equal_libraries": self.libraries,
+            "equal_indexes": self.indexes,
+            "difference_count": self.differences(),
+            "counts": self.counts,
+            "differences": self.listed,
+            "not_compared": self.gaps,
+            "notes": self.notes,
+        }));
+    }
+
+    fn print_text(&self) {
+        NAMES.iter().zip(&self.sides).for_each(|(name, side)| print_line!("{name}: {side}"));
+        for Listed { what, db, name, text, .. } in &self.listed {
+            let db = db.filter(|db| *db != 0).map(|db| format!(" in database {db}")).unwrap_or_default();
+            print_line!("  DIFFERS: {what} '{name}'{db}: {text}");
+        }
+        if let more @ 1.. = self.differences() - self.listed.len() as u64 {
+            let counts = Vec::from_iter(self.counts.iter().map(|(kind, count)| format!("{kind} {count}")));
+            print_line!("  {more} more are not listed (--limit). In all: {}", counts.join(", "));
+        }
+        for Gap { text, keys, first_key } in &self.gaps {
+            match keys.zip(first_key.as_ref()) {
+                Some((1, key)) => print_line!("  NOT COMPARED: key '{key}': {text}"),
+                Some((keys, key)) => print_line!("  NOT COMPARED: {keys} keys, such as '{key}': {text}"),
+                None => print_line!("  NOT COMPARED: {text}"),
+            }
+        }
+        self.notes.iter().for_each(|note| print_line!("  note: {note}"));
+        let mut equal = vec![counted(self.equal_keys, "key", "keys")];
+        let others =
+            [(self.libraries, "function library", "function libraries"), (self.indexes, "index", "indexes")];
+        equal.extend(
+            others
+                .iter()
+                .filter_map(|&(count, one, many)| Some(counted(count.filter(|n| *n > 0)?, one, many))),
+        );
+        let equal = equal.join(", ");
+        match self.outcome() {
+            Outcome::Equal => print_line!("A and B are equal: {equal}."),
+            Outcome::Different => {
+                print_line!(
+                    "A and B have {}. The same on both: {equal}.",
+                    counted(self.differences(), "difference", "differences")
+                );
+            }
+            Outcome::Incomplete => print_line!("The comparison is incomplete. The same on both: {equal}."),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! A side that is a running server, a Sentinel group or a cluster.
+
+use super::args::{Args, Own};
+use super::definitions::Definitions;
+use super::progress::Progress;
+use crate::deployment::{Deployment, Kind, Layout};
+use crate::patience::Patience;
+use crate::save::owners::{self, Owners};
+use crate::scanning::{Node, in_few_threads};
+use client::{Client, printable};
+use common::parallel::in_parallel;
+use common::print_line;
+use common::progress::counted;
+use operations::cluster::{require_one_node, view_of};
+use protocol::Slot;
+use protocol::slot_set::SlotSet;
+use records::{Inventory, Pace, Reading, Scope, Summary};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use survey::Error;
+
+/// How often the scan begins, if masters or slots change meanwhile.
+const SCANS_MAX: usize = 4;
+
+pub(super) struct Servers {
+    pub deployment: Deployment,
+    /// The seed stands only for itself.
+    pub only_node: bool,
+    /// Empty after an error.
+    pub nodes: Vec<Node>,
+    /// The databases that the user may not scan, with the replies.
+    pub refusals: BTreeMap<u64, String>,
+    owners: Owners,
+    pace: Arc<Pace>,
+    wait_s: u32,
+}
+
+impl Servers {
+    pub(super) fn find(own: Own, other_has_tls: bool, args: &Args) -> Result<Servers, Error> {
+        let (seed, mut logins) = (own.access.address(), args.login.load_for(own.access, other_has_tls)?);
+        logins.sentinels.password =
+            own.sentinel_password.map(String::into_bytes).or(logins.sentinels.password);
+        let mut deployment = Deployment::at(&seed, logins, own.master.clone())?;
+        if own.master.is_none() {
+            deployment.master_name.clone_from(&args.master);
+        }
+        let only_node = args.only_node && deployment.kind == Kind::Cluster;
+        if only_node {
+            require_one_node(&seed, deployment.auth())?;
+        }
+        let (pace, wait_s) = (Arc::new(Pace::new(args.rate)), args.wait);
+        let (nodes, refusals, owners) = Default::default();
+        Ok(Servers { deployment, only_node, nodes, refusals, owners, pace, wait_s })
+    }
+
+    /// Returns the IDs of the nodes of the cluster.
+    pub(super) fn members(&self) -> Result<BTreeSet<String>, Error> {
+        if self.deployment.kind != Kind::Cluster {
+            return Ok(BTreeSet::new());
+        }
+        let view = view_of(&mut Client::open(&self.deployment.seed, self.deployment.auth())?)?;
+        Ok(view.members().map(|node| node.id.clone()).collect())
+    }
+
+    fn layout(&mut self) -> Result<Layout, Error> {
+        if self.only_node { owners::of_one_node(&self.deployment) } else { self.deployment.layout() }
+    }
+
+    fn connect(&mut self) -> Result<(), Error> {
+        if self.nodes.is_empty() {
+            let layout = self.layout()?;
+            if !self.only_node {
+                self.owners = Owners::check(&self.deployment, &layout, false)?;
+            }
+            let auth = self.deployment.auth();
+            self.nodes =
+                in_parallel(&layout.shards, |shard| Node::open(shard, auth, &self.pace, self.wait_s))?;
+        }
+        Ok(())
+    }
+
+    /// Runs a step with the current masters. After a temporary error, finds them anew, and repeats it.
+    pub(super) fn retry<T>(
+        &mut self,
+        mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut patience = Patience::new(self.wait_s);
+        loop {
+            match self.connect().and_then(|()| step(self)) {
+                Ok(result) => return Ok(result),
+                Err(error) => patience.wait(error)?,
+            }
+            self.nodes.clear();
+        }
+    }
+
+    pub(super) fn slots(&self) -> SlotSet {
+        self.nodes.iter().fold(SlotSet::default(), |all, node| all.or(&node.slots))
+    }
+
+    /// Returns how far the clock of a slot's node is ahead of that of this machine.
+    pub(super) fn clock_offset_ms(&self, slot: Slot) -> i64 {
+        self.nodes.iter().find(|node| node.slots.contains(slot)).map_or(0, |node| node.reader.clock_offset_ms)
+    }
+
+    pub(super) fn description(&self) -> String {
+        let programs = BTreeSet::from_iter(self.nodes.iter().filter_map(|node| node.info.program()));
+        let what = match (self.deployment.kind, &self.nodes[..]) {
+            (Kind::Cluster, nodes) if !self.only_node => {
+                format!("a cluster of {}", counted(nodes.len() as u64, "master", "masters"))
+            }
+            (Kind::Sentinel, [node]) => format!("a Sentinel whose master is {}", node.address()),
+            (_, [node]) if !node.info.is_master() => "a replica".to_owned(),
+            _ => "a master".to_owned(),
+        };
+        printable(format!("{}, {what} ({}).", self.deployment.seed, Vec::from_iter(programs).join(", ")))
+    }
+
+    /// Reads all keys. Begins again if a scan may have missed some, because they have moved or a node was replaced.
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+        let (mut patience, mut scans) = (Patience::new(self.wait_s), 0);
+        patience.bar = progress.bar.clone();
+        loop {
+            let mut has_read = false;
+            let error = match self.connect().and_then(|()| self.scan(scope, progress, &mut has_read)) {
+                Ok(inventories) => return Ok(inventories),
+                Err(error) => error,
+            };
+            self.nodes.clear();
+            scans += usize::from(has_read);
+            if !has_read {
+                patience.wait(error)?;
+            } else if scans == SCANS_MAX || !error.is_temporary() || self.wait_s == 0 {
+                return Err(error);
+            } else {
+                progress.bar.suspend(|| print_line!("Reading {} again: {error}", self.deployment.seed));
+                patience.renew();
+                crate::patience::sleep(1000);
+            }
+        }
+    }
+
+    fn scan(
+        &mut self,
+        scope: &Scope,
+        progress: &Progress,
+        has_read: &mut bool,
+    ) -> Result<Vec<Inventory>, Error> {
+        let (refusals, read_keys) = (Mutex::new(BTreeMap::new()), Mutex::new(0));
+        let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
+        progress.bar.inc_length(expected);
+        let advance = |keys| {
+            *read_keys.lock().expect("no thread panics") += keys;
+            progress.advance(keys);
+            Ok(())
+        };
+        let wanted = self.nodes.iter_mut().filter(|node| node.slots.count_common(&scope.slots) > 0);
+        let outcome = in_few_threads(wanted.collect(), |inventory: &mut Inventory, node| {
+            let scope = Scope { slots: scope.slots.and(&node.slots), ..scope.clone() };
+            while let Some(db) = node.next_database(scope.db)? {
+                match node
+                    .reader
+                    .select(db)
+                    .and_then(|()| inventory.add_live(&mut node.reader, db, &scope, &advance))
+                {
+                    Err(Error::Node(error)) if error.cause.is_unavailable() => {
+                        refusals.lock().expect("no thread panics").insert(db, error.to_string());
+                    }
+                    outcome => outcome?,
+                }
+            }
+            Ok(())
+        });
+        let read_keys = read_keys.into_inner().expect("no thread panics");
+        progress.bar.inc_length(read_keys);
+        progress.bar.dec_length(expected);
+        *has_read = read_keys > 0;
+        self.refusals = refusals.into_inner().expect("no thread panics");
+        let inventories = outcome?;
+        self.check_layout().map(|()| inventories)
+    }
+
+    fn check_layout(&mut self) -> Result<(), Error> {
+        self.owners.check_again()?;
+        let layout = self.layout()?;
+        crate::scanning::check_layout(&self.nodes, &layout, &self.deployment.seed)
+    }
+
+    /// Reads keys, each with its database.
+    pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<Reading>, Error> {
+        self.retry(|Servers { nodes, .. }| {
+            let mut groups = BTreeMap::<_, Vec<usize>>::new();
+            for (at, (db, key)) in keys.iter().enumerate() {
+                let slot = Slot::of(key);
+                groups
+                    .entry((nodes.iter().position(|node| node.slots.contains(slot)), *db))
+                    .or_default()
+                    .push(at);
+            }
+            let mut readings = Vec::new();
+            for ((node, db), numbers) in groups {
+                let names = Vec::from_iter(numbers.iter().map(|&at| keys[at].1));
+                let found = match node {
+                    Some(node) => read_in(&mut nodes[node], db, &names)?,
+                    None => same(Some(Summary::unreadable("the slot has no master".into())), names.len()),
+                };
+                readings.extend(numbers.into_iter().zip(found));
+            }
+            readings.sort_by_key(|(at, _)| *at);
+            Ok(readings.into_iter().map(|(_, reading)| reading).collect())
+        })
+    }
+
+    pub(super) fn definitions(&mut self) -> Result<Vec<Definitions>, Error> {
+        self.retry(|servers| in_parallel(&mut servers.nodes, Definitions::of_node))
+    }
+}
+
+fn same(summary: Option<Summary>, count: usize) -> Vec<Reading> {
+    (0..count).map(|_| Reading { summary: summary.clone(), position: Default::default() }).collect()
+}
+
+fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<Reading>, Error> {
+    match node.reader.select(db) {
+        // A node can lack the database, as in a cluster.
+        Err(Error::Node(error)) if error.cause.is_unavailable() => {
+            let has_keys = node.reader.client.info()?.databases().any(|(number, _)| number == db);
+            Ok(same(has_keys.then(|| Summary::unreadable(format!("SELECT {db} is refused"))), names.len()))
+        }
+        selected => selected.and_then(|()| records::read_summaries(&mut node.reader, names)),
+    }
+}

@@ -1,0 +1,57 @@
+//! One side of a comparison.
+
+use super::definitions::Definitions;
+use super::files::Files;
+use super::progress::Progress;
+use super::servers::Servers;
+use protocol::Slot;
+use protocol::slot_set::SlotSet;
+use records::{Inventory, Scope};
+use survey::Error;
+
+pub(super) enum Side {
+    Files(Box<Files>),
+    Servers(Box<Servers>),
+}
+
+impl Side {
+    pub(super) fn servers(&self) -> Option<&Servers> {
+        if let Side::Servers(servers) = self { Some(servers) } else { None }
+    }
+
+    pub(super) fn description(&self) -> String {
+        match self {
+            Side::Files(files) => files.description.clone(),
+            Side::Servers(servers) => servers.description(),
+        }
+    }
+
+    /// Returns the slots whose keys the side can tell.
+    pub(super) fn slots(&self) -> SlotSet {
+        match self {
+            Side::Files(files) => files.archive.slots(),
+            Side::Servers(servers) => servers.slots(),
+        }
+    }
+
+    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<Inventory>, Error> {
+        match self {
+            Side::Files(files) => files.read(scope, progress),
+            Side::Servers(servers) => servers.read(scope, progress),
+        }
+    }
+
+    /// Requires: the side was [read](Side::read).
+    pub(super) fn definitions(&mut self) -> Result<Vec<Definitions>, Error> {
+        match self {
+            Side::Files(files) => Ok(files.definitions.clone()),
+            Side::Servers(servers) => servers.definitions(),
+        }
+    }
+}
+
+/// Returns the Unix time by the clock of each side. A file has the clock of the other side, as in a restore.
+pub(super) fn clocks(sides: &[Side; 2], slot: Slot, unix_ms: i64) -> [i64; 2] {
+    let [a, b] = sides.each_ref().map(|side| side.servers().map(|servers| servers.clock_offset_ms(slot)));
+    [a.or(b), b.or(a)].map(|offset_ms| unix_ms + offset_ms.unwrap_or(0))
+}

@@ -1,0 +1,180 @@
+//! `balas backup --scan`: saves shards key by key, for servers that refuse a full sync.
+
+use super::directory::Directory;
+use super::owners::{self, Owners};
+use super::{Failure, Saved};
+use crate::args::Backup;
+use crate::deployment::{Deployment, Layout, impatient};
+use crate::manifest::{Listed, hex};
+use crate::patience;
+use crate::scanning::{Node, check_layout, in_few_threads};
+use crate::storage::NewFile;
+use client::{Info, RestoreState};
+use common::parallel::in_parallel;
+use common::{print_line, progress};
+use indicatif::ProgressBar;
+use operations::restarted;
+use persistence::{Dialect, Fork};
+use records::{Export, Pace};
+use ring::digest::{Context, SHA256};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Write};
+use std::sync::Arc;
+use survey::Error;
+
+/// A node with its function libraries.
+struct Source<'s> {
+    number: usize,
+    node: &'s mut Node,
+    libraries: Vec<Vec<u8>>,
+}
+
+fn layout(deployment: &mut Deployment, args: &Backup) -> Result<Layout, Error> {
+    if args.only_node { owners::of_one_node(deployment) } else { deployment.layout() }
+}
+
+/// Also returns whether the nodes belong to a cluster.
+pub(super) fn attempt(
+    deployment: &mut Deployment,
+    directory: &Directory,
+    args: &Backup,
+) -> Result<(Saved, bool), Failure> {
+    let (owners, mut nodes) = connect(deployment, args).map_err(Failure::Early)?;
+    let mut saved = Saved::default();
+    let sources = nodes.iter_mut().enumerate().map(|(number, node)| prepare(number, node, args, &mut saved));
+    let sources: Vec<Source<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
+    let bar = progress::of_keys("saving", sources.iter().map(|source| source.node.info.keys()).sum());
+    let save_into = |files: &mut Vec<_>, source: Source<'_>| {
+        files.push((source.number, save(source, directory, &bar)?));
+        Ok(())
+    };
+    let files = if args.one_by_one {
+        let mut files = Vec::new();
+        sources.into_iter().try_for_each(|source| save_into(&mut files, source)).map(|()| vec![files])
+    } else {
+        in_few_threads(sources, save_into)
+    };
+    let mut files = Vec::from_iter(files.map_err(Failure::Late)?.into_iter().flatten());
+    let now = owners.check_again().and_then(|()| layout(deployment, args));
+    now.and_then(|now| check_layout(&nodes, &now, &deployment.seed)).map_err(Failure::Late)?;
+    files.sort_by_key(|(number, _)| *number);
+    saved.files = files.into_iter().map(|(_, file)| file).collect();
+    Ok((saved, nodes.iter().any(|node| node.info.is_in_cluster())))
+}
+
+fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(Owners, Vec<Node>), Error> {
+    let (layout, pace) = (layout(deployment, args)?, Arc::new(Pace::new(args.rate)));
+    let owners = if args.only_node { Owners::default() } else { Owners::check(deployment, &layout, false)? };
+    let nodes =
+        in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
+    Ok((owners, nodes))
+}
+
+/// Reads the functions, and notes in `saved` what the backup will lack.
+fn prepare<'n>(
+    number: usize,
+    node: &'n mut Node,
+    args: &Backup,
+    saved: &mut Saved,
+) -> Result<Source<'n>, Error> {
+    if !args.only_node {
+        if !node.info.is_master() && !node.info.is_linked() {
+            let reason = "is a replica without a link to its master. --only-node saves it anyway";
+            return Err(Error::not_ready(node.address(), reason));
+        }
+        restarted::require_complete(&mut node.reader.client, &node.info, &impatient(&node.auth))?;
+    }
+    let libraries = match node.libraries()? {
+        libraries if args.keys_only => {
+            saved.lacks_functions |= !libraries.is_ok_and(|libraries| libraries.is_empty());
+            Vec::new()
+        }
+        Ok(libraries) => libraries.into_values().collect(),
+        Err(refusal) => {
+            return Err(Error::Usage(format!("{refusal}. With --keys-only, the backup has no functions")));
+        }
+    };
+    saved.lacks_indexes |= !node.index_names()?.is_ok_and(|names| names.is_empty());
+    node.warnings().for_each(|warning| print_line!("{warning}"));
+    Ok(Source { number, node, libraries })
+}
+
+/// Returns the dialect that the values of a server probably have.
+fn dialect_of(info: &Info) -> Dialect {
+    let versions = [(Fork::Valkey, "valkey_version"), (Fork::Redis, "redis_version")];
+    let found =
+        versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
+    found.unwrap_or(Dialect::Redis72)
+}
+
+fn save(source: Source<'_>, directory: &Directory, bar: &ProgressBar) -> Result<(Listed, NewFile), Error> {
+    let Source { number, node, libraries } = source;
+    let (name, mut dialect) = (directory.file_name(number), dialect_of(&node.info));
+    let path = directory.location.path.join(&name);
+    let libraries = Vec::from_iter(libraries.iter().map(Vec::as_slice));
+    loop {
+        let file = directory.create(&name, node.info.number("used_memory").unwrap_or(0))?;
+        let mut out = Hashing { file, hash: Context::new(&SHA256), bytes: 0 };
+        let mut export = Export::begin(&mut out, &path, dialect, &libraries)?;
+        match (add_databases(node, &mut export, bar), export.needed_dialect()) {
+            (Ok(()), _) => {}
+            (Err(_), Some(needed)) => {
+                dialect = needed;
+                node.reconnect()?;
+                continue;
+            }
+            (Err(error), None) => return Err(error),
+        }
+        let (keys, has_checkpoint) = (export.keys, export.has_checkpoint);
+        export.finish()?;
+        out.file.finish().map_err(|error| Error::file("write", &path, error))?;
+        // Backups with the same ID belong to one series, so it must not be empty.
+        let id = Some(node.info.text("master_replid")).filter(|id| !id.is_empty());
+        let stand_in = || format!("{:016x}", RandomState::new().hash_one(0));
+        let listed = Listed {
+            name,
+            bytes: out.bytes,
+            sha256: hex(out.hash.finish().as_ref()),
+            slots: node.slots.ranges().iter().map(|range| [*range.start(), *range.end()]).collect(),
+            keys: Some(keys),
+            other_keys: Some(0),
+            during_restore: has_checkpoint
+                || node.info.restore().is_some_and(|state| state != RestoreState::Saving),
+            scanned: true,
+            node: node.address().to_string(),
+            replication_id: id.map_or_else(stand_in, str::to_owned),
+            replication_offset: node.info.offset().unwrap_or(0),
+        };
+        return Ok((listed, out.file));
+    }
+}
+
+fn add_databases(node: &mut Node, export: &mut Export<'_>, bar: &ProgressBar) -> Result<(), Error> {
+    let progress = |keys| {
+        bar.inc(keys);
+        patience::check_signal()
+    };
+    while let Some(db) = node.next_database(None)? {
+        export.add_database(&mut node.reader, db, &node.slots, &progress)?;
+    }
+    Ok(())
+}
+
+struct Hashing {
+    file: NewFile,
+    hash: Context,
+    bytes: u64,
+}
+
+impl Write for Hashing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)?;
+        self.hash.update(bytes);
+        self.bytes += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! A node that is read key by key, for `balas diff` and `balas backup --scan`.
+//!
+//! A scan has each key that exists from its beginning to its end, if the same process answers throughout. In a cluster, the
+//! caller must also verify that no slot has moved.
+
+use crate::deployment::{Layout, Shard};
+use client::{Address, Auth, Client, Info, MasterLink, Value};
+use protocol::slot_set::SlotSet;
+use records::{KeyReader, Pace};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use survey::Error;
+
+/// The most nodes or files that are read at once.
+const THREADS_MAX: usize = 8;
+
+pub(crate) struct Node {
+    pub reader: KeyReader,
+    pub info: Info,
+    pub slots: SlotSet,
+    /// The databases that [`Node::next_database`] has returned.
+    begun: BTreeSet<u64>,
+    pub auth: Auth,
+}
+
+/// The inner error is the reply of a node that refuses the command.
+pub(crate) type Listing<T> = Result<Result<T, Error>, Error>;
+
+impl Node {
+    /// `wait_s` is the time that DUMP may take for a large value.
+    pub(crate) fn open(shard: &Shard, auth: &Auth, pace: &Arc<Pace>, wait_s: u32) -> Result<Node, Error> {
+        let mut auth = auth.clone();
+        auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
+        let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;
+        Ok(Node {
+            reader,
+            info,
+            slots: SlotSet::of(shard.slots.iter().copied()),
+            begun: BTreeSet::new(),
+            auth,
+        })
+    }
+
+    /// Prepares a new scan after an error.
+    pub(crate) fn reconnect(&mut self) -> Result<(), Error> {
+        self.reader = KeyReader::new(Client::open(self.address(), &self.auth)?, self.reader.pace.clone())?.0;
+        self.begun.clear();
+        Ok(())
+    }
+
+    pub(crate) fn address(&self) -> &Address {
+        self.reader.client.address()
+    }
+
+    pub(crate) fn disturbs_eviction(&self) -> bool {
+        let policy = self.info.text("maxmemory_policy");
+        !self.reader.is_untouching && (policy.ends_with("-lru") || policy.ends_with("-lfu"))
+    }
+
+    /// Returns what the user should know before the node is read.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let all = [
+            (
+                !self.reader.is_untouching,
+                "lacks or refuses CLIENT NO-TOUCH, so reading a key counts as a use for LRU and LFU",
+            ),
+            (self.info.link() == Some(MasterLink::Down), "is a replica without a link to its master"),
+        ];
+        all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{} {text}.", self.address()))
+    }
+
+    /// Returns a database that has not been read, also one that has got keys meanwhile. Fails if another process answers, as
+    /// behind a proxy after a failover.
+    pub(crate) fn next_database(&mut self, only: Option<u64>) -> Result<Option<u64>, Error> {
+        let info = self.reader.client.info()?;
+        if info.text("run_id") != self.info.text("run_id") || info.is_loading() {
+            return Err(Error::not_ready(self.address(), "was replaced, or loads other data"));
+        }
+        // A proxy may not list its keys.
+        let mut all = [0].into_iter().chain(info.databases().map(|(db, _)| db));
+        Ok(all.find(|&db| only.is_none_or(|only| only == db) && self.begun.insert(db)))
+    }
+
+    fn ask(&mut self, command: &[&[u8]]) -> Listing<Value> {
+        match self.reader.client.request(command) {
+            Err(error) if error.cause.is_unavailable() => Ok(Err(error.into())),
+            reply => Ok(Ok(reply?)),
+        }
+    }
+
+    /// Returns the code of each function library by its name.
+    pub(crate) fn libraries(&mut self) -> Listing<BTreeMap<Vec<u8>, Vec<u8>>> {
+        let reply = self.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
+        Ok(match (reply, self.info.number("number_of_libraries")) {
+            (Ok(reply), _) => Ok(client::libraries(&reply)),
+            (Err(_), Some(0)) => Ok(BTreeMap::new()),
+            (Err(_), None) if records::is_before_redis_7(&self.info) => Ok(BTreeMap::new()),
+            (Err(refusal), _) => Err(refusal),
+        })
+    }
+
+    /// Returns the names of the search indexes of database 0.
+    pub(crate) fn index_names(&mut self) -> Listing<Vec<Vec<u8>>> {
+        self.reader.select(0)?;
+        let refusal = match self.ask(&[b"FT._LIST"])? {
+            Ok(names) => {
+                return Ok(Ok(names.items().iter().filter_map(Value::bytes).map(Vec::from).collect()));
+            }
+            Err(refusal) => refusal,
+        };
+        let info = Info::parse(&self.ask(&[b"INFO", b"search"])?.map(|text| text.text()).unwrap_or_default());
+        let is_unknown = matches!(&refusal, Error::Node(error) if error.cause.code() == "ERR");
+        let has_none = info.number("search_number_of_indexes").map_or(is_unknown, |count| count == 0);
+        Ok(if has_none { Ok(Vec::new()) } else { Err(refusal) })
+    }
+
+    pub(crate) fn index_info(&mut self, name: &[u8]) -> Listing<Value> {
+        match self.reader.client.request(&[b"FT.INFO", name]).map_err(Error::from) {
+            Err(error) if error.is_reply() && !error.is_temporary() => Ok(Err(error)),
+            reply => reply.map(Ok),
+        }
+    }
+}
+
+/// Calls `work` for each item, in a few threads. Each has its own state, which is returned.
+pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
+    items: Vec<T>,
+    work: impl Fn(&mut S, T) -> Result<(), Error> + Sync,
+) -> Result<Vec<S>, Error> {
+    let (threads, items) = (items.len().min(THREADS_MAX), Mutex::new(items.into_iter()));
+    let next = || items.lock().expect("no thread panics").next();
+    common::parallel::in_parallel(0..threads, |_| {
+        let mut state = S::default();
+        std::iter::from_fn(next).try_for_each(|item| work(&mut state, item)).map(|()| state)
+    })
+}
+
+/// Fails unless the nodes that were scanned are still the masters of the same slots.
+pub(crate) fn check_layout(nodes: &[Node], layout: &Layout, seed: &Address) -> Result<(), Error> {
+    let is_same = |(node, shard): (&Node, &Shard)| {
+        *node.address() == shard.master && node.slots == SlotSet::of(shard.slots.iter().copied())
+    };
+    if nodes.len() == layout.shards.len() && nodes.iter().zip(&layout.shards).all(is_same) {
+        return Ok(());
+    }
+    Err(Error::not_ready(seed, "names other masters or slots than before the scan"))
+}

@@ -1,0 +1,297 @@
+//! Computes the summary of a value from its content, whatever its encoding, and however it is divided into parts.
+//!
+//! Each element gets a hash of 128 bits, and the hashes are added. Where the order counts, an element includes its place.
+
+use crate::live::Dump;
+use crate::summary::{Details, Kind, Summary};
+use json::{Number, View};
+use keyspace::listpack::Element;
+use keyspace::types::list::End;
+use keyspace::types::stream::{StreamId, StreamValue};
+use keyspace::types::{Timed, hyperloglog};
+use keyspace::{Object, Type};
+use persistence::rdb::{Body, Part, Payload, RawForm, RawKey, RdbError, Value};
+use std::io::Read;
+use std::ops::Range;
+use twox_hash::XxHash3_128;
+
+/// No valid HyperLogLog is longer.
+const HYPERLOGLOG_BYTES_MAX: usize = 16 + 2 * hyperloglog::REGISTERS;
+
+/// Hashes a sequence of strings.
+#[derive(Default)]
+struct Tuple(Vec<u8>);
+
+impl Tuple {
+    fn bytes(&mut self, bytes: &[u8]) -> &mut Tuple {
+        self.0.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
+        self.0.extend_from_slice(bytes);
+        self
+    }
+
+    fn number(&mut self, number: u64) -> &mut Tuple {
+        self.bytes(&number.to_le_bytes())
+    }
+
+    fn element(&mut self, element: Element<'_>) -> &mut Tuple {
+        self.bytes(element.text(&mut itoa::Buffer::new()))
+    }
+
+    fn id(&mut self, id: StreamId) -> &mut Tuple {
+        self.bytes(&id.to_bytes())
+    }
+
+    /// Returns the hash, and begins the next sequence.
+    fn finish(&mut self) -> u128 {
+        let hash = XxHash3_128::oneshot(&self.0);
+        self.0.clear();
+        hash
+    }
+
+    fn add_to(&mut self, sum: &mut u128) {
+        *sum = sum.wrapping_add(self.finish());
+    }
+}
+
+#[derive(Default)]
+struct Digest {
+    tuple: Tuple,
+    content: u128,
+    elements: u64,
+    /// For a string that comes in pieces.
+    text: Option<Box<XxHash3_128>>,
+    details: Details,
+}
+
+/// A HyperLogLog counts with its registers. Its encoding and its cached cardinality can differ between servers.
+fn of_string(text: &[u8]) -> u128 {
+    if text.len() <= HYPERLOGLOG_BYTES_MAX && hyperloglog::encoding(text).is_some() {
+        let mut dense = text.to_vec();
+        if hyperloglog::make_dense(&mut dense).is_ok() {
+            hyperloglog::keep_cardinality(&mut dense, 0);
+            return XxHash3_128::oneshot(&dense);
+        }
+    }
+    XxHash3_128::oneshot(text)
+}
+
+impl Digest {
+    fn add(&mut self, part: Part<'_>) {
+        match part {
+            Part::Text(piece) => self.text.get_or_insert_default().write(piece),
+            Part::Elements(value) => self.add_elements(&value),
+            Part::StreamState(value) => self.add_state(&value),
+            Part::Whole(value) => {
+                self.add_elements(&value);
+                self.add_state(&value);
+            }
+        }
+    }
+
+    fn add_elements(&mut self, value: &Value) {
+        let Digest { tuple, content, elements, details, .. } = self;
+        let object = match value {
+            Value::Int(number) => {
+                return *content = of_string(itoa::Buffer::new().format(*number).as_bytes());
+            }
+            Value::Str(text) => return *content = of_string(text),
+            Value::Object(object) => object,
+        };
+        let mut add_field = |hash: u128, expires_at_ms: Option<i64>| {
+            *content = content.wrapping_add(hash);
+            details.timed.extend(expires_at_ms.map(|at_ms| (hash, at_ms)));
+        };
+        match object {
+            Object::String(string) => *content = of_string(&string.to_bytes()),
+            Object::List(list) => {
+                let mut place = *elements;
+                list.visit(0..list.len(), End::Head, |element| {
+                    tuple.number(place).element(element).add_to(content);
+                    place += 1;
+                });
+            }
+            Object::Set(set) => match set.timed_fields() {
+                Some(timed) => timed
+                    .fields()
+                    .for_each(|field| add_field(tuple.element(field.name).finish(), field.expires_at_ms)),
+                None => set.iter().for_each(|member| tuple.element(member).add_to(content)),
+            },
+            Object::Hash(hash) => hash.fields().for_each(|field| {
+                add_field(tuple.element(field.name).element(field.value).finish(), field.expires_at_ms);
+            }),
+            // Some encodings turn -0 into 0, and so does the addition.
+            Object::ZSet(zset) => zset.iter().for_each(|(member, score)| {
+                tuple.element(member).number((score + 0.0).to_bits()).add_to(content)
+            }),
+            Object::Stream(stream) => {
+                for entry in stream.range(StreamId::MIN, StreamId::MAX) {
+                    entry.fields().for_each(|(name, value)| _ = tuple.element(name).element(value));
+                    tuple.id(entry.id).add_to(content);
+                }
+            }
+            Object::Bloom(filter) => {
+                let mut hash = XxHash3_128::new();
+                hash.write(&filter.header());
+                filter
+                    .layers()
+                    .iter()
+                    .flat_map(|layer| layer.bitmap().parts_from(0))
+                    .for_each(|part| hash.write(&part));
+                *content = hash.finish_128();
+            }
+            Object::Json(document) => *content = of_json(document.root().view(), tuple),
+        }
+        *elements += object.len() as u64;
+    }
+
+    fn add_state(&mut self, value: &Value) {
+        if let Value::Object(Object::Stream(stream)) = value {
+            self.add_stream_state(stream);
+        }
+    }
+
+    /// Leaves out the times of consumers and deliveries, and the records of IDMP, which each server keeps by its own clock.
+    fn add_stream_state(&mut self, stream: &StreamValue) {
+        let Digest { tuple, content, details: Details { groups, counters, .. }, .. } = self;
+        let marks = stream.marks();
+        tuple.id(marks.last_id).add_to(content);
+        tuple.id(marks.max_deleted_id).number(marks.entries_added).add_to(counters);
+        for (name, group) in stream.groups() {
+            tuple.bytes(name).id(group.last_id()).add_to(groups);
+            tuple
+                .bytes(b"read")
+                .bytes(name)
+                .number(group.entries_read().unwrap_or(-1) as u64)
+                .add_to(counters);
+            for (id, pending) in group.pending_in(StreamId::MIN..=StreamId::MAX) {
+                tuple.bytes(name).id(id).bytes(group.owner(pending)).add_to(groups);
+                tuple.bytes(b"deliveries").bytes(name).id(id).number(pending.delivery_count).add_to(counters);
+            }
+            // In older formats, a consumer without a name holds the released entries.
+            for consumer in group.consumers().filter(|consumer| !consumer.name().is_empty()) {
+                tuple.bytes(b"consumer").bytes(name).bytes(consumer.name()).add_to(counters);
+            }
+        }
+    }
+
+    /// Returns `None` for an empty collection, which no server loads.
+    fn finish(mut self, known: Type, expire_at_ms: Option<i64>) -> Option<Summary> {
+        if self.elements == 0 && matches!(known, Type::List | Type::Set | Type::ZSet | Type::Hash) {
+            return None;
+        }
+        self.details.timed.sort_unstable();
+        self.details.are_all_timed = self.elements > 0 && self.details.timed.len() as u64 == self.elements;
+        let content = self.text.map_or(self.content, |text| text.finish_128());
+        Some(Summary { kind: Kind::Known(known), content, expire_at_ms, details: self.details })
+    }
+}
+
+/// The order of members does not count, and numbers count with their values: servers differ in both.
+fn of_json(root: View<'_>, tuple: &mut Tuple) -> u128 {
+    let (mut sum, mut open) = (0, vec![(0_u128, root)]);
+    while let Some((path, value)) = open.pop() {
+        let path = path.to_le_bytes();
+        match value {
+            View::Null => tuple.bytes(b"null"),
+            View::Bool(is_true) => tuple.bytes(b"boolean").number(is_true.into()),
+            View::String(text) => tuple.bytes(b"string").bytes(text),
+            View::Number(Number::Int(number)) => {
+                tuple.bytes(b"integer").bytes(&i128::from(number).to_le_bytes())
+            }
+            View::Number(Number::UInt(number)) => {
+                tuple.bytes(b"integer").bytes(&i128::from(number).to_le_bytes())
+            }
+            View::Number(Number::Float(number))
+                if number.fract() == 0.0 && number.abs() <= u64::MAX as f64 =>
+            {
+                tuple.bytes(b"integer").bytes(&(number as i128).to_le_bytes())
+            }
+            View::Number(Number::Float(number)) => tuple.bytes(b"double").number(number.to_bits()),
+            View::Array(_) => {
+                let elements = value.elements().into_iter().flatten().zip(0..);
+                open.extend(elements.map(|(element, at)| (tuple.bytes(&path).number(at).finish(), element)));
+                tuple.bytes(b"array")
+            }
+            View::Object(object) => {
+                object.for_each(|name, member| open.push((tuple.bytes(&path).bytes(name).finish(), member)));
+                tuple.bytes(b"object")
+            }
+        };
+        tuple.bytes(&path).add_to(&mut sum);
+    }
+    sum
+}
+
+type Outcome = Result<Option<Summary>, RdbError>;
+
+fn of_small(form: RawForm, mut value: &[u8], supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+    if let Some(text) = form.plain_string(value) {
+        let (kind, details) = (Kind::Known(Type::String), Details::default());
+        return Ok(Some(Summary { kind, content: of_string(text), expire_at_ms, details }));
+    }
+    let Some(known) = form.value_type() else { return of_large(form, &mut value, supplement, expire_at_ms) };
+    let mut digest = Digest::default();
+    form.decode(value, supplement)?.into_iter().for_each(|value| digest.add(Part::Whole(value)));
+    Ok(digest.finish(known, expire_at_ms))
+}
+
+fn of_large(form: RawForm, value: &mut dyn Read, supplement: &[u8], expire_at_ms: Option<i64>) -> Outcome {
+    if let Some(known) = form.value_type() {
+        let mut digest = Digest::default();
+        form.read_parts(value, supplement, &mut |part| digest.add(part))?;
+        return Ok(digest.finish(known, expire_at_ms));
+    }
+    let (mut hash, mut piece) = (XxHash3_128::new(), [0; 4096]);
+    while let len @ 1.. = value.read(&mut piece).map_err(|source| RdbError::Io { offset: 0, source })? {
+        hash.write(&piece[..len]);
+    }
+    let details = Details { text: form.unsupported_type().unwrap_or_default(), ..Details::default() };
+    Ok(Some(Summary { kind: Kind::Opaque, content: hash.finish_128(), expire_at_ms, details }))
+}
+
+fn or_unreadable(outcome: Outcome) -> Option<Summary> {
+    outcome.unwrap_or_else(|error| {
+        // The reason has no offset, so that it is the same for many keys.
+        let reason = match error {
+            RdbError::Corrupt { what, .. } => what.to_owned(),
+            RdbError::UnknownType { kind, .. } => format!("unknown type {kind}"),
+            RdbError::Eof { .. } => "it ends too early".to_owned(),
+            error => error.to_string(),
+        };
+        Some(Summary::unreadable(format!("the value cannot be decoded ({reason})")))
+    })
+}
+
+/// Opens a part of a file.
+pub(crate) type Sections<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
+
+/// Summarizes a key of a file. A large value is read once more.
+pub(crate) fn of_saved(raw: &RawKey<'_>, sections: Sections<'_>) -> Option<Summary> {
+    or_unreadable(match raw.body {
+        Body::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
+        _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),
+    })
+}
+
+pub(crate) fn of_dump(dump: Dump<'_>) -> Option<Summary> {
+    or_unreadable(match dump {
+        Dump::Absent => Ok(None),
+        Dump::Refused(error) => Ok(Some(Summary::unreadable(refusal(&error)))),
+        Dump::Small { expire_at_ms, payload } => Payload::parse(payload)
+            .and_then(|Payload { form, value, supplement }| of_small(form, value, supplement, expire_at_ms)),
+        Dump::Large { expire_at_ms, payload, len } => {
+            let mut summary = None;
+            let mut take =
+                |form, value: &mut dyn Read| of_large(form, value, &[], expire_at_ms).map(|it| summary = it);
+            Payload::read(payload, len, &mut take).map(|()| summary)
+        }
+    })
+}
+
+/// The text of the reply is left out, because it can contain the name of the key.
+pub(crate) fn refusal(error: &client::ClientError) -> String {
+    match error.code() {
+        "NOPERM" => "the user lacks the permission to run DUMP and PEXPIRETIME for the key".to_owned(),
+        _ => "the server refuses DUMP or PEXPIRETIME".to_owned(),
+    }
+}

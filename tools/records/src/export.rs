@@ -1,0 +1,132 @@
+//! Writes the keys of a running node to an RDB file, with their values as DUMP returns them.
+
+use crate::digest::refusal;
+use crate::live::{Dump, KeyReader, Names};
+use crate::read::CHECKPOINT_KEY;
+use crate::spill::{self, Spill};
+use client::{Address, printable};
+use persistence::Dialect;
+use persistence::rdb::{Payload, Writer};
+use protocol::Slot;
+use protocol::slot_set::SlotSet;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use survey::Error;
+
+/// So many keys are read between two reports of progress.
+const BATCH_KEYS: usize = 2048;
+
+pub struct Export<'e> {
+    writer: Writer<&'e mut dyn Write>,
+    /// For errors.
+    path: &'e Path,
+    dialect: Dialect,
+    /// The oldest dialect that holds all keys so far.
+    needed: Dialect,
+    pub keys: u64,
+    /// Whether a key is the checkpoint of a restore.
+    pub has_checkpoint: bool,
+}
+
+impl<'e> Export<'e> {
+    pub fn begin(
+        out: &'e mut dyn Write,
+        path: &'e Path,
+        dialect: Dialect,
+        libraries: &[&[u8]],
+    ) -> Result<Self, Error> {
+        let begin = || {
+            let (mut writer, (name, version)) = (Writer::new(out, dialect, true)?, dialect.producer());
+            writer.aux(name.as_bytes(), version.as_bytes())?;
+            libraries.iter().try_for_each(|code| writer.function(code)).map(|()| writer)
+        };
+        let writer = begin().map_err(|error| Error::file("write", path, error))?;
+        Ok(Export { writer, path, dialect, needed: Dialect::Redis70, keys: 0, has_checkpoint: false })
+    }
+
+    /// After an error, returns the dialect with which a new file must begin, if a key does not fit into this one.
+    pub fn needed_dialect(&self) -> Option<Dialect> {
+        Some(self.needed).filter(|needed| !self.dialect.reads(*needed))
+    }
+
+    /// Adds the keys of a database that are in these slots. `progress` gets the number of further keys.
+    ///
+    /// SCAN can return a name twice, and no server loads a file with such keys. So all names are collected first.
+    pub fn add_database(
+        &mut self,
+        reader: &mut KeyReader,
+        db: u64,
+        slots: &SlotSet,
+        progress: &dyn Fn(u64) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (mut all, mut batch) = (Spill::default(), Names::default());
+        reader.select(db)?;
+        reader.scan(None, &|name| slots.contains(Slot::of(name)), &mut |reader, names| {
+            reader.pace.take(names.len());
+            (0..names.len()).try_for_each(|at| all.push(names.get(at), &[])).and_then(|()| progress(0))
+        })?;
+        self.writer.select_db(db).map_err(|error| self.unwritable(error))?;
+        spill::for_each_name(&[(0, &all)], &mut |name, _| {
+            batch.push(name);
+            if batch.len() >= BATCH_KEYS.min(reader.pace.step()) {
+                self.add_keys(reader, db, &batch)?;
+                progress(batch.len() as u64)?;
+                batch.clear();
+            }
+            Ok(())
+        })?;
+        self.add_keys(reader, db, &batch).and_then(|()| progress(batch.len() as u64))
+    }
+
+    fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &Names) -> Result<(), Error> {
+        let (node, mut head) = (reader.client.address().clone(), Vec::new());
+        reader.read(names, &mut |at, dump| {
+            let (key, mut large) = (names.get(at), Vec::new());
+            let (expire_at_ms, payload) = match dump {
+                Dump::Absent => return Ok(()),
+                Dump::Refused(error) => return Err(unsaved(&node, key, refusal(&error))),
+                Dump::Small { expire_at_ms, payload } => (expire_at_ms, payload),
+                Dump::Large { expire_at_ms, payload, .. } => {
+                    // The reader reports its own error.
+                    let _ = Read::read_to_end(payload, &mut large);
+                    (expire_at_ms, &large[..])
+                }
+            };
+            let payload =
+                Payload::parse(payload).and_then(|payload| payload.check_length().map(|()| payload));
+            let payload = payload.map_err(|error| unsaved(&node, key, error))?;
+            self.require(payload.form.oldest_dialect()).map_err(|reason| unsaved(&node, key, reason))?;
+            head.clear();
+            payload.append_key(&mut head, key, expire_at_ms);
+            self.keys += 1;
+            self.has_checkpoint |= db == 0 && key == CHECKPOINT_KEY;
+            let written = self.writer.entries(&head).and_then(|()| self.writer.entries(payload.value));
+            written.map_err(|error| self.unwritable(error))
+        })
+    }
+
+    fn require(&mut self, dialect: Dialect) -> Result<(), String> {
+        if dialect.reads(self.needed) {
+            self.needed = dialect;
+        }
+        match self.dialect.reads(dialect) {
+            true => Ok(()),
+            false => Err(format!(
+                "it has the format of {}, which does not fit to the other keys",
+                dialect.server()
+            )),
+        }
+    }
+
+    pub fn finish(self) -> Result<(), Error> {
+        self.writer.finish().map(drop).map_err(|error| Error::file("write", self.path, error))
+    }
+
+    fn unwritable(&self, error: io::Error) -> Error {
+        Error::file("write", self.path, error)
+    }
+}
+
+fn unsaved(node: &Address, key: &[u8], reason: impl std::fmt::Display) -> Error {
+    Error::refused(node, format!("has the key '{}', which cannot be saved: {reason}", printable(key)))
+}

@@ -1,0 +1,120 @@
+//! Collects the summaries of all keys of a side, and pairs them with those of the other side.
+
+use crate::digest::{self, Sections};
+use crate::live::{KeyReader, Names};
+use crate::read::Key;
+use crate::recheck::Reading;
+use crate::spill::{self, Spill, put_number, take_number};
+use crate::summary::Summary;
+use protocol::slot_set::SlotSet;
+use protocol::{Slot, glob};
+use survey::Error;
+
+/// The keys that are compared on one side.
+#[derive(Clone)]
+pub struct Scope {
+    /// `None` means all databases.
+    pub db: Option<u64>,
+    pub slots: SlotSet,
+    pub pattern: Option<Vec<u8>>,
+}
+
+/// The summaries that one thread has collected.
+#[derive(Default)]
+pub struct Inventory {
+    spill: Spill,
+    name: Vec<u8>,
+    data: Vec<u8>,
+}
+
+impl Inventory {
+    fn add(&mut self, db: u64, key: &[u8], summary: Option<Summary>, scope: &Scope) -> Result<(), Error> {
+        let Some(summary) = summary else { return Ok(()) };
+        self.name.clear();
+        self.data.clear();
+        // A single database can have another number on each side.
+        put_number(&mut self.name, if scope.db.is_some() { 0 } else { db });
+        self.name.extend_from_slice(key);
+        summary.encode(&mut self.data);
+        self.spill.push(&self.name, &self.data)
+    }
+
+    /// Adds a key of a file, if it is in the scope.
+    pub fn add_saved(&mut self, key: &Key<'_>, scope: &Scope, sections: Sections<'_>) -> Result<(), Error> {
+        let matches = |pattern: &Vec<u8>| pattern == b"*" || glob::matches(pattern, &key.raw.key);
+        if scope.db.is_some_and(|db| db != key.db)
+            || !scope.slots.contains(key.slot)
+            || !scope.pattern.as_ref().is_none_or(matches)
+        {
+            return Ok(());
+        }
+        self.add(key.db, &key.raw.key, digest::of_saved(&key.raw, sections), scope)
+    }
+
+    /// Adds the keys of the selected database, whose number is `db`. `progress` gets the number of further keys.
+    pub fn add_live(
+        &mut self,
+        reader: &mut KeyReader,
+        db: u64,
+        scope: &Scope,
+        progress: &dyn Fn(u64) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let has_all_slots = scope.slots.is_all();
+        let is_wanted = |name: &[u8]| has_all_slots || scope.slots.contains(Slot::of(name));
+        reader.scan(scope.pattern.as_deref(), &is_wanted, &mut |reader, names| {
+            reader.read(names, &mut |at, dump| self.add(db, names.get(at), digest::of_dump(dump), scope))?;
+            progress(names.len() as u64)
+        })
+    }
+}
+
+/// A key whose summaries are not identical.
+pub struct Mismatch<'m> {
+    /// 0 if the scope has one database.
+    pub db: u64,
+    pub key: &'m [u8],
+    pub sides: [Option<Summary>; 2],
+}
+
+/// Passes the keys that are not identical to `visit`. Returns the number of the others.
+pub fn pair_keys(
+    sides: [&[Inventory]; 2],
+    visit: &mut dyn FnMut(Mismatch<'_>) -> Result<(), Error>,
+) -> Result<u64, Error> {
+    let spills = [0, 1].map(|side| sides[side].iter().map(move |inventory| (side, &inventory.spill)));
+    let mut identical = 0;
+    spill::for_each_name(&Vec::from_iter(spills.into_iter().flatten()), &mut |mut key, records| {
+        let (first_side, first) = records[0];
+        let is_on_both = records.iter().any(|(side, _)| *side != first_side);
+        if is_on_both && Summary::is_readable(first) && records.iter().all(|(_, data)| *data == first) {
+            identical += 1;
+            return Ok(());
+        }
+        let sides = [0, 1].map(|wanted| {
+            let mut own = records.iter().filter(|(side, _)| *side == wanted).map(|(_, data)| *data);
+            let first = own.next()?;
+            Some(match own.all(|data| data == first) {
+                true => Summary::decode(first),
+                false => Summary::unreadable("the key exists more than once, with different values".into()),
+            })
+        });
+        let db = take_number(&mut key);
+        visit(Mismatch { db, key, sides })
+    })?;
+    Ok(identical)
+}
+
+/// Reads keys of the selected database.
+pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<Reading>, Error> {
+    let (mut names, mut readings) = (Names::default(), Vec::new());
+    keys.iter().for_each(|key| names.push(key));
+    while readings.len() < keys.len() {
+        let mut summaries = Vec::new();
+        let position = reader.read_some(&names, readings.len(), &mut |_, dump| {
+            summaries.push(digest::of_dump(dump));
+            Ok(())
+        })?;
+        readings.extend(summaries.into_iter().map(|summary| Reading { summary, position }));
+    }
+    Ok(readings)
+}

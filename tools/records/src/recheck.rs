@@ -1,0 +1,229 @@
+//! Decides without IO whether a key that seems to differ was only read at different times.
+//!
+//! The key is read again and again. If one side replicates the other, two readings are comparable if they have the same
+//! replication offset, or if the key has stayed the same from before the other side's offset until after it. Otherwise, the
+//! latest readings are compared.
+
+use crate::live::Position;
+use crate::summary::Summary;
+use crate::verdict::{Difference, Rules, Verdict};
+use std::collections::VecDeque;
+
+/// A key differs if it has not changed on either side for this long.
+const QUIET_MS: u64 = 300;
+/// So many values of each side are remembered.
+const SPANS_MAX: usize = 3;
+/// A key that changes differs after so many different readings at the same offset.
+const CONFLICTS_MIN: u32 = 2;
+
+pub struct Reading {
+    /// `None` if the key does not exist.
+    pub summary: Option<Summary>,
+    pub position: Position,
+}
+
+/// Consecutive readings with the same result.
+struct Span {
+    summary: Option<Summary>,
+    first: Position,
+    last: Position,
+    since_ms: u64,
+    until_ms: u64,
+    readings: u32,
+}
+
+impl Span {
+    /// Whether both can have existed at the same offset.
+    fn meets(&self, other: &Span) -> bool {
+        self.first.history == other.first.history
+            && self.first.first <= other.last.last
+            && other.first.first <= self.last.last
+    }
+}
+
+/// How much time a key still gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    Thorough,
+    /// Many keys have differed already, so two equal readings are enough.
+    Quick,
+    /// The key needs a verdict now.
+    Last,
+}
+
+pub struct Suspect {
+    pub db: u64,
+    pub key: Vec<u8>,
+    /// The latest span of each side comes first.
+    spans: [VecDeque<Span>; 2],
+    /// A file is read only once.
+    is_file: [bool; 2],
+    has_changed: [bool; 2],
+    conflicts: u32,
+}
+
+impl Suspect {
+    /// `saved` has the key for each side that is a file.
+    pub fn new(db: u64, key: Vec<u8>, saved: [Option<Option<Summary>>; 2]) -> Suspect {
+        let is_file = [saved[0].is_some(), saved[1].is_some()];
+        let (first, last) = Default::default();
+        let span =
+            |summary| Span { summary, first, last, since_ms: 0, until_ms: u64::MAX, readings: u32::MAX };
+        let spans = saved.map(|saved| saved.map(span).into_iter().collect());
+        Suspect { db, key, spans, is_file, has_changed: [false; 2], conflicts: 0 }
+    }
+
+    fn latest(&self) -> Option<[&Span; 2]> {
+        Some([self.spans[0].front()?, self.spans[1].front()?])
+    }
+
+    /// Returns the latest reading of a side.
+    pub fn summary(&self, side: usize) -> Option<&Summary> {
+        self.spans[side].front()?.summary.as_ref()
+    }
+
+    fn is_replicated(&self) -> bool {
+        self.latest().is_some_and(|[Span { last: a, .. }, Span { last: b, .. }]| {
+            a.history.is_some() && a.history == b.history && (a.is_replica || b.is_replica)
+        })
+    }
+
+    /// Whether a side should be read next. One that is ahead waits for the other.
+    pub fn wants(&self, side: usize) -> bool {
+        let is_ahead = |spans: [&Span; 2]| spans[side].last.first > spans[1 - side].last.last;
+        !self.is_file[side] && !(self.is_replicated() && self.latest().is_some_and(is_ahead))
+    }
+
+    /// Whether the key has changed during the recheck.
+    pub fn is_hot(&self) -> bool {
+        self.has_changed.contains(&true)
+    }
+
+    /// `at_ms` is the time on any steady clock.
+    pub fn note(&mut self, side: usize, Reading { summary, position }: Reading, at_ms: u64) {
+        let spans = &mut self.spans[side];
+        match spans.front_mut() {
+            Some(span) if span.summary == summary && span.last.history == position.history => {
+                (span.last, span.until_ms, span.readings) = (position, at_ms, span.readings + 1);
+            }
+            earlier => {
+                self.has_changed[side] |= earlier.is_some_and(|span| span.summary != summary);
+                let (first, last) = (position, position);
+                spans.push_front(Span {
+                    summary,
+                    first,
+                    last,
+                    since_ms: at_ms,
+                    until_ms: at_ms,
+                    readings: 1,
+                });
+                spans.truncate(SPANS_MAX);
+            }
+        }
+    }
+
+    /// Returns `None` if the key must be read again.
+    pub fn decide(&mut self, rules: &Rules, stage: Stage) -> Option<Verdict> {
+        let is_replicated = self.is_replicated();
+        let compare = |rules: &Rules, a: &Span, b: &Span| match rules
+            .compare([a.summary.as_ref(), b.summary.as_ref()])
+        {
+            Verdict::Different(Difference::StreamCounters) if is_replicated => Verdict::UnreplicatedCounters,
+            verdict => verdict,
+        };
+        let [a, b] = self.latest()?;
+        let verdict = compare(rules, a, b);
+        if is_replicated {
+            let pairs = self.spans[0].iter().flat_map(|a| self.spans[1].iter().map(move |b| (a, b)));
+            let mut verdicts = pairs.filter(|(a, b)| a.meets(b)).map(|(a, b)| compare(rules, a, b));
+            if let Some(equal) = verdicts.find(Verdict::is_equal) {
+                return Some(equal);
+            }
+        } else if verdict.is_equal() || self.is_file == [true; 2] {
+            return Some(verdict);
+        }
+        if [a, b]
+            .iter()
+            .any(|span| span.summary.as_ref().is_some_and(|summary| summary.type_name().is_none()))
+        {
+            return Some(verdict);
+        }
+        // Each side has certainly had its value at an offset at which the other has had its own.
+        let overlaps = a.first.last.max(b.first.last) <= a.last.first.min(b.last.first);
+        let is_quiet = |span: &Span| {
+            span.readings >= 2 && (stage != Stage::Thorough || span.until_ms - span.since_ms >= QUIET_MS)
+        };
+        // By the clock that is ahead, the key or a field may have expired. Then the other side may just be late.
+        let later = Rules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
+        let may_expire = stage == Stage::Thorough && compare(&later, a, b).is_equal();
+        if is_quiet(a) && is_quiet(b) && (overlaps || !is_replicated) && !may_expire && !verdict.is_equal() {
+            return Some(verdict);
+        }
+        let is_conflict = is_replicated && overlaps && !verdict.is_equal();
+        let lags = is_replicated
+            && !a.meets(b)
+            && (a.readings > 2 || b.readings > 2)
+            && self.has_changed != [true; 2];
+        self.conflicts += u32::from(is_conflict);
+        let is_certain =
+            if is_replicated { self.conflicts >= CONFLICTS_MIN } else { self.has_changed != [true; 2] };
+        (stage == Stage::Last).then(|| match verdict {
+            _ if is_certain && !verdict.is_equal() => verdict,
+            _ if lags => Verdict::Unknown("the replica has not caught up with its master".into()),
+            _ => Verdict::Unknown("the key keeps changing".into()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::summary::{Details, Kind};
+    use keyspace::Type;
+
+    /// Each step has a side, its offset, and its value. Returns the first verdict, which comes at the last step at the latest.
+    fn verdict(history: Option<u64>, steps: &[(usize, u64, u128)]) -> Verdict {
+        let mut suspect = Suspect::new(0, Vec::new(), [None, None]);
+        let decided = steps.iter().zip(1..).find_map(|(&(side, offset, content), number)| {
+            let kind = Kind::Known(Type::String);
+            let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
+            let position = Position { history, is_replica: side == 1, first: offset, last: offset };
+            suspect.note(side, Reading { summary, position }, number * QUIET_MS);
+            suspect.decide(
+                &Rules::default(),
+                if number == steps.len() as u64 { Stage::Last } else { Stage::Thorough },
+            )
+        });
+        decided.expect("the last stage has a verdict")
+    }
+
+    #[test]
+    fn a_replica_is_compared_at_the_same_offset() {
+        let (different, unknown) =
+            (Verdict::Different(Difference::Value), |text: &str| Verdict::Unknown(text.into()));
+        for (steps, expected) in [
+            (&[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 50, 5)][..], Verdict::Equal),
+            (&[(0, 50, 5), (1, 60, 5), (0, 70, 5)], Verdict::Equal),
+            (&[(0, 50, 5), (1, 50, 6), (0, 50, 5), (1, 50, 6)], different.clone()),
+            // A counter that is wrong by one has the same value at another offset.
+            (&[(0, 50, 5), (1, 40, 5), (1, 50, 6), (0, 60, 6), (1, 60, 7)], different),
+            (&[(0, 50, 5), (1, 40, 4), (1, 60, 6), (0, 70, 7)], unknown("the key keeps changing")),
+            (
+                &[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 30, 3)],
+                unknown("the replica has not caught up with its master"),
+            ),
+        ] {
+            assert_eq!(verdict(Some(1), steps), expected, "{steps:?}");
+        }
+    }
+
+    #[test]
+    fn other_servers_are_compared_by_their_latest_values() {
+        assert_eq!(verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 6)]), Verdict::Equal);
+        assert_eq!(
+            verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 4)]),
+            Verdict::Different(Difference::Value)
+        );
+        assert!(matches!(verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 5)]), Verdict::Unknown(_)));
+    }
+}

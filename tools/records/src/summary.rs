@@ -1,0 +1,123 @@
+//! What a comparison needs to know of a key, in a few bytes.
+
+use crate::spill::{put_number, take_number};
+use keyspace::Type;
+
+const OPAQUE: u8 = 0x3E;
+const UNREADABLE: u8 = 0x3F;
+const HAS_EXPIRY: u8 = 0x40;
+const HAS_DETAILS: u8 = 0x80;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Known(Type),
+    /// Balas lacks the type, so only its serialized form is known.
+    Opaque,
+    Unreadable,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Summary {
+    pub(crate) kind: Kind,
+    /// The sum of the hashes of all elements.
+    pub(crate) content: u128,
+    pub(crate) expire_at_ms: Option<i64>,
+    pub(crate) details: Details,
+}
+
+/// What only few keys have.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Details {
+    /// The name of an opaque type, or why the key is unreadable.
+    pub text: String,
+    /// The groups of a stream with their pending entries.
+    pub groups: u128,
+    /// The state of a stream that Redis and Valkey do not replicate exactly.
+    pub counters: u128,
+    /// The fields that expire, sorted by their hashes.
+    pub timed: Vec<(u128, i64)>,
+    /// The key ends with the last of them.
+    pub are_all_timed: bool,
+}
+
+fn take_array<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
+    let (array, rest) = bytes.split_first_chunk().expect("a summary is whole");
+    *bytes = rest;
+    *array
+}
+
+impl Summary {
+    pub fn unreadable(reason: String) -> Summary {
+        let details = Details { text: reason, ..Details::default() };
+        Summary { kind: Kind::Unreadable, content: 0, expire_at_ms: None, details }
+    }
+
+    /// Returns the name that TYPE has for the key.
+    pub fn type_name(&self) -> Option<&str> {
+        match self.kind {
+            Kind::Known(known) => Some(known.name()),
+            Kind::Opaque => Some(&self.details.text),
+            Kind::Unreadable => None,
+        }
+    }
+
+    pub fn expire_at_ms(&self) -> Option<i64> {
+        self.expire_at_ms
+    }
+
+    /// Whether an encoded summary says anything about the content.
+    pub(crate) fn is_readable(encoded: &[u8]) -> bool {
+        encoded[0] & UNREADABLE != UNREADABLE
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let has_details = self.details != Details::default();
+        let kind = match self.kind {
+            Kind::Known(known) => known as u8,
+            Kind::Opaque => OPAQUE,
+            Kind::Unreadable => UNREADABLE,
+        };
+        out.push(
+            kind | self.expire_at_ms.map_or(0, |_| HAS_EXPIRY) | if has_details { HAS_DETAILS } else { 0 },
+        );
+        out.extend_from_slice(&self.content.to_le_bytes());
+        self.expire_at_ms.iter().for_each(|at_ms| out.extend_from_slice(&at_ms.to_le_bytes()));
+        if has_details {
+            let Details { text, groups, counters, timed, are_all_timed } = &self.details;
+            put_number(out, text.len() as u64);
+            out.extend_from_slice(text.as_bytes());
+            [groups, counters].iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
+            out.push((*are_all_timed).into());
+            for (hash, at_ms) in timed {
+                out.extend_from_slice(&hash.to_le_bytes());
+                out.extend_from_slice(&at_ms.to_le_bytes());
+            }
+        }
+    }
+
+    /// Requires: the bytes are those of [`Summary::encode`].
+    pub(crate) fn decode(mut bytes: &[u8]) -> Summary {
+        let bytes = &mut bytes;
+        let [head] = take_array(bytes);
+        let kind = match head & UNREADABLE {
+            OPAQUE => Kind::Opaque,
+            UNREADABLE => Kind::Unreadable,
+            number => Kind::Known(Type::ALL[usize::from(number)]),
+        };
+        let content = u128::from_le_bytes(take_array(bytes));
+        let expire_at_ms = (head & HAS_EXPIRY != 0).then(|| i64::from_le_bytes(take_array(bytes)));
+        let mut details = Details::default();
+        if head & HAS_DETAILS != 0 {
+            let len = take_number(bytes) as usize;
+            details.text = String::from_utf8_lossy(bytes.split_off(..len).unwrap_or_default()).into_owned();
+            [details.groups, details.counters] = [(); 2].map(|()| u128::from_le_bytes(take_array(bytes)));
+            details.are_all_timed = take_array(bytes) == [1];
+            while !bytes.is_empty() {
+                details
+                    .timed
+                    .push((u128::from_le_bytes(take_array(bytes)), i64::from_le_bytes(take_array(bytes))));
+            }
+        }
+        Summary { kind, content, expire_at_ms, details }
+    }
+}

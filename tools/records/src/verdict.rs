@@ -1,0 +1,161 @@
+//! Compares the summaries of one key.
+
+use crate::summary::{Kind, Summary};
+
+/// How a key differs. Only the first of these that applies is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Difference {
+    /// Only the side with this number has the key.
+    OnlyIn(usize),
+    Type,
+    Value,
+    StreamGroups,
+    Ttl,
+    FieldTtl,
+    StreamCounters,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    Equal,
+    /// Equal, except that expiry times differ within the tolerance.
+    NearTtl,
+    /// Equal, except for [`Difference::StreamCounters`] between a master and its replica.
+    UnreplicatedCounters,
+    /// The key has expired or is gone on both sides.
+    Gone,
+    Different(Difference),
+    /// The key was not compared, for this reason.
+    Unknown(String),
+}
+
+impl Verdict {
+    pub fn is_equal(&self) -> bool {
+        !matches!(self, Verdict::Different(_) | Verdict::Unknown(_))
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Rules {
+    /// The Unix time by the clock of each side.
+    pub now_ms: [i64; 2],
+    pub tolerance_ms: u64,
+}
+
+/// A smaller difference between two clocks can be an error of the measurement.
+const SKEW_MS_MIN: u64 = 1000;
+
+impl Rules {
+    /// A tool that copies the remaining TTL to a server with another clock shifts the expiry time, but keeps the lifetime.
+    fn is_near(&self, a_ms: i64, b_ms: i64) -> bool {
+        let skew_ms = self.now_ms[0] - self.now_ms[1];
+        a_ms.abs_diff(b_ms) <= self.tolerance_ms
+            || skew_ms.unsigned_abs() >= SKEW_MS_MIN
+                && a_ms.abs_diff(b_ms.saturating_add(skew_ms)) <= self.tolerance_ms
+    }
+
+    pub fn compare(&self, sides: [Option<&Summary>; 2]) -> Verdict {
+        for (name, summary) in ["A", "B"].into_iter().zip(sides) {
+            if let Some(summary) = summary.filter(|summary| summary.kind == Kind::Unreadable) {
+                return Verdict::Unknown(format!("on {name}, {}", summary.details.text));
+            }
+        }
+        // The clocks can disagree on whether equal keys have expired.
+        if let [Some(a), Some(b)] = sides
+            && let verdict @ (Verdict::Equal | Verdict::NearTtl) = self.compare_present(a, b)
+        {
+            return verdict;
+        }
+        match [0, 1].map(|side| sides[side].and_then(|summary| unexpired(summary, self.now_ms[side]))) {
+            [Some(a), Some(b)] => self.compare_present(&a, &b),
+            [Some(_), None] => Verdict::Different(Difference::OnlyIn(0)),
+            [None, Some(_)] => Verdict::Different(Difference::OnlyIn(1)),
+            [None, None] => Verdict::Gone,
+        }
+    }
+
+    fn compare_present(&self, a: &Summary, b: &Summary) -> Verdict {
+        let is_near = |(a, b): (&(u128, i64), &(u128, i64))| a.0 == b.0 && self.is_near(a.1, b.1);
+        let (a_timed, b_timed) = (&a.details.timed, &b.details.timed);
+        let has_same_ttl = match (a.expire_at_ms, b.expire_at_ms) {
+            (Some(a_ms), Some(b_ms)) => self.is_near(a_ms, b_ms),
+            (a_ms, b_ms) => a_ms == b_ms,
+        };
+        let difference = if a.type_name() != b.type_name() {
+            Difference::Type
+        } else if (a.kind, a.content) != (b.kind, b.content) && [a.kind, b.kind].contains(&Kind::Opaque) {
+            let name = a.type_name().unwrap_or_default();
+            return Verdict::Unknown(format!(
+                "Balas cannot decode the type '{name}', and the serialized values differ"
+            ));
+        } else if a.content != b.content {
+            Difference::Value
+        } else if a.details.groups != b.details.groups {
+            Difference::StreamGroups
+        } else if !has_same_ttl {
+            Difference::Ttl
+        } else if a_timed.len() != b_timed.len() || !a_timed.iter().zip(b_timed).all(is_near) {
+            Difference::FieldTtl
+        } else if a.details.counters != b.details.counters {
+            Difference::StreamCounters
+        } else {
+            return if a == b { Verdict::Equal } else { Verdict::NearTtl };
+        };
+        Verdict::Different(difference)
+    }
+}
+
+/// Returns the key without the fields that have expired, or `None` if nothing is left.
+fn unexpired(summary: &Summary, now_ms: i64) -> Option<Summary> {
+    let mut left = summary.clone();
+    for (hash, _) in left.details.timed.extract_if(.., |(_, at_ms)| *at_ms <= now_ms) {
+        left.content = left.content.wrapping_sub(hash);
+    }
+    let is_empty = left.details.are_all_timed && left.details.timed.is_empty();
+    (!is_empty && left.expire_at_ms.is_none_or(|at_ms| at_ms > now_ms)).then_some(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::summary::Details;
+    use keyspace::Type;
+
+    fn hash(content: u128, expire_at_ms: Option<i64>, timed: &[(u128, i64)]) -> Summary {
+        let are_all_timed = timed.iter().map(|field| field.0).sum::<u128>() == content;
+        let details = Details { timed: timed.to_vec(), are_all_timed, ..Details::default() };
+        let (summary, mut bytes) =
+            (Summary { kind: Kind::Known(Type::Hash), content, expire_at_ms, details }, Vec::new());
+        summary.encode(&mut bytes);
+        assert_eq!(Summary::decode(&bytes), summary);
+        summary
+    }
+
+    #[test]
+    fn each_side_expires_by_its_own_clock() {
+        use Verdict::{Different, Equal, Gone, NearTtl};
+        let rules = Rules { now_ms: [10_000, 15_000], tolerance_ms: 100 };
+        let key = |at_ms| Some(hash(1, Some(at_ms), &[]));
+        for (a, b, expected) in [
+            (key(12_000), key(12_000), Equal),
+            (key(20_000), key(20_100), NearTtl),
+            (key(20_000), key(25_000), NearTtl),
+            (key(20_000), key(20_101), Different(Difference::Ttl)),
+            (key(20_000), Some(hash(1, None, &[])), Different(Difference::Ttl)),
+            (key(9_000), None, Gone),
+            (key(12_000), None, Different(Difference::OnlyIn(0))),
+            (key(9_000), key(30_000), Different(Difference::OnlyIn(1))),
+            (Some(hash(3, None, &[(2, 9_000)])), Some(hash(1, None, &[])), Equal),
+            (Some(hash(2, None, &[(2, 9_000)])), None, Gone),
+            (Some(hash(3, None, &[(2, 30_000)])), Some(hash(3, None, &[])), Different(Difference::FieldTtl)),
+        ] {
+            assert_eq!(rules.compare([a.as_ref(), b.as_ref()]), expected, "{a:?} {b:?}");
+        }
+    }
+
+    #[test]
+    fn an_unreadable_key_is_never_equal() {
+        let key = Summary::unreadable("denied".into());
+        assert_eq!(Rules::default().compare([Some(&key); 2]), Verdict::Unknown("on A, denied".into()));
+    }
+}
