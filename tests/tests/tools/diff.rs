@@ -71,7 +71,7 @@ fn each_kind_of_difference_is_found_in_servers_and_files() {
     b.call(&["FUNCTION", "LOAD", "REPLACE", &LIBRARY.replace("'hi'", "'ho'")]);
     #[rustfmt::skip]
     run(&b, &[
-        "DEL gone type hash", "RPUSH type 1", "SET string 2", "EXPIRE ttl 9999", "PEXPIREAT later 4000000000500",
+        "DEL gone type hash", "RPUSH type 1", "SET string 2", "EXPIRE ttl 9999", "PEXPIREAT later 4000000000501",
         "LMOVE list list LEFT RIGHT", "SADD set b", "ZADD zset 1.5 a", "HSET hash a bc", "HPERSIST fields FIELDS 1 a", "PFADD hll b",
         "BF.ADD bloom b", "JSON.SET json $.a [2,1]", "XDEL entry 3", "XGROUP SETID group g 3", "XACK pending g 1",
         "XCLAIM owner g d 0 1 JUSTID", "XCLAIM count g c 0 1", "FT.ALTER index SCHEMA ADD b TAG", "SELECT 3", "MOVE other 4",
@@ -88,7 +88,7 @@ fn each_kind_of_difference_is_found_in_servers_and_files() {
         assert_eq!((code, differences(&report)), (Some(1), expected.map(str::to_owned).to_vec()), "{a} {b}");
     }
     assert_output(diff(&a, &b, "--limit 1"), 1, "22 more are not listed");
-    assert_output(diff(&a, &b, "--match later --ttl-tolerance 500"), 0, "equal: 1 key.");
+    assert_output(diff(&a, &b, "--match later --ttl-tolerance 501"), 0, "equal: 1 key.");
     assert_output(diff(&a, &b, "--map-db 3:4"), 0, "equal: 1 key.");
 }
 
@@ -195,6 +195,11 @@ fn what_cannot_be_read_is_not_equal() {
     assert_output(balas(&format!("diff {} localhost:{}", a.address(), a.port)), 2, "the same server");
     assert_output(balas(&format!("diff {} missing.rdb", a.address())), 2, "missing.rdb");
     assert_output(balas("diff one"), 2, "required");
+    assert_output(
+        balas(&format!("diff redis://ada:sesame@{} {}", b.address(), a.address())),
+        2,
+        "does not accept this password",
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Unpacks an RDB file that is compressed with gzip, as the exports of managed services are.
+//! Unpacks an RDB file that is compressed with gzip, as the exports of managed services can be.
 //!
 //! Its readers make several passes and jump to large values, so it goes to a temporary file.
 

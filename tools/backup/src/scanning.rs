@@ -8,12 +8,16 @@ use client::{Address, Auth, Client, Info, MasterLink, Value};
 use protocol::slot_set::SlotSet;
 use records::{KeyReader, Pace};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use survey::Error;
+use survey::clock::Stopwatch;
 
 /// The most nodes or files that are read at once.
 const THREADS_MAX: usize = 8;
+/// A node that has waited longer for its turn may have closed the idle connection.
+const IDLE_MS_MAX: u64 = 500;
 
 pub(crate) struct Node {
     pub reader: KeyReader,
@@ -22,6 +26,7 @@ pub(crate) struct Node {
     /// The databases that [`Node::next_database`] has returned.
     begun: BTreeSet<u64>,
     pub auth: Auth,
+    age: Stopwatch,
 }
 
 /// The inner error is the reply of a node that refuses the command.
@@ -33,19 +38,17 @@ impl Node {
         let mut auth = auth.clone();
         auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
         let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;
-        Ok(Node {
-            reader,
-            info,
-            slots: SlotSet::of(shard.slots.iter().copied()),
-            begun: BTreeSet::new(),
-            auth,
-        })
+        if info.text("master_sync_in_progress") == "1" {
+            return Err(Error::not_ready(&shard.master, "is copying its master"));
+        }
+        let (slots, age) = (SlotSet::of(shard.slots.iter().copied()), Stopwatch::start());
+        Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age })
     }
 
-    /// Prepares a new scan after an error.
+    /// Prepares a new scan, also after an error.
     pub(crate) fn reconnect(&mut self) -> Result<(), Error> {
         self.reader = KeyReader::new(Client::open(self.address(), &self.auth)?, self.reader.pace.clone())?.0;
-        self.begun.clear();
+        (self.begun, self.age) = (BTreeSet::new(), Stopwatch::start());
         Ok(())
     }
 
@@ -73,6 +76,9 @@ impl Node {
     /// Returns a database that has not been read, also one that has got keys meanwhile. Fails if another process answers, as
     /// behind a proxy after a failover.
     pub(crate) fn next_database(&mut self, only: Option<u64>) -> Result<Option<u64>, Error> {
+        if self.begun.is_empty() && self.age.elapsed_ms() > IDLE_MS_MAX {
+            self.reconnect()?;
+        }
         let info = self.reader.client.info()?;
         if info.text("run_id") != self.info.text("run_id") || info.is_loading() {
             return Err(Error::not_ready(self.address(), "was replaced, or loads other data"));
@@ -123,16 +129,31 @@ impl Node {
     }
 }
 
+/// Ends the other threads of a job when one has failed.
+#[derive(Default)]
+pub(crate) struct Abort(AtomicBool);
+
+impl Abort {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        if self.0.load(Ordering::Relaxed) { Err(Error::Interrupted) } else { Ok(()) }
+    }
+
+    pub(crate) fn watch<T>(&self, outcome: Result<T, Error>) -> Result<T, Error> {
+        outcome.inspect_err(|_| self.0.store(true, Ordering::Relaxed))
+    }
+}
+
 /// Calls `work` for each item, in a few threads. Each has its own state, which is returned.
 pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
     items: Vec<T>,
+    abort: &Abort,
     work: impl Fn(&mut S, T) -> Result<(), Error> + Sync,
 ) -> Result<Vec<S>, Error> {
     let (threads, items) = (items.len().min(THREADS_MAX), Mutex::new(items.into_iter()));
     let next = || items.lock().expect("no thread panics").next();
     common::parallel::in_parallel(0..threads, |_| {
         let mut state = S::default();
-        std::iter::from_fn(next).try_for_each(|item| work(&mut state, item)).map(|()| state)
+        abort.watch(std::iter::from_fn(next).try_for_each(|item| work(&mut state, item))).map(|()| state)
     })
 }
 

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 /// A key differs if it has not changed on either side for this long.
 const QUIET_MS: u64 = 300;
 /// So many values of each side are remembered.
-const SPANS_MAX: usize = 3;
+const SPANS_MAX: usize = 4;
 /// A key that changes differs after so many different readings at the same offset.
 const CONFLICTS_MIN: u32 = 2;
 
@@ -33,6 +33,15 @@ struct Span {
 }
 
 impl Span {
+    fn is_unreadable(&self) -> bool {
+        self.summary.as_ref().is_some_and(|summary| summary.type_name().is_none())
+    }
+
+    /// Whether both have certainly existed at the same offset.
+    fn overlaps(&self, other: &Span) -> bool {
+        self.first.last.max(other.first.last) <= self.last.first.min(other.last.first)
+    }
+
     /// Whether both can have existed at the same offset.
     fn meets(&self, other: &Span) -> bool {
         self.first.history == other.first.history
@@ -59,6 +68,7 @@ pub struct Suspect {
     /// A file is read only once.
     is_file: [bool; 2],
     has_changed: [bool; 2],
+    fresh_readings: [u32; 2],
     conflicts: u32,
 }
 
@@ -70,7 +80,7 @@ impl Suspect {
         let span =
             |summary| Span { summary, first, last, since_ms: 0, until_ms: u64::MAX, readings: u32::MAX };
         let spans = saved.map(|saved| saved.map(span).into_iter().collect());
-        Suspect { db, key, spans, is_file, has_changed: [false; 2], conflicts: 0 }
+        Suspect { db, key, spans, is_file, has_changed: [false; 2], fresh_readings: [0; 2], conflicts: 0 }
     }
 
     fn latest(&self) -> Option<[&Span; 2]> {
@@ -88,10 +98,25 @@ impl Suspect {
         })
     }
 
-    /// Whether a side should be read next. One that is ahead waits for the other.
+    fn is_ahead(&self, side: usize) -> bool {
+        self.is_replicated()
+            && self.latest().is_some_and(|spans| spans[side].last.first > spans[1 - side].last.last)
+    }
+
+    /// Whether a side should be read next. One that is ahead waits for the other, when it has two readings to meet.
     pub fn wants(&self, side: usize) -> bool {
-        let is_ahead = |spans: [&Span; 2]| spans[side].last.first > spans[1 - side].last.last;
-        !self.is_file[side] && !(self.is_replicated() && self.latest().is_some_and(is_ahead))
+        !self.is_file[side] && (self.fresh_readings[side] < 2 || !self.is_ahead(side))
+    }
+
+    /// Lets both sides be read, because their last readings are too old for a key that changes.
+    pub fn begin_anew(&mut self) {
+        self.fresh_readings = [0; 2];
+    }
+
+    /// Whether a replica has not reached the offset at which the other side was read.
+    pub fn waits_for_replica(&self) -> bool {
+        let is_replica = |side: usize| self.spans[side].front().is_some_and(|span| span.last.is_replica);
+        [0, 1].into_iter().any(|side| is_replica(side) && self.is_ahead(1 - side))
     }
 
     /// Whether the key has changed during the recheck.
@@ -101,6 +126,7 @@ impl Suspect {
 
     /// `at_ms` is the time on any steady clock.
     pub fn note(&mut self, side: usize, Reading { summary, position }: Reading, at_ms: u64) {
+        self.fresh_readings[side] += 1;
         let spans = &mut self.spans[side];
         match spans.front_mut() {
             Some(span) if span.summary == summary && span.last.history == position.history => {
@@ -122,54 +148,57 @@ impl Suspect {
         }
     }
 
-    /// Returns `None` if the key must be read again.
-    pub fn decide(&mut self, rules: &Rules, stage: Stage) -> Option<Verdict> {
-        let is_replicated = self.is_replicated();
-        let compare = |rules: &Rules, a: &Span, b: &Span| match rules
-            .compare([a.summary.as_ref(), b.summary.as_ref()])
-        {
-            Verdict::Different(Difference::StreamCounters) if is_replicated => Verdict::UnreplicatedCounters,
-            verdict => verdict,
-        };
-        let [a, b] = self.latest()?;
-        let verdict = compare(rules, a, b);
-        if is_replicated {
-            let pairs = self.spans[0].iter().flat_map(|a| self.spans[1].iter().map(move |b| (a, b)));
-            let mut verdicts = pairs.filter(|(a, b)| a.meets(b)).map(|(a, b)| compare(rules, a, b));
-            if let Some(equal) = verdicts.find(Verdict::is_equal) {
-                return Some(equal);
+    fn compare(&self, rules: &Rules, [a, b]: [&Span; 2]) -> Verdict {
+        match rules.compare([a.summary.as_ref(), b.summary.as_ref()]) {
+            Verdict::Different(Difference::StreamCounters) if self.is_replicated() => {
+                Verdict::UnreplicatedCounters
             }
-        } else if verdict.is_equal() || self.is_file == [true; 2] {
-            return Some(verdict);
+            verdict => verdict,
         }
-        if [a, b]
-            .iter()
-            .any(|span| span.summary.as_ref().is_some_and(|summary| summary.type_name().is_none()))
-        {
-            return Some(verdict);
+    }
+
+    /// Looks for equal readings that are comparable.
+    fn equality(&self, rules: &Rules) -> Option<Verdict> {
+        if !self.is_replicated() {
+            return Some(self.compare(rules, self.latest()?)).filter(Verdict::is_equal);
         }
-        // Each side has certainly had its value at an offset at which the other has had its own.
-        let overlaps = a.first.last.max(b.first.last) <= a.last.first.min(b.last.first);
-        let is_quiet = |span: &Span| {
-            span.readings >= 2 && (stage != Stage::Thorough || span.until_ms - span.since_ms >= QUIET_MS)
-        };
+        let pairs = self.spans[0].iter().flat_map(|a| self.spans[1].iter().map(move |b| [a, b]));
+        pairs.filter(|[a, b]| a.meets(b)).map(|pair| self.compare(rules, pair)).find(Verdict::is_equal)
+    }
+
+    /// Whether further readings would hardly change the verdict.
+    fn is_settled(&self, rules: &Rules, spans: [&Span; 2], stage: Stage) -> bool {
+        if stage != Stage::Thorough {
+            return spans.iter().all(|span| span.readings >= 2);
+        }
         // By the clock that is ahead, the key or a field may have expired. Then the other side may just be late.
         let later = Rules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
-        let may_expire = stage == Stage::Thorough && compare(&later, a, b).is_equal();
-        if is_quiet(a) && is_quiet(b) && (overlaps || !is_replicated) && !may_expire && !verdict.is_equal() {
+        spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
+            && !self.compare(&later, spans).is_equal()
+    }
+
+    /// Returns `None` if the key must be read again.
+    pub fn decide(&mut self, rules: &Rules, stage: Stage) -> Option<Verdict> {
+        if let Some(equal) = self.equality(rules) {
+            return Some(equal);
+        }
+        let (spans @ [a, b], is_replicated) = (self.latest()?, self.is_replicated());
+        let verdict = self.compare(rules, spans);
+        if self.is_file == [true; 2] || spans.iter().any(|span| span.is_unreadable()) {
             return Some(verdict);
         }
-        let is_conflict = is_replicated && overlaps && !verdict.is_equal();
-        let lags = is_replicated
-            && !a.meets(b)
-            && (a.readings > 2 || b.readings > 2)
-            && self.has_changed != [true; 2];
-        self.conflicts += u32::from(is_conflict);
-        let is_certain =
-            if is_replicated { self.conflicts >= CONFLICTS_MIN } else { self.has_changed != [true; 2] };
+        let is_comparable = !is_replicated || a.overlaps(b);
+        if is_comparable && self.is_settled(rules, spans, stage) {
+            return Some(verdict);
+        }
+        let has_steady_side = self.has_changed != [true; 2];
+        self.conflicts += u32::from(is_replicated && is_comparable);
+        let is_certain = if is_replicated { self.conflicts >= CONFLICTS_MIN } else { has_steady_side };
         (stage == Stage::Last).then(|| match verdict {
             _ if is_certain && !verdict.is_equal() => verdict,
-            _ if lags => Verdict::Unknown("the replica has not caught up with its master".into()),
+            _ if has_steady_side && self.waits_for_replica() => {
+                Verdict::Unknown("the replica has not caught up with its master".into())
+            }
             _ => Verdict::Unknown("the key keeps changing".into()),
         })
     }

@@ -42,7 +42,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME", requires = "latest")]
     pub(super) series: Option<String>,
     /// Expiry times that differ by at most this much are equal
-    #[arg(long, value_name = "MS", default_value_t = 100)]
+    #[arg(long, value_name = "MS", default_value_t = 500)]
     pub(super) ttl_tolerance: u64,
     /// Read at most so many keys per second from each server or cluster
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]

@@ -52,7 +52,7 @@ impl Files {
             manifest.map(|manifest| Definitions::lacking(manifest.lacks_functions, manifest.lacks_indexes));
         self.definitions = vec![lacking.unwrap_or_default(); self.archive.files.len()];
         let all = self.archive.files.iter().zip(&mut self.definitions).collect();
-        in_few_threads(all, |inventory, (file, definitions)| {
+        in_few_threads(all, &progress.abort, |inventory, (file, definitions)| {
             read_file(file, scope, progress, inventory, definitions)
         })
     }
@@ -71,14 +71,14 @@ fn read_file(
             inventory.add_saved(key, scope, &sections)?;
             keys += 1;
             if keys % KEYS_PER_UPDATE == 0 {
-                progress.advance(KEYS_PER_UPDATE);
+                progress.advance(KEYS_PER_UPDATE)?;
             }
         } else {
             definitions.add(record);
         }
         Ok(())
     })?;
-    progress.advance(keys % KEYS_PER_UPDATE);
+    progress.advance(keys % KEYS_PER_UPDATE)?;
     file.check_end(&end)?;
     file.check_shard(&scope.slots, keys, end.other_keys)
 }

@@ -17,6 +17,10 @@ const NAME_BYTES_MAX: usize = 8 << 20;
 /// After so many rechecks that have found no equality, the further keys get little time.
 const THOROUGH_MAX: u64 = 1000;
 const QUICK_MS: u64 = 200;
+/// Keys that change are read a few at a time, so that little time passes between their readings.
+const HOT_KEYS_MAX: usize = 32;
+/// They wait so long for a replica, before the next ones get their turn.
+const LAG_MS_MAX: u64 = 2000;
 const PAUSE_MS_MAX: u64 = 1000;
 
 pub(super) struct Judge<'j> {
@@ -79,54 +83,74 @@ impl Judge<'_> {
             _ => (Stage::Quick, limit_ms.min(QUICK_MS)),
         };
         for round in 1.. {
-            self.progress.line(|| {
-                format!(
-                    "Rechecking {} keys. Differences so far: {}.",
-                    queue.suspects.len(),
-                    self.report.differences()
-                )
-            });
-            let watch = Stopwatch::start();
-            self.read(queue)?;
+            let (keys, differences) = (queue.suspects.len(), self.report.differences());
+            self.progress.line(|| format!("Rechecking {keys} keys. Differences so far: {differences}."));
             let stage = if round >= 3 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
-            self.remove_decided(queue, stage);
+            let (mut hot, mut calm): (Vec<_>, Vec<_>) = queue.suspects.drain(..).partition(Suspect::is_hot);
+            let watch = Stopwatch::start();
+            self.step(&mut calm, queue, stage)?;
+            queue.suspects.append(&mut calm);
+            let least_pause_ms = if hot.is_empty() { POLL_MS } else { 0 };
+            while !hot.is_empty() {
+                let mut few = hot.split_off(hot.len().saturating_sub(HOT_KEYS_MAX));
+                let wait_ms = limit_ms.saturating_sub(began.elapsed_ms()).min(LAG_MS_MAX);
+                self.follow(&mut few, queue, stage, wait_ms)?;
+                queue.suspects.append(&mut few);
+            }
             if queue.suspects.len() <= left {
                 break;
             }
-            // A hot key needs many attempts. Slow rounds, as for large values, leave the nodes half of the time.
-            let is_urgent = round == 1 || queue.suspects.iter().any(Suspect::is_hot);
-            let pause_ms = if is_urgent { watch.elapsed_ms() } else { watch.elapsed_ms().max(POLL_MS) };
-            sleep(if round == 1 { 0 } else { pause_ms.min(PAUSE_MS_MAX) });
+            // Slow rounds, as for large values, leave the nodes half of the time.
+            if round > 1 {
+                sleep(watch.elapsed_ms().clamp(least_pause_ms, PAUSE_MS_MAX));
+            }
         }
         queue.name_bytes = queue.suspects.iter().map(|suspect| suspect.key.len()).sum();
         Ok(())
     }
 
-    fn read(&mut self, Queue { suspects, watch, .. }: &mut Queue) -> Result<(), Error> {
+    /// Reads hot keys in quick succession, until a replica has reached the offset at which its master was read.
+    fn follow(
+        &mut self,
+        few: &mut Vec<Suspect>,
+        queue: &mut Queue,
+        stage: Stage,
+        wait_ms: u64,
+    ) -> Result<(), Error> {
+        let watch = Stopwatch::start();
+        few.iter_mut().for_each(Suspect::begin_anew);
+        for steps in 1.. {
+            self.step(few, queue, stage)?;
+            if steps >= 2 && (watch.elapsed_ms() >= wait_ms || !few.iter().any(Suspect::waits_for_replica)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads keys once more, and removes those that have a verdict.
+    fn step(&mut self, suspects: &mut Vec<Suspect>, queue: &mut Queue, stage: Stage) -> Result<(), Error> {
         for (number, side) in self.sides.iter_mut().enumerate() {
             let Side::Servers(servers) = side else { continue };
             let mut wanted = Vec::from_iter(suspects.iter_mut().filter(|suspect| suspect.wants(number)));
             let db = self.databases.map(|databases| databases[number]);
             let keys =
                 Vec::from_iter(wanted.iter().map(|suspect| (db.unwrap_or(suspect.db), &suspect.key[..])));
-            let (readings, at_ms) = (servers.read_keys(&keys)?, watch.elapsed_ms());
+            let (readings, at_ms) = (servers.read_keys(&keys)?, queue.watch.elapsed_ms());
             wanted
                 .iter_mut()
                 .zip(readings)
                 .for_each(|(suspect, reading)| suspect.note(number, reading, at_ms));
         }
-        Ok(())
-    }
-
-    fn remove_decided(&mut self, Queue { suspects, unequal, .. }: &mut Queue, stage: Stage) {
         let unix_ms = unix_ms();
         suspects.retain_mut(|suspect| {
             let rules = self.rules(&suspect.key, unix_ms);
             let Some(verdict) = suspect.decide(&rules, stage) else { return true };
-            *unequal += u64::from(matches!(verdict, Verdict::Different(_)) || stage == Stage::Last);
+            queue.unequal += u64::from(matches!(verdict, Verdict::Different(_)) || stage == Stage::Last);
             let db = self.databases.map_or(suspect.db, |[of_a, _]| of_a);
             self.report.add_key(db, &suspect.key, verdict, [suspect.summary(0), suspect.summary(1)]);
             false
         });
+        Ok(())
     }
 }

@@ -80,8 +80,9 @@ fn compare(args: &Args) -> Result<Report, Error> {
     note_scope(&scopes, has_definitions, &mut report);
 
     let progress = Progress::new(args.progress);
-    let inventories =
-        in_parallel(sides.iter_mut().zip(&scopes), |(side, scope)| side.read(scope, &progress))?;
+    let inventories = in_parallel(sides.iter_mut().zip(&scopes), |(side, scope)| {
+        progress.abort.watch(side.read(scope, &progress))
+    })?;
     // A failover during the scan can have made a replica the master of the other side.
     check_distinct(&sides, databases)?;
     report.sides = sides.each_ref().map(Side::description);

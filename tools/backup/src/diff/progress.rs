@@ -1,12 +1,16 @@
 //! Shows how many keys both sides have read, and how many are rechecked.
 
+use crate::scanning::Abort;
 use common::{print_error, progress};
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicU64, Ordering};
+use survey::Error;
 use survey::clock::Stopwatch;
 
 pub(super) struct Progress {
     pub bar: ProgressBar,
+    /// It is set when a side has failed for good.
+    pub abort: Abort,
     /// For `--progress`.
     watch: Option<Stopwatch>,
     next_line_s: AtomicU64,
@@ -16,16 +20,22 @@ impl Progress {
     pub(super) fn new(prints_lines: bool) -> Progress {
         let bar = if prints_lines { ProgressBar::hidden() } else { progress::of_keys("reading", 0) };
         bar.set_length(0);
-        Progress { bar, watch: prints_lines.then(Stopwatch::start), next_line_s: AtomicU64::new(0) }
+        Progress {
+            bar,
+            abort: Abort::default(),
+            watch: prints_lines.then(Stopwatch::start),
+            next_line_s: AtomicU64::new(0),
+        }
     }
 
-    pub(super) fn advance(&self, keys: u64) {
+    pub(super) fn advance(&self, keys: u64) -> Result<(), Error> {
         self.bar.inc(keys);
         let done = self.bar.position();
         // The number of keys in a plain RDB file is unknown.
         let total = self.bar.length().unwrap_or(0).max(done);
         self.bar.set_length(total);
         self.line(|| format!("Read {done} of about {total} keys of both sides."));
+        self.abort.check()
     }
 
     /// Prints at most one line per second.

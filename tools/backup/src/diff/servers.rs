@@ -4,9 +4,9 @@ use super::args::{Args, Own};
 use super::definitions::Definitions;
 use super::progress::Progress;
 use crate::deployment::{Deployment, Kind, Layout};
-use crate::patience::Patience;
+use crate::patience::{Patience, sleep};
 use crate::save::owners::{self, Owners};
-use crate::scanning::{Node, in_few_threads};
+use crate::scanning::{Abort, Node, check_layout, in_few_threads};
 use client::{Client, printable};
 use common::parallel::in_parallel;
 use common::print_line;
@@ -21,6 +21,7 @@ use survey::Error;
 
 /// How often the scan begins, if masters or slots change meanwhile.
 const SCANS_MAX: usize = 4;
+const RESCAN_PAUSE_MS: u64 = 1000;
 
 pub(super) struct Servers {
     pub deployment: Deployment,
@@ -127,6 +128,7 @@ impl Servers {
                 Err(error) => error,
             };
             self.nodes.clear();
+            progress.abort.check()?;
             scans += usize::from(has_read);
             if !has_read {
                 patience.wait(error)?;
@@ -135,7 +137,7 @@ impl Servers {
             } else {
                 progress.bar.suspend(|| print_line!("Reading {} again: {error}", self.deployment.seed));
                 patience.renew();
-                crate::patience::sleep(1000);
+                sleep(RESCAN_PAUSE_MS);
             }
         }
     }
@@ -146,16 +148,15 @@ impl Servers {
         progress: &Progress,
         has_read: &mut bool,
     ) -> Result<Vec<Inventory>, Error> {
-        let (refusals, read_keys) = (Mutex::new(BTreeMap::new()), Mutex::new(0));
+        let (refusals, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), Abort::default());
         let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
         progress.bar.inc_length(expected);
         let advance = |keys| {
             *read_keys.lock().expect("no thread panics") += keys;
-            progress.advance(keys);
-            Ok(())
+            progress.advance(keys).and_then(|()| abort.check())
         };
         let wanted = self.nodes.iter_mut().filter(|node| node.slots.count_common(&scope.slots) > 0);
-        let outcome = in_few_threads(wanted.collect(), |inventory: &mut Inventory, node| {
+        let outcome = in_few_threads(wanted.collect(), &abort, |inventory: &mut Inventory, node| {
             let scope = Scope { slots: scope.slots.and(&node.slots), ..scope.clone() };
             while let Some(db) = node.next_database(scope.db)? {
                 match node
@@ -183,7 +184,7 @@ impl Servers {
     fn check_layout(&mut self) -> Result<(), Error> {
         self.owners.check_again()?;
         let layout = self.layout()?;
-        crate::scanning::check_layout(&self.nodes, &layout, &self.deployment.seed)
+        check_layout(&self.nodes, &layout, &self.deployment.seed)
     }
 
     /// Reads keys, each with its database.

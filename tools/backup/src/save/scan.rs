@@ -7,12 +7,11 @@ use crate::args::Backup;
 use crate::deployment::{Deployment, Layout, impatient};
 use crate::manifest::{Listed, hex};
 use crate::patience;
-use crate::scanning::{Node, check_layout, in_few_threads};
+use crate::scanning::{Abort, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
 use client::{Info, RestoreState};
 use common::parallel::in_parallel;
 use common::{print_line, progress};
-use indicatif::ProgressBar;
 use operations::restarted;
 use persistence::{Dialect, Fork};
 use records::{Export, Pace};
@@ -21,6 +20,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::sync::Arc;
 use survey::Error;
+
+/// Gets the number of further keys, and fails if the backup must end.
+type Progress<'p> = &'p dyn Fn(u64) -> Result<(), Error>;
 
 /// A node with its function libraries.
 struct Source<'s> {
@@ -44,15 +46,20 @@ pub(super) fn attempt(
     let sources = nodes.iter_mut().enumerate().map(|(number, node)| prepare(number, node, args, &mut saved));
     let sources: Vec<Source<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
     let bar = progress::of_keys("saving", sources.iter().map(|source| source.node.info.keys()).sum());
+    let abort = Abort::default();
+    let progress = |keys| {
+        bar.inc(keys);
+        patience::check_signal().and_then(|()| abort.check())
+    };
     let save_into = |files: &mut Vec<_>, source: Source<'_>| {
-        files.push((source.number, save(source, directory, &bar)?));
+        files.push((source.number, save(source, directory, &progress)?));
         Ok(())
     };
     let files = if args.one_by_one {
         let mut files = Vec::new();
         sources.into_iter().try_for_each(|source| save_into(&mut files, source)).map(|()| vec![files])
     } else {
-        in_few_threads(sources, save_into)
+        in_few_threads(sources, &abort, save_into)
     };
     let mut files = Vec::from_iter(files.map_err(Failure::Late)?.into_iter().flatten());
     let now = owners.check_again().and_then(|()| layout(deployment, args));
@@ -107,7 +114,11 @@ fn dialect_of(info: &Info) -> Dialect {
     found.unwrap_or(Dialect::Redis72)
 }
 
-fn save(source: Source<'_>, directory: &Directory, bar: &ProgressBar) -> Result<(Listed, NewFile), Error> {
+fn save(
+    source: Source<'_>,
+    directory: &Directory,
+    progress: Progress<'_>,
+) -> Result<(Listed, NewFile), Error> {
     let Source { number, node, libraries } = source;
     let (name, mut dialect) = (directory.file_name(number), dialect_of(&node.info));
     let path = directory.location.path.join(&name);
@@ -116,7 +127,7 @@ fn save(source: Source<'_>, directory: &Directory, bar: &ProgressBar) -> Result<
         let file = directory.create(&name, node.info.number("used_memory").unwrap_or(0))?;
         let mut out = Hashing { file, hash: Context::new(&SHA256), bytes: 0 };
         let mut export = Export::begin(&mut out, &path, dialect, &libraries)?;
-        match (add_databases(node, &mut export, bar), export.needed_dialect()) {
+        match (add_databases(node, &mut export, progress), export.needed_dialect()) {
             (Ok(()), _) => {}
             (Err(_), Some(needed)) => {
                 dialect = needed;
@@ -149,13 +160,9 @@ fn save(source: Source<'_>, directory: &Directory, bar: &ProgressBar) -> Result<
     }
 }
 
-fn add_databases(node: &mut Node, export: &mut Export<'_>, bar: &ProgressBar) -> Result<(), Error> {
-    let progress = |keys| {
-        bar.inc(keys);
-        patience::check_signal()
-    };
+fn add_databases(node: &mut Node, export: &mut Export<'_>, progress: Progress<'_>) -> Result<(), Error> {
     while let Some(db) = node.next_database(None)? {
-        export.add_database(&mut node.reader, db, &node.slots, &progress)?;
+        export.add_database(&mut node.reader, db, &node.slots, progress)?;
     }
     Ok(())
 }
