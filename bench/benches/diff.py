@@ -40,21 +40,26 @@ PLANTED = {
 class Table:
     """Prints a row for each run of the tool."""
 
-    def __init__(self, program: str, keys: int) -> None:
-        self._program, self._first_seconds = program, 0.0
-        print(f"| {keys} keys | seconds | times the restore | CPU seconds of the tool | peak memory, MB |")
-        print("|---|---|---|---|---|")
+    def __init__(self, program: str, keys: int, servers: list[Any]) -> None:
+        self._program, self._servers, self._first_seconds = program, servers, 0.0
+        print(f"| {keys} keys | seconds | times the restore | CPU seconds: tool | servers | peak memory, MB |")
+        print("|---|---|---|---|---|---|")
+
+    def _servers_cpu(self) -> float:
+        infos = [server.info("cpu") for server in self._servers]
+        return float(sum(info["used_cpu_user"] + info["used_cpu_sys"] for info in infos))
 
     def run(self, row: str, *arguments: str) -> bytes:
-        start = time.perf_counter()
+        start, before = time.perf_counter(), self._servers_cpu()
         with subprocess.Popen([self._program, *arguments], stdout=subprocess.PIPE) as tool:
             assert tool.stdout
             output = tool.stdout.read()
             usage = os.wait4(tool.pid, 0)[2]
         seconds, cpu = time.perf_counter() - start, usage.ru_utime + usage.ru_stime
         self._first_seconds = self._first_seconds or seconds
-        cells = f"{seconds:.1f} | {seconds / self._first_seconds:.1f} | {cpu:.1f} | {usage.ru_maxrss / 1000:.0f}"
-        print(f"| {row} | {cells} |", flush=True)
+        # The peak is at least the memory of this script, from which the tool is forked.
+        cells = [seconds, seconds / self._first_seconds, cpu, self._servers_cpu() - before, usage.ru_maxrss / 1000]
+        print(f"| {row} | {' | '.join(f'{cell:.1f}' for cell in cells)} |", flush=True)
         return output
 
     def diff(self, row: str, a: str, b: str, expected: dict[str, int]) -> None:
@@ -88,7 +93,7 @@ def main() -> None:
             a.execute_command(*command.split())
         subprocess.check_output([program, "backup", a_address, f"{folder}/a"])
 
-        table = Table(program, args.keys)
+        table = Table(program, args.keys, [a, b])
         assert b"is complete" in table.run("restore", "restore", f"{folder}/a", b_address)
         table.diff("two equal servers", a_address, b_address, {})
         for _, command in PLANTED.values():

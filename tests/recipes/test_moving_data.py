@@ -15,7 +15,7 @@ class ManagedService(Recipe):
 
     def service(self) -> Node:
         """Starts a Redis 8.8 that has its own password, and forbids what a managed service does."""
-        node = self.prepare(9)
+        node = self.prepare(2)
         self.start(node, program=str(PEERS / "redis8/bin/redis-server"))
         self.write(node, KEYS)
         self.must("balas cli -e -x function load", node, LIBRARY)
@@ -41,7 +41,7 @@ class ManagedService(Recipe):
         self.assert_keys(target)
 
         self.write(service, {"late": "write"})
-        code, output = self.shell(*section(PAGE, "Compare and switch")[0].commands)
+        code, output = self.shell(section(PAGE, "Compare and switch")[0].commands[0])
         self.assertEqual((code, "'late': only in A" in output), (1, True), output)
 
 

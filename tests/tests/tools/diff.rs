@@ -182,6 +182,8 @@ fn what_cannot_be_read_is_not_equal() {
 
     assert_output(diff(&a, &b, "--user some -a x"), 2, "NOT COMPARED: key 'other': on A, the user lacks");
     assert_output(diff(&a, &b, "--b-user some --b-pass x --match own:*"), 0, "equal: 2 keys.");
+    run(&b, &["ACL SETUSER reader on >x ~* +@read +@connection +info +function|list -ft._list"]);
+    assert_output(diff(&a, &b, "--b-user reader --b-pass x"), 0, "equal: 3 keys, 1 function library.");
     for (rule, expected) in [
         ("-dump", "NOT COMPARED: 3 keys"),
         ("-scan", "NOT COMPARED: database 0 of B"),

@@ -115,9 +115,14 @@ impl Node {
             }
             Err(refusal) => refusal,
         };
-        let info = Info::parse(&self.ask(&[b"INFO", b"search"])?.map(|text| text.text()).unwrap_or_default());
         let is_unknown = matches!(&refusal, Error::Node(error) if error.cause.code() == "ERR");
-        let has_none = info.number("search_number_of_indexes").map_or(is_unknown, |count| count == 0);
+        let has_none = match self.ask(&[b"INFO", b"search"])?.map(|text| Info::parse(&text.text())) {
+            // Without indexes, Balas leaves the section out.
+            Ok(info) => {
+                info.number("search_number_of_indexes").map_or(is_unknown || self.info.is_balas(), |n| n == 0)
+            }
+            Err(_) => is_unknown,
+        };
         Ok(if has_none { Ok(Vec::new()) } else { Err(refusal) })
     }
 
