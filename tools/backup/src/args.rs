@@ -201,7 +201,7 @@ impl Retention {
     override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>\n       balas restore --abandon [OPTIONS] <HOST:PORT>"
 )]
 pub struct Restore {
-    /// The directory of a backup, or RDB files, also as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
+    /// The directory of a backup, or RDB files, also with gzip or as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
     #[arg(required_unless_present = "abandon", value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
     /// Give up an unfinished restore, so that backups work again. The keys stay as they are

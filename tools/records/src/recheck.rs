@@ -54,7 +54,7 @@ impl Span {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     Thorough,
-    /// Many keys have differed already, so two equal readings are enough.
+    /// Many keys have differed already, so two equal readings are enough, and that of the scan counts.
     Quick,
     /// The key needs a verdict now.
     Last,
@@ -63,6 +63,7 @@ pub enum Stage {
 pub struct Suspect {
     pub db: u64,
     pub key: Vec<u8>,
+    scanned: [Option<Summary>; 2],
     /// The latest span of each side comes first.
     spans: [VecDeque<Span>; 2],
     /// A file is read only once.
@@ -73,14 +74,20 @@ pub struct Suspect {
 }
 
 impl Suspect {
-    /// `saved` has the key for each side that is a file.
-    pub fn new(db: u64, key: Vec<u8>, saved: [Option<Option<Summary>>; 2]) -> Suspect {
-        let is_file = [saved[0].is_some(), saved[1].is_some()];
+    /// `scanned` has the key as the scan of each side has found it.
+    pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> Suspect {
         let (first, last) = Default::default();
-        let span =
-            |summary| Span { summary, first, last, since_ms: 0, until_ms: u64::MAX, readings: u32::MAX };
-        let spans = saved.map(|saved| saved.map(span).into_iter().collect());
-        Suspect { db, key, spans, is_file, has_changed: [false; 2], fresh_readings: [0; 2], conflicts: 0 }
+        let span = |side: usize| Span {
+            summary: scanned[side].clone(),
+            first,
+            last,
+            since_ms: 0,
+            until_ms: u64::MAX,
+            readings: 1,
+        };
+        let spans = [0, 1].map(|side| is_file[side].then(|| span(side)).into_iter().collect());
+        let (has_changed, fresh_readings) = Default::default();
+        Suspect { db, key, scanned, spans, is_file, has_changed, fresh_readings, conflicts: 0 }
     }
 
     fn latest(&self) -> Option<[&Span; 2]> {
@@ -169,7 +176,10 @@ impl Suspect {
     /// Whether further readings would hardly change the verdict.
     fn is_settled(&self, rules: &Rules, spans: [&Span; 2], stage: Stage) -> bool {
         if stage != Stage::Thorough {
-            return spans.iter().all(|span| span.readings >= 2);
+            return spans
+                .iter()
+                .zip(&self.scanned)
+                .all(|(span, first)| span.readings >= 2 || span.summary == *first);
         }
         // By the clock that is ahead, the key or a field may have expired. Then the other side may just be late.
         let later = Rules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
@@ -197,9 +207,9 @@ impl Suspect {
         (stage == Stage::Last).then(|| match verdict {
             _ if is_certain && !verdict.is_equal() => verdict,
             _ if has_steady_side && self.waits_for_replica() => {
-                Verdict::Unknown("the replica has not caught up with its master".into())
+                Verdict::Unknown("the replica has not caught up within the time of --recheck".into())
             }
-            _ => Verdict::Unknown("the key keeps changing".into()),
+            _ => Verdict::Unknown("the key has kept changing for the time of --recheck".into()),
         })
     }
 }
@@ -212,7 +222,7 @@ mod tests {
 
     /// Each step has a side, its offset, and its value. Returns the first verdict, which comes at the last step at the latest.
     fn verdict(history: Option<u64>, steps: &[(usize, u64, u128)]) -> Verdict {
-        let mut suspect = Suspect::new(0, Vec::new(), [None, None]);
+        let mut suspect = Suspect::new(0, Vec::new(), [None, None], [false; 2]);
         let decided = steps.iter().zip(1..).find_map(|(&(side, offset, content), number)| {
             let kind = Kind::Known(Type::String);
             let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
@@ -236,10 +246,13 @@ mod tests {
             (&[(0, 50, 5), (1, 50, 6), (0, 50, 5), (1, 50, 6)], different.clone()),
             // A counter that is wrong by one has the same value at another offset.
             (&[(0, 50, 5), (1, 40, 5), (1, 50, 6), (0, 60, 6), (1, 60, 7)], different),
-            (&[(0, 50, 5), (1, 40, 4), (1, 60, 6), (0, 70, 7)], unknown("the key keeps changing")),
+            (
+                &[(0, 50, 5), (1, 40, 4), (1, 60, 6), (0, 70, 7)],
+                unknown("the key has kept changing for the time of --recheck"),
+            ),
             (
                 &[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 30, 3)],
-                unknown("the replica has not caught up with its master"),
+                unknown("the replica has not caught up within the time of --recheck"),
             ),
         ] {
             assert_eq!(verdict(Some(1), steps), expected, "{steps:?}");

@@ -62,10 +62,8 @@ impl Judge<'_> {
             self.report.add_key(db, key, verdict, [None; 2]);
             return Ok(());
         }
-        let [a, b] = sides;
-        let saved = [(&self.sides[0], a), (&self.sides[1], b)]
-            .map(|(side, key)| side.servers().is_none().then_some(key));
-        queue.suspects.push(Suspect::new(db, key.to_vec(), saved));
+        let is_file = self.sides.each_ref().map(|side| side.servers().is_none());
+        queue.suspects.push(Suspect::new(db, key.to_vec(), sides, is_file));
         queue.name_bytes += key.len();
         if queue.suspects.len() >= SUSPECTS_MAX || queue.name_bytes >= NAME_BYTES_MAX {
             // Keys that change all the time stay until the end, when rounds are short.
