@@ -182,10 +182,14 @@ impl CommandTable {
 
     /// Finds a command of the AOF or of the master's stream by its original name. Servers log DEL, SELECT and others
     /// under these names, whatever `rename-command` says. Scripts and administration stay hidden, because no server
-    /// logs them, except for the scripts of wrapped commands.
+    /// logs them, except for the scripts of wrapped commands. Redis logs the writes of its search module as `_FT.…`.
     #[cold]
     pub fn find_logged(&self, argv: Argv<'_>) -> Option<&Command> {
-        let command = self.original(argv.name())?;
+        let name = argv.name();
+        if name.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"_ft.")) {
+            return self.original(&name[1..]).filter(|command| command.has(Flags::WRITE));
+        }
+        let command = self.original(name)?;
         let called =
             if argv.len() > 1 { command.subcommand(argv.get(1)).unwrap_or(command) } else { command };
         let is_hidden =

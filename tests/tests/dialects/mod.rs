@@ -7,6 +7,7 @@ mod cluster;
 mod configuration;
 mod differential;
 mod folders;
+mod foreign_indexes;
 mod wrapped;
 mod identity;
 mod lengths;

@@ -99,9 +99,10 @@ fn each_write_stops_the_replay_with_an_unknown_option_but_not_with_other_data() 
             wrong.push(call.line.to_owned());
         }
         words.push(b"NOSUCHOPTION".into());
-        // The files of Redis load without the indexes that Balas cannot build. No key depends on them.
-        let is_index_of_redis = words[0].ends_with(b"IFX") || words[0].ends_with(b"IFNX");
-        if !is_index_of_redis && stage.prepare(&call).call(&words).is_error() && loads(&dataset, &[&words]) {
+        // The files of other servers load without the index commands that Balas cannot run. No key depends on them.
+        let is_of_index =
+            words[0].starts_with(b"FT.DROP") || words[0].ends_with(b"IFX") || words[0].ends_with(b"IFNX");
+        if !is_of_index && stage.prepare(&call).call(&words).is_error() && loads(&dataset, &[&words]) {
             wrong.push(format!("{} NOSUCHOPTION", call.line));
         }
         stage.reset_if_changed();

@@ -4,7 +4,9 @@ use super::checks::{self, Checked};
 use super::commit::shows_data;
 use super::indexes::awaits_backlog;
 use super::refusal::{close_http, is_http};
-use super::{Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, queue};
+use super::{
+    Batch, Conditions, Executor, Invocation, Outcome, Replies, SpecialAccess, foreign_indexes, queue,
+};
 use command_table::{Command, Flags, Target, table};
 use node::{Server, Service};
 use protocol::restart_wait::RestartWait;
@@ -66,6 +68,9 @@ pub(super) fn admit(
         Err((None, _)) if is_http(argv.name()) => return Break(close_http(batch, session)),
         Err((known, error)) => {
             session.begin_command(known);
+            if foreign_indexes::skips(session, argv, known.and(Some(&error))) {
+                return Break(Outcome::Done);
+            }
             return Break(executor.refuse(session, known, &error, out));
         }
     };

@@ -49,11 +49,15 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
             cx.timer.end_run(cx.stats);
             return;
         }
-        cx.reply.error(&error);
-        cx.session.note_failure(Some(command), &error);
-        cx.server.stats.count_error(error.code());
-        cx.stats.error_replies.add(1);
-        stats.failed.add(1);
+        if super::foreign_indexes::skips(cx.session, argv, Some(&error)) {
+            cx.reply.ok();
+        } else {
+            cx.reply.error(&error);
+            cx.session.note_failure(Some(command), &error);
+            cx.server.stats.count_error(error.code());
+            cx.stats.error_replies.add(1);
+            stats.failed.add(1);
+        }
     }
     if cx.reply.overflow.is_some() {
         reply_limit::end_overflow(cx, start);

@@ -15,6 +15,7 @@ pub(crate) mod checks;
 pub(crate) mod cx;
 mod commit;
 mod dispatch;
+mod foreign_indexes;
 mod indexes;
 pub(crate) mod handlers;
 pub(crate) mod import;

@@ -262,7 +262,8 @@ impl<'a> Loader<'a> {
                 Err(source) => return Err(LoadError::AofFormat { file: file.name.clone(), source }),
             };
             let argv = argv.as_argv();
-            let Some(command) = table().find(argv.name()).or_else(|| table().find_logged(argv)) else {
+            let command = table().find(argv.name()).or_else(|| table().find_logged(argv));
+            if command.is_none() && !super::foreign_indexes::is_index_command(argv.name()) {
                 let name = String::from_utf8_lossy(argv.name()).into_owned();
                 return Err(match argv.iter().nth(1).zip(Unsupported::of_command(argv.name())) {
                     Some((key, what)) => {
@@ -270,8 +271,8 @@ impl<'a> Loader<'a> {
                     }
                     None => LoadError::UnknownCommand { file: file.name.clone(), name },
                 });
-            };
-            if !command.has(Flags::LOGGED_WITHOUT_DATA) {
+            }
+            if !command.is_some_and(|command| command.has(Flags::LOGGED_WITHOUT_DATA)) {
                 seal.iter_mut().for_each(Seal::note_write);
             }
             self.server.data.defrag().wait_while_urgent();

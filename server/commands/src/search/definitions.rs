@@ -140,20 +140,7 @@ fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Runs a command in the form that Redis writes to its replicas and its AOF. An index that cannot be created does not stop them.
-pub(crate) fn as_logged(cx: &mut Cx<'_>, args: &mut Args<'_>, handler: Handler) -> HandlerResult {
-    match handler(cx, args) {
-        Err(error) if cx.session.must_obey() => {
-            let (name, error) = (String::from_utf8_lossy(args.argv().get(1)), error.to_string());
-            let [name, error] = [&*name, &error].map(os::log::user_data);
-            os::log::warning(&format!("Skipping {} for '{name}': {error}", cx.name()));
-            cx.reply.ok();
-            Ok(())
-        }
-        result => result,
-    }
-}
-
+/// A command in the form that Redis writes to its replicas and its AOF. There, its failure is only logged.
 const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
     row::search(name, arity, flags!(WRITE | EXCLUSIVE), handler)
         .all_keys(key!(UPDATE))
@@ -212,10 +199,10 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("2.0.0")
         .summary("Lists the indexes.")
         .complexity("O(N) for N indexes."),
-    logged("ft._createifnx", -5, |cx, args| as_logged(cx, args, create)),
-    logged("ft._alterifnx", -5, |cx, args| as_logged(cx, args, alter)),
-    logged("ft._dropindexifx", -2, |cx, args| as_logged(cx, args, dropindex)),
-    logged("ft._dropifx", -2, |cx, args| as_logged(cx, args, drop_with_keys)),
-    logged("ft._aliasaddifnx", 3, |cx, args| as_logged(cx, args, aliasadd)).syntax("alias index"),
-    logged("ft._aliasdelifx", 2, |cx, args| as_logged(cx, args, aliasdel)).syntax("alias"),
+    logged("ft._createifnx", -5, create),
+    logged("ft._alterifnx", -5, alter),
+    logged("ft._dropindexifx", -2, dropindex),
+    logged("ft._dropifx", -2, drop_with_keys),
+    logged("ft._aliasaddifnx", 3, aliasadd).syntax("alias index"),
+    logged("ft._aliasdelifx", 2, aliasdel).syntax("alias"),
 ];

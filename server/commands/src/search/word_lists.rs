@@ -2,7 +2,6 @@
 
 use super::change::{change, change_index};
 use super::common::find;
-use super::definitions::as_logged;
 use super::rights::{self, Use};
 use crate::common::prelude::*;
 use persistence::index_catalog::Kind;
@@ -56,13 +55,11 @@ fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[
-    row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), |cx, args| {
-        as_logged(cx, args, synupdate)
-    })
-    .since("1.2.0")
-    .summary("Adds terms to a group of synonyms.")
-    .complexity("O(N) for N synonyms.")
-    .syntax("index group [SKIPINITIALSCAN] term..."),
+    row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), synupdate)
+        .since("1.2.0")
+        .summary("Adds terms to a group of synonyms.")
+        .complexity("O(N) for N synonyms.")
+        .syntax("index group [SKIPINITIALSCAN] term..."),
     row::search("ft.syndump", 2, flags!(READONLY), syndump)
         .acl(acl!(SEARCH | READ))
         .since("1.2.0")

@@ -1,0 +1,42 @@
+//! The index commands that the search modules of Redis and Valkey write to their AOF and their replicas.
+//!
+//! **Invariant:** such a command never stops a start or a replication link. It is applied, or skipped with a warning. An index
+//! can be built again from the keys, and the modules log the deletion of an index's keys as commands of their own.
+
+use os::log;
+use protocol::{Argv, ReplyError};
+use session::Session;
+
+/// The commands after `FT.` that must not be skipped: those that write keys, and those that only Balas logs.
+const ESSENTIAL: [&str; 9] =
+    ["add", "addhash", "safeadd", "safeaddhash", "del", "sugadd", "sugdel", "_merge", "_purge"];
+
+/// Whether a command of a log concerns only indexes. Redis logs these commands with a leading underscore.
+pub(super) fn is_index_command(name: &[u8]) -> bool {
+    let name = name.strip_prefix(b"_").unwrap_or(name);
+    name.split_at_checked(3).is_some_and(|(prefix, rest)| {
+        prefix.eq_ignore_ascii_case(b"ft.")
+            && !ESSENTIAL.iter().any(|essential| rest.eq_ignore_ascii_case(essential.as_bytes()))
+    })
+}
+
+/// Whether a command that has failed is skipped. If so, logs a warning. `error` is `None` if the command is unknown.
+#[cold]
+pub(super) fn skips(session: &Session, argv: Argv<'_>, error: Option<&ReplyError>) -> bool {
+    if !session.must_obey() || !is_index_command(argv.name()) {
+        return false;
+    }
+    let error = error.map(|error| String::from_utf8_lossy(error.as_bytes()));
+    let reason = error
+        .as_ref()
+        .map_or("Balas lacks this command", |text| log::user_data(text.trim_start_matches("ERR ")));
+    log::warning(&format!(
+        "WARNING: Skipping the index command {} for '{}' in database {}: {reason}. It has changed no key, but the search \
+         indexes may differ from those of the server that has logged it. Compare FT._LIST, and copy missing ones with \
+         'balas copy-indexes'.",
+        argv.name().to_ascii_uppercase().escape_ascii(),
+        log::key(argv.iter().nth(1).unwrap_or_default()),
+        session.db()
+    ));
+    true
+}
