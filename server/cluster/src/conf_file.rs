@@ -30,11 +30,13 @@ pub(crate) struct ConfFile {
     synced: Mutex<u64>,
     /// The present file. This mutex is free during a sync, so that `write` does not wait for the disk.
     held: Mutex<LockedFile>,
+    /// The file is only read, for a check. It is not locked, and drafts are discarded.
+    is_read_only: bool,
 }
 
 /// The locked file, and the serial of the draft that it contains.
 struct LockedFile {
-    _locked: Flock<File>,
+    _locked: Option<Flock<File>>,
     serial: u64,
     is_synced: bool,
 }
@@ -49,18 +51,19 @@ pub(crate) struct Draft {
 
 impl ConfFile {
     /// Locks the file, and creates it if necessary. Also returns its decoded contents. The error explains the reason.
-    pub(crate) fn open(dir: &Path, name: &str) -> io::Result<(ConfFile, Vec<u8>)> {
+    pub(crate) fn open(dir: &Path, name: &str, is_read_only: bool) -> io::Result<(ConfFile, Vec<u8>)> {
         let path = dir.join(name);
         let has_existed = path.exists();
-        let mut file = loop {
-            let file = open_locked(&path, name)?;
+        let (mut file, mut bytes) = (None, Vec::new());
+        while !is_read_only && file.is_none() {
             // Another node may have replaced the file since it was opened. Then the lock is useless.
-            if has_name(&file, &path) {
-                break file;
-            }
-        };
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
+            file = Some(open_locked(&path, name)?).filter(|file| has_name(file, &path));
+        }
+        if let Some(file) = &mut file {
+            file.read_to_end(&mut bytes)?;
+        } else if has_existed {
+            bytes = fs::read(&path).map_err(failed(&format!("Can't read {name}")))?;
+        }
         if has_existed
             && let Ok(synced) = fs::read(synced_path(&path))
             && !is_whole(&bytes)
@@ -72,14 +75,14 @@ impl ConfFile {
         }
         let bytes = decode(&bytes, &path)?;
         let held = Mutex::new(LockedFile { _locked: file, serial: 0, is_synced: false });
-        Ok((ConfFile { path, name: name.to_owned(), synced: Mutex::new(0), held }, bytes))
+        Ok((ConfFile { path, name: name.to_owned(), synced: Mutex::new(0), held, is_read_only }, bytes))
     }
 
     /// Replaces the file with a draft, unless the file is newer. It is replaced atomically, so a crash leaves
     /// either the old or the new version. Errors have the same text as in Redis.
     pub(crate) fn save(&self, draft: &Draft) -> io::Result<()> {
         let mut synced = self.synced.lock();
-        if *synced > draft.serial {
+        if *synced > draft.serial || self.is_read_only {
             return Ok(());
         }
         let (temporary, locked) = self.prepare(draft, "tmp")?;
@@ -89,7 +92,7 @@ impl ConfFile {
         let renamed = temporary.rename(if is_newest { &self.path } else { &fallback });
         renamed.map_err(failed("Could not rename tmp cluster config file"))?;
         if is_newest {
-            *held = LockedFile { _locked: locked, serial: draft.serial, is_synced: true };
+            *held = LockedFile { _locked: Some(locked), serial: draft.serial, is_synced: true };
             // The error is ignored, because the fallback file usually does not exist.
             let _ = fs::remove_file(fallback);
         }
@@ -104,7 +107,7 @@ impl ConfFile {
     /// Requires: a save has succeeded.
     pub(crate) fn write(&self, draft: &Draft) -> io::Result<()> {
         let mut held = self.held.lock();
-        if held.serial > draft.serial {
+        if held.serial > draft.serial || self.is_read_only {
             return Ok(());
         }
         let (temporary, locked) = self.prepare(draft, "new")?;
@@ -112,7 +115,7 @@ impl ConfFile {
             fs::hard_link(&self.path, synced_path(&self.path))?;
         }
         temporary.rename(&self.path)?;
-        *held = LockedFile { _locked: locked, serial: draft.serial, is_synced: false };
+        *held = LockedFile { _locked: Some(locked), serial: draft.serial, is_synced: false };
         Ok(())
     }
 
@@ -199,7 +202,7 @@ mod tests {
     #[test]
     fn the_file_stays_locked_after_each_save() {
         let folder = tempfile::tempdir().unwrap();
-        let open = || ConfFile::open(folder.path(), "nodes.conf");
+        let open = || ConfFile::open(folder.path(), "nodes.conf", false);
         let (held, bytes) = open().unwrap();
         assert!(bytes.is_empty());
         for (serial, text) in [(1, "one"), (3, "three"), (2, "two")] {
@@ -225,7 +228,7 @@ mod tests {
             [(0, false, 4), (0, true, 4), (2, false, 1), (text(4).len(), true, 3)]
         {
             let folder = tempfile::tempdir().unwrap();
-            let open = || ConfFile::open(folder.path(), "nodes.conf").unwrap();
+            let open = || ConfFile::open(folder.path(), "nodes.conf", false).unwrap();
             let (held, _) = open();
             held.save(&draft(1)).unwrap();
             held.write(&draft(2)).unwrap();
@@ -246,7 +249,7 @@ mod tests {
     #[test]
     fn a_failed_save_leaves_no_temporary_file() {
         let folder = tempfile::tempdir().unwrap();
-        let (held, _) = ConfFile::open(folder.path(), "nodes.conf").unwrap();
+        let (held, _) = ConfFile::open(folder.path(), "nodes.conf", false).unwrap();
         // A file cannot replace a folder, so the save fails.
         std::fs::remove_file(&held.path).unwrap();
         std::fs::create_dir(&held.path).unwrap();

@@ -117,7 +117,8 @@ impl Cluster {
         let settings = &*shared.config.settings_shared();
         check_ports(settings).map_err(io::Error::other)?;
         let bus_port = bus_port(settings);
-        let (conf, bytes) = ConfFile::open(Path::new("."), &settings.cluster_config_file)?;
+        let (conf, bytes) =
+            ConfFile::open(Path::new("."), &settings.cluster_config_file, shared.config.is_check)?;
         let now_ms = clock::stable_wall_ms();
         let mut rng = fastrand::Rng::with_seed(os::random::seed());
         let mut actions = Vec::new();
@@ -391,7 +392,7 @@ fn client_port(settings: &Settings) -> u16 {
 }
 
 /// Returns the bus port for the current settings.
-fn bus_port(settings: &Settings) -> u16 {
+pub fn bus_port(settings: &Settings) -> u16 {
     match settings.cluster_port {
         0 => client_port(settings).saturating_add(BUS_PORT_OFFSET),
         port => port,

@@ -211,6 +211,8 @@ pub struct Config {
     /// The file the server was started with, for CONFIG REWRITE.
     pub file: Option<PathBuf>,
     pub is_sentinel: bool,
+    /// The process only rehearses a start, beside a server that may be running. It must not write or lock any file.
+    pub is_check: bool,
     /// What DEBUG has switched.
     pub switches: switches::Switches,
 }
@@ -219,7 +221,15 @@ impl Config {
     pub fn new(values: Values, file: Option<PathBuf>) -> Config {
         let settings = ArcSwap::from_pointee(Settings::from_values(&values));
         let (saved, values) = (Mutex::new(values.rows.clone()), Mutex::new(values));
-        Config { settings, values, saved, file, is_sentinel: false, switches: Default::default() }
+        Config {
+            settings,
+            values,
+            saved,
+            file,
+            is_sentinel: false,
+            is_check: false,
+            switches: Default::default(),
+        }
     }
 
     /// Records that these values have been written to the file.
