@@ -21,6 +21,8 @@ const BUILTIN: cli::Builtin = cli::Builtin {
 /// What `balas check-move` must know about the server.
 const ABILITIES: admin::Abilities = admin::Abilities {
     has_command: |name| command_table::table().find_full(name.as_bytes()).is_some(),
+    needs_one_slot: process::review::needs_one_slot,
+    may_replicate: process::review::may_replicate,
     review: process::review::review,
 };
 
@@ -59,14 +61,20 @@ fn run() -> ExitCode {
         {
             administer()
         }
-        ["check-rdb" | "check-aof", "-h" | "--help"] | ["server", "help", ..] => administer(),
+        ["check-rdb" | "check-aof" | "check-config", "-h" | "--help"] | ["server", "help", ..] => {
+            administer()
+        }
         ["version"] => serve(&["--version".into()], Mode::Server),
         ["cli", ..] if has_stock_name => cli::run(tool_args(rest), BUILTIN),
         ["cli", ..] => admin::run_cli(tool_args(rest), BUILTIN),
         ["benchmark", ..] if has_stock_name => benchmark::run(tool_args(rest)),
         ["benchmark", ..] => admin::run_benchmark(tool_args(rest)),
         ["check-rdb", ..] => checked(process::check_rdb(rest, role.is_none())),
-        ["check-aof", ..] => checked(process::check_aof(rest)),
+        ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
+        ["check-config", ..] => {
+            let (args, mode) = (without_sentinel_flag(rest), mode_of(rest, Mode::Server));
+            checked(Ok(process::check_config(&args, mode, secrets::hide)))
+        }
         ["server", ..] => serve(rest, Mode::Server),
         ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
         ["sentinel", ..] => serve(rest, Mode::Sentinel),
@@ -138,9 +146,12 @@ fn without_sentinel_flag(args: &[String]) -> Vec<String> {
     kept.map(|(_, arg)| arg.clone()).collect()
 }
 
+fn mode_of(args: &[String], default: Mode) -> Mode {
+    if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { default }
+}
+
 fn serve(args: &[String], mode: Mode) -> ExitCode {
-    let mode = if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { mode };
-    let result = match server_args::parse(&without_sentinel_flag(args), mode) {
+    let result = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
         Ok(server_args::Asked::Version) => {
             say!("{}", server_args::version());
             return ExitCode::SUCCESS;

@@ -8,6 +8,7 @@ use super::rdb::check_open_rdb;
 use super::{EXIT_FAILURE, EXIT_OK};
 use crate::aof::Manifest;
 use crate::rdb::has_magic;
+use crate::storage::grows_beyond;
 
 /// The maximum length of a line with a count or a length, including its line feed.
 const MAX_NUMBER_LINE: u64 = 127;
@@ -181,7 +182,7 @@ impl Check<'_> {
     }
 
     fn file(&mut self, name: &str, path: &Path, is_last: bool, preamble: bool) -> Result<Outcome, Stop> {
-        let mut file = match OpenOptions::new().read(true).write(true).open(path) {
+        let mut file = match OpenOptions::new().read(true).write(self.mode != AofMode::Check).open(path) {
             Ok(file) => file,
             Err(error) => {
                 let (path, error) = (path.display(), error_text(&error));
@@ -195,8 +196,9 @@ impl Check<'_> {
         }
         let start = if preamble { self.preamble(path, &file)? } else { 0 };
         file.seek(SeekFrom::Start(start))?;
-        let mut scanner =
-            Scanner { input: BufReader::new(&file), offset: start, last_at: start, line: self.line };
+        // A running server may be appending.
+        let input = BufReader::new((&file).take(size.saturating_sub(start)));
+        let mut scanner = Scanner { input, offset: start, last_at: start, line: self.line };
         let result = scanner.run(self.timestamp());
         self.line = scanner.line;
         match result? {
@@ -206,6 +208,15 @@ impl Check<'_> {
             ScanResult::BadTimestamp => {
                 writeln!(self.out, "Invalid timestamp annotation")?;
                 Err(Stop::Failed)
+            }
+            ScanResult::End { valid_up_to, .. }
+                if self.mode == AofMode::Check
+                    && valid_up_to < size
+                    && scanner.offset == size
+                    && grows_beyond(&file, size) =>
+            {
+                writeln!(self.out, "AOF {name} is being written, so its last command is not checked")?;
+                self.finish_file(&file, name, valid_up_to, valid_up_to, is_last)
             }
             ScanResult::End { valid_up_to, error } => {
                 match error {
@@ -275,7 +286,7 @@ impl Check<'_> {
         valid_up_to: u64,
         is_last: bool,
     ) -> Result<Outcome, Stop> {
-        let invalid = size - valid_up_to;
+        let invalid = size.saturating_sub(valid_up_to);
         if let (0, Some(at_s)) = (invalid, self.timestamp()) {
             writeln!(self.out, "Truncate nothing in AOF {name} to timestamp {at_s}")?;
             return Ok(Outcome::Valid);
@@ -330,6 +341,11 @@ fn truncate(file: &File, size: u64) -> io::Result<()> {
 fn error_text(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_owned()
+}
+
+/// Whether [`check_aof`] takes a file for a manifest.
+pub fn is_manifest_file(path: &Path) -> io::Result<bool> {
+    is_manifest(&mut BufReader::new(File::open(path)?))
 }
 
 /// Whether the file is a manifest: its first line that is not a comment begins with `file`.

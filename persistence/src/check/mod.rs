@@ -5,7 +5,7 @@ mod destinations;
 mod mapped;
 mod rdb;
 
-pub use aof::{AofMode, check_aof, check_aof_command};
+pub use aof::{AofMode, check_aof, check_aof_command, is_manifest_file};
 pub use rdb::{RdbMode, check_rdb, check_rdb_command};
 
 /// The file is valid, or was repaired.

@@ -1,5 +1,5 @@
-//! The file operations of the AOF, as a trait. [`Disk`] uses the file system, and [`Memory`] simulates crashes in
-//! tests.
+//! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`View`] only reads it, and
+//! [`Memory`] simulates crashes in tests.
 //!
 //! File names are relative to the data folder, and contain at most one more folder: `appendonlydir/x.aof`.
 //!
@@ -9,10 +9,13 @@
 mod disk;
 mod memory;
 mod replace;
+mod view;
 
 pub use disk::{Disk, finished_syncs, parent_folder, sync_folder};
 pub use memory::{Loss, Memory, MemoryFile};
 pub use replace::{TemporaryFile, write_atomically};
+pub(crate) use view::grows_beyond;
+pub use view::{View, ViewFile};
 
 use std::io::{self, Read, Write};
 
@@ -29,6 +32,11 @@ pub trait Storage: Send + Sync {
 
     /// Returns `None` if the file does not exist.
     fn size(&self, name: &str) -> io::Result<Option<u64>>;
+
+    /// Whether another process is appending to a file, beyond what [`Storage::read`] returns. May wait for a moment.
+    fn is_being_written(&self, _name: &str) -> bool {
+        false
+    }
 
     fn truncate(&self, name: &str, size: u64) -> io::Result<()>;
 

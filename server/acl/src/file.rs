@@ -277,6 +277,22 @@ pub fn check_line(line: &str) -> Result<(), String> {
     read_line(line.as_bytes(), false).map(drop).map_err(|error| format!("{subject}{error}"))
 }
 
+/// Whether the user of a line of ACL LIST can log in and replicate. `all` has the lines of its roles. A line that cannot be
+/// parsed counts as allowed, because [`check_line`] reports it.
+pub fn may_replicate(line: &str, all: &[String]) -> bool {
+    let parse = |line: &str| read_line(line.as_bytes(), false).ok().flatten();
+    let Some((_, name, rules)) = parse(line) else { return true };
+    let roles = all.iter().filter_map(|line| parse(line));
+    let mut roles =
+        roles.filter(|(subject, role, _)| *subject == Subject::Role && rules.role_names.contains(role));
+    let allows = |rules: Rules| {
+        let user = crate::User::new(&name, rules);
+        user.may_replicate() && user.may_run(b"replconf", &["REPLCONF", "capa", "eof"])
+    };
+    let can_log_in = rules.is_on && (rules.needs_no_password || !rules.passwords.is_empty());
+    can_log_in && (allows(rules.clone()) || roles.any(|(_, _, rules)| allows(rules)))
+}
+
 /// Parses a line of the file. The error is the text after the line number.
 fn read_line(line: &[u8], all_channels: bool) -> Result<Option<Line>, String> {
     if line.is_empty() || line.starts_with(b"#") {

@@ -30,7 +30,7 @@ pub use check::{Call, explain, no_longer_permitted, no_perm, refusal};
 pub use databases::{DatabaseScope, Databases};
 pub use error::RuleError;
 pub use failures::network;
-pub use file::{check_declaration, check_line, shown_rules};
+pub use file::{check_declaration, check_line, may_replicate, shown_rules};
 pub use limits::Resource;
 pub use log::{Context, Denial, Reason};
 pub use selector::{DenialReason, Selector, is_channel_among};

@@ -57,7 +57,7 @@ impl User {
         self.may_run(b"psync", &["PSYNC", "?", "-1"])
     }
 
-    fn may_run(&self, name: &[u8], words: &[&str]) -> bool {
+    pub(crate) fn may_run(&self, name: &[u8], words: &[&str]) -> bool {
         let argv: ArgVec = words.iter().map(|word| word.as_bytes()).collect();
         find(name).is_some_and(|command| self.check(command, argv.as_argv(), DatabaseScope::FIRST).is_ok())
     }

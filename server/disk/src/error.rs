@@ -9,7 +9,10 @@ use std::io;
 /// Why an entry of an RDB file cannot be added to the dataset.
 #[derive(Debug, thiserror::Error)]
 pub enum EntryError {
-    #[error("FATAL: Data file was created with more than {0} databases. Raise 'databases' to load it.")]
+    #[error(
+        "FATAL: Data file was created with more than {0} databases. To load it, raise 'databases', or in a cluster \
+         'cluster-databases'. Or let the server that has written it move or delete the keys of database {0} and above."
+    )]
     Database(u64),
     #[error("Duplicated key '{}' found in RDB file", String::from_utf8_lossy(.0))]
     DuplicateKey(Vec<u8>),
@@ -62,6 +65,8 @@ pub enum LoadError {
         "Can't apply a command of the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
     )]
     NotApplied { file: String, offset: u64, command: String, error: String, kind: ErrorKind },
+    #[error("The append only file {file} has the command '{name}', which a check must not run")]
+    NotRehearsed { file: String, name: String },
 }
 
 impl LoadError {
@@ -86,6 +91,11 @@ impl LoadError {
             ),
             Some(_) => None,
         }
+    }
+
+    /// Whether a check can fail like this although a start succeeds.
+    pub fn is_of_check(&self) -> bool {
+        matches!(self, LoadError::NotRehearsed { .. } | LoadError::NotApplied { kind: ErrorKind::Memory, .. })
     }
 
     /// Whether the input has ended or could not be read. Otherwise, its contents are to blame.

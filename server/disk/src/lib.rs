@@ -12,7 +12,7 @@ mod old_files;
 pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use old_files::{BACKUP_MARK, Worth, bring_back_old_files};
+pub use old_files::{BACKUP_MARK, Worth, bring_back_old_files, marked_old_files};
 pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
@@ -21,10 +21,11 @@ pub use snapshot::{
 use config::Config;
 use dialect::FolderDialect;
 use error::EntryError;
+use persistence::rdb::LoadedEntry;
 use scripting::Scripts;
 use session::{Shared, reader};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use store::Dataset;
 
 /// Persistence: writes the dataset to disk.
@@ -37,7 +38,12 @@ pub struct Disk {
     saves: Arc<saves::Saves>,
     /// False once the directory is known to have no files that were set aside.
     may_have_old_files: AtomicBool,
+    /// Only a check has one.
+    pub key_filter: OnceLock<KeyFilter>,
 }
+
+/// Gets each key of an RDB file, and returns those that are to be stored.
+pub type KeyFilter = Box<dyn Fn(LoadedEntry) -> Option<LoadedEntry> + Send + Sync>;
 
 impl Disk {
     reader!(scripts: &Arc<Scripts>);
@@ -50,7 +56,16 @@ impl Disk {
         let snapshots =
             Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
-        let may_have_old_files = AtomicBool::new(true);
-        Disk { data, config: shared.config.clone(), scripts, aof, snapshots, saves, may_have_old_files }
+        let (may_have_old_files, key_filter) = (AtomicBool::new(true), OnceLock::new());
+        Disk {
+            data,
+            config: shared.config.clone(),
+            scripts,
+            aof,
+            snapshots,
+            saves,
+            may_have_old_files,
+            key_filter,
+        }
     }
 }

@@ -114,25 +114,26 @@ impl Disk {
     }
 }
 
-/// Makes the set in which an operator has created [`BACKUP_MARK`] the data files, and sets the present ones aside.
+/// Returns the set in which an operator has created [`BACKUP_MARK`].
+pub fn marked_old_files(settings: &Settings) -> io::Result<Option<PathBuf>> {
+    let sets = old_sets(settings).into_iter().map(|set| set.path);
+    let mut marked = sets.filter(|path| path.join(BACKUP_MARK).exists());
+    match (marked.next(), marked.next()) {
+        (Some(one), Some(other)) => {
+            let (one, other) = (one.display(), other.display());
+            Err(io::Error::other(format!("both {one} and {other} have {BACKUP_MARK}. Remove one of them")))
+        }
+        (set, _) => Ok(set),
+    }
+}
+
+/// Makes the [marked](marked_old_files) set the data files, and sets the present ones aside.
 /// The mark moves last, so the next start repeats an attempt that was interrupted.
 ///
 /// Requires: no file is loaded yet.
 pub fn bring_back_old_files(settings: &Settings) -> io::Result<()> {
-    let marked = || {
-        let sets = old_sets(settings).into_iter().filter(|set| set.path.join(BACKUP_MARK).exists());
-        Vec::from_iter(sets.map(|set| set.path))
-    };
-    match &marked()[..] {
-        [] => return Ok(()),
-        [set] => log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display())),
-        [one, other, ..] => {
-            let (one, other) = (one.display(), other.display());
-            return Err(io::Error::other(format!(
-                "both {one} and {other} have {BACKUP_MARK}. Remove one of them"
-            )));
-        }
-    }
+    let Some(set) = marked_old_files(settings)? else { return Ok(()) };
+    log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
     if let Some(path) = set_aside(settings, Worth::Unique)? {
         log::warning(&format!("The files that they replace are kept in {}", path.display()));
     }
@@ -140,7 +141,7 @@ pub fn bring_back_old_files(settings: &Settings) -> io::Result<()> {
         .iter()
         .try_for_each(|name| fs::remove_file(settings.dir.join(name)))?;
     // The set may have another name by now.
-    for set in marked() {
+    if let Some(set) = marked_old_files(settings)? {
         link_all(&data_files(settings, &set)?, &set, &settings.dir)?;
         fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
         sync_folder(&settings.dir)?;

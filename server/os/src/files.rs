@@ -1,7 +1,10 @@
-//! The names of temporary files in the data folder, and which files can be run.
+//! The names of temporary files in the data folder, and which files can be run or written.
 
+use crate::log;
+use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use std::io;
+use std::path::Path;
 
 /// Returns the name for SAVE and the save at shutdown.
 pub fn temporary_dump() -> String {
@@ -26,6 +29,28 @@ pub fn temporary_received() -> String {
 /// Returns whether a file exists and this process may run it.
 pub fn is_executable(path: &str) -> bool {
     access(path, AccessFlags::X_OK).is_ok()
+}
+
+/// Fails if this process could neither write nor create a file. Does not touch it. A read-only mount causes only a
+/// warning, because a check is often given one on purpose.
+pub fn check_writable(path: &Path) -> io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let verdict = match path.metadata() {
+        Ok(found) if found.is_dir() => Err(Errno::EISDIR),
+        Ok(_) => access(path, AccessFlags::W_OK),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            access(folder, AccessFlags::W_OK | AccessFlags::X_OK)
+        }
+        Err(error) => return Err(error),
+    };
+    if verdict == Err(Errno::EROFS) {
+        log::warning(&format!(
+            "WARNING: {} is mounted read-only, but a start must write there.",
+            folder.display()
+        ));
+        return Ok(());
+    }
+    Ok(verdict?)
 }
 
 /// Removes the files of unfinished background saves and full syncs when the process ends.

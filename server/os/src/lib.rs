@@ -20,13 +20,13 @@ macro_rules! complain {
 }
 
 pub mod clock;
-mod files;
 pub mod identity;
 pub mod random;
 mod shrink;
 mod socket;
 mod text;
 pub mod log;
+mod files;
 pub mod crash;
 mod listen;
 mod http_listeners;
@@ -42,8 +42,8 @@ pub mod memory;
 pub mod limits;
 
 pub use files::{
-    is_executable, remove_temporary, temporary_background_dump, temporary_dump, temporary_full_sync,
-    temporary_received,
+    check_writable, is_executable, remove_temporary, temporary_background_dump, temporary_dump,
+    temporary_full_sync, temporary_received,
 };
 pub use http_listeners::{HttpEvent, HttpListeners};
 pub use listen::{Accepted, AcceptedStream, Listeners, bind_address, bind_each};

@@ -13,6 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const UNIX: Token = Token(usize::MAX);
+const NOWHERE: &str = "Configured to not listen anywhere, exiting.";
 
 /// The listening sockets for clients. The acceptor thread polls them, and other threads can change them.
 pub struct Listeners {
@@ -59,17 +60,44 @@ impl Listeners {
         listeners.listen_to(settings)?;
         if !settings.unixsocket.is_empty() {
             remove_old_socket(Path::new(&settings.unixsocket));
-            let mut unix = UnixListener::bind(&settings.unixsocket).map_err(|error| {
-                let text = format!("Failed opening Unix socket: bind: {}", strerror(&error));
-                io::Error::new(error.kind(), text)
-            })?;
+            let mut unix = UnixListener::bind(&settings.unixsocket).map_err(unix_failure)?;
             listeners.registry.register(&mut unix, UNIX, Interest::READABLE)?;
             listeners.open.lock().unix = Some(unix);
         }
         if listeners.open.lock().tcp.is_empty() && settings.unixsocket.is_empty() {
-            return Err(io::Error::other("Configured to not listen anywhere, exiting."));
+            return Err(io::Error::other(NOWHERE));
         }
         Ok((listeners, poll))
+    }
+
+    /// Fails where [`Listeners::bind`] and [`bind_each`] would for these ports and their purposes, unless a port is in use.
+    /// Does not bind them, and listens nowhere.
+    pub fn check(settings: &Settings, ports: &[(u16, &str)]) -> io::Result<()> {
+        let (mut taken, mut has_clients) = (Vec::new(), false);
+        for &(port, what) in ports {
+            let found = open_each(settings, port, what, |addr| {
+                if taken.contains(&addr) {
+                    return Err(io::Error::from_raw_os_error(libc::EADDRINUSE));
+                }
+                taken.push(addr);
+                let socket = RawSocket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
+                // Whether the machine has any other address shows only when it is bound.
+                let is_everywhere = addr.ip().is_unspecified() || addr.ip() == Ipv4Addr::LOCALHOST;
+                if is_everywhere { Ok(()) } else { socket.bind(&SocketAddr::new(addr.ip(), 0).into()) }
+            })?;
+            has_clients |= !found.is_empty() && [settings.port, settings.tls.port].contains(&port);
+        }
+        if settings.unixsocket.is_empty() {
+            return if has_clients { Ok(()) } else { Err(io::Error::other(NOWHERE)) };
+        }
+        let path = Path::new(&settings.unixsocket);
+        let usable = match path.symlink_metadata() {
+            Ok(found) if !found.file_type().is_socket() => {
+                Err(io::Error::from_raw_os_error(libc::EADDRINUSE))
+            }
+            _ => crate::files::check_writable(&path.with_extension("new")),
+        };
+        std::os::unix::net::SocketAddr::from_pathname(path).and(usable).map_err(unix_failure)
     }
 
     /// Replaces the TCP sockets by those for the addresses and ports in `settings`. The old sockets are
@@ -126,6 +154,10 @@ impl Listeners {
     }
 }
 
+fn unix_failure(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("Failed opening Unix socket: bind: {}", strerror(&error)))
+}
+
 /// Removes the socket of an earlier process. If `unixsocket` is any other kind of file by mistake, it is
 /// kept, and the server does not start.
 fn remove_old_socket(path: &Path) {
@@ -142,12 +174,19 @@ pub fn bind_each(
     what: &str,
     backlog: i32,
 ) -> io::Result<Vec<std::net::TcpListener>> {
+    open_each(settings, port, what, |addr| listen(addr, backlog, settings.tcp_keepalive_seconds))
+}
+
+fn open_each<T>(
+    settings: &Settings,
+    port: u16,
+    what: &str,
+    mut open: impl FnMut(SocketAddr) -> io::Result<T>,
+) -> io::Result<Vec<T>> {
     let mut bound = Vec::new();
     for name in &settings.bind {
         let (name, optional) = name.strip_prefix('-').map_or((name.as_str(), false), |name| (name, true));
-        match bind_address(name)
-            .and_then(|ip| listen(SocketAddr::new(ip, port), backlog, settings.tcp_keepalive_seconds))
-        {
+        match bind_address(name).and_then(|ip| open(SocketAddr::new(ip, port))) {
             Ok(listener) => bound.push(listener),
             Err(error) => {
                 crate::log::warning(&format!(

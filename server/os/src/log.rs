@@ -100,6 +100,12 @@ pub fn configure(settings: &Settings) {
     LEVEL.store(level, Ordering::Relaxed);
 }
 
+/// Like [`configure`], for a check: it prints the warnings of a start, whatever `loglevel` is.
+pub fn configure_for_check(settings: &Settings) {
+    configure(settings);
+    LEVEL.store(Level::Warning as u8, Ordering::Relaxed);
+}
+
 /// Returns a key, a value or a name of a client for a message, unless `hide-user-data-from-log` forbids it.
 pub fn user_data(text: &str) -> &str {
     if HIDES_USER_DATA.load(Ordering::Relaxed) { "*redacted*" } else { text }

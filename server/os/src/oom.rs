@@ -35,6 +35,11 @@ pub fn adjust(settings: &Settings, is_replica: bool) -> io::Result<()> {
     std::fs::write(FILE, format!("{score}\n")).inspect_err(|error| log_error("write", error))
 }
 
+/// Makes this process the first that the kernel kills. This needs no privilege.
+pub fn volunteer() -> io::Result<()> {
+    std::fs::write(FILE, format!("{}\n", RANGE.end()))
+}
+
 fn read() -> io::Result<i32> {
     let text = std::fs::read_to_string(FILE)?;
     text.trim().parse().map_err(io::Error::other)

@@ -4,6 +4,7 @@ pub mod config_file;
 pub mod cron;
 pub mod load;
 mod banner;
+mod check;
 pub mod cli;
 mod daemon;
 pub mod huge_pages;
@@ -15,6 +16,8 @@ pub mod review;
 pub mod shutdown;
 mod signals;
 pub mod system_check;
+
+pub use check::{check_aof, check_config};
 
 use crate::net::{IoPool, accept_forever};
 use cli::Start;
@@ -237,8 +240,11 @@ fn restrict_unix_socket(config: &Config) -> io::Result<()> {
 }
 
 fn set_group(path: &str, name: &str) -> io::Result<()> {
-    let group = nix::unistd::Group::from_name(name)?.ok_or_else(|| io::Error::other("No such group"))?;
-    std::os::unix::fs::chown(path, None, Some(group.gid.as_raw()))
+    std::os::unix::fs::chown(path, None, Some(group_named(name)?.gid.as_raw()))
+}
+
+fn group_named(name: &str) -> io::Result<nix::unistd::Group> {
+    nix::unistd::Group::from_name(name)?.ok_or_else(|| io::Error::other("No such group"))
 }
 
 /// Starts the threads that do not serve clients.
@@ -322,10 +328,4 @@ pub fn check_rdb(args: &[String], is_balas: bool) -> io::Result<i32> {
         &mut out,
         &mut err,
     )
-}
-
-/// Runs `redis-check-aof`. Returns its exit code.
-pub fn check_aof(args: &[String]) -> io::Result<i32> {
-    let (mut input, mut out) = (io::stdin().lock(), io::stdout().lock());
-    persistence::check::check_aof_command("redis-check-aof", args, clock::now_ms(), &mut input, &mut out)
 }

@@ -4,11 +4,13 @@
 use balas_tests::missing::leave_out_anywhere;
 use balas_tests::missing::takes_long;
 use balas_tests::operate::wait_for;
+use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::io::Read;
 use std::path::PathBuf;
+use std::process::Command;
 
 const LIMIT_BYTES: i64 = 150 << 20;
 const LRU: &str = "maxmemory-policy allkeys-lru";
@@ -176,4 +178,35 @@ fn the_log_says_if_a_percentage_is_of_the_machine() {
     );
     let Some(group) = Group::new("share") else { return };
     assert!(!is_of_machine(&group.start("", &["maxmemory 50%"])));
+}
+
+#[test]
+fn a_check_leaves_the_running_server_its_memory() {
+    let Some(group) = Group::new("check") else { return };
+    let mut server = group.start("", &["appendonly yes", "auto-aof-rewrite-percentage 0"]);
+    let script = format!(
+        "echo $$ > '{}/cgroup.procs' && exec \"$0\" check-config redis.conf --load-data",
+        group.0.display()
+    );
+    let mut check = Command::new("sh");
+    check.args(["-c", &script]).arg(Kind::Balas.program()).current_dir(&server.folder);
+    let mut client = server.client();
+    let value = "x".repeat(100_000);
+    (0..800).for_each(|n| client.ok(&["SET", &format!("key:{n}"), &value]));
+    assert_output(text(check.output().unwrap()), 2, "the container has less than");
+
+    // Of the keys in the base, only those that commands use must stay in memory.
+    client.call_line("XGROUP CREATE stream group 0 MKSTREAM");
+    client.call_line("BGREWRITEAOF");
+    wait_for(&server, "aof_rewrite_in_progress", "0");
+    client.call_line("XGROUP CREATECONSUMER stream group consumer");
+    let (code, output) = text(check.output().unwrap());
+    assert!(output.contains("801 keys from the AOF") && !output.contains("CRITICAL"), "{output}");
+    assert_output((code, output), 0, "keys were freed");
+    assert_eq!(server.ask(&["DBSIZE"]), "801");
+
+    drop(client);
+    server.kill();
+    group.limit(60 << 20).expect("the limit is lowered");
+    assert_output(text(check.output().unwrap()), 2, "the memory here is limited to 60.0 MiB");
 }

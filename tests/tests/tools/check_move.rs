@@ -72,6 +72,48 @@ fn a_refused_command_leaves_the_check_incomplete() {
 
 #[test]
 fn a_server_that_refuses_replicas_cannot_move_live() {
-    let server = Server::start(Kind::Stock, &["rename-command PSYNC ''"]);
-    assert_output(check(&server, &[]), 1, "BLOCKS: it has no PSYNC");
+    const NOBODY: &str = "BLOCKS: no user may run PSYNC";
+    for (directives, code, finding) in [
+        ("rename-command PSYNC ''", 1, "BLOCKS: it has no PSYNC"),
+        ("rename-command PSYNC secret", 1, "BLOCKS: it has no PSYNC"),
+        ("rename-command REPLCONF secret", 1, "BLOCKS: it has no REPLCONF"),
+        ("user default on nopass ~* +@all -psync -acl|dryrun", 1, NOBODY),
+        (
+            "user default on nopass ~* +@all -replconf\nuser locked on +@all\nuser gone off nopass +@all",
+            1,
+            NOBODY,
+        ),
+        (
+            "user default on nopass ~* +@all -psync\nuser copy on >a +psync +replconf",
+            0,
+            "choose one that may: copy",
+        ),
+    ] {
+        let server = Server::start(Kind::Stock, &[directives]);
+        assert_output(check(&server, &[]), code, finding);
+        assert_eq!(server.info("sync_full"), "0");
+    }
+}
+
+#[test]
+fn an_aof_needs_a_check_on_its_machine() {
+    let server = Server::start(Kind::Stock, &["appendonly yes"]);
+    assert_output(check(&server, &[]), 0, "'balas check-config --load-data'");
+}
+
+#[test]
+fn databases_and_commands_with_several_keys_matter_in_a_cluster() {
+    for kind in [Kind::Balas, Kind::Stock] {
+        let server = Server::start(kind, &[]);
+        let mut client = server.client();
+        for line in ["SELECT 0", "MSET a 1 b 2", "GET a", "RENAME b c", "MULTI", "EXEC", "KEYS *"] {
+            assert!(!client.call_line(line).is_error());
+        }
+        assert_output(check(&server, &["--to-cluster"]), 0, "in different slots: EXEC, MSET, RENAME (");
+        client.call_line("MOVE a 2");
+        let output = check(&server, &["--to-cluster"]);
+        assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 keys");
+        assert_output(output, 1, "BLOCKS: commands for several databases are in use: MOVE");
+        assert_eq!(check(&server, &[]).0, Some(0));
+    }
 }

@@ -17,7 +17,8 @@ pub(super) const WITHOUT_PLAN: &[&str] = &[
 ];
 
 /// The subcommands that have the options of a program of Redis.
-pub(super) const LIKE_REDIS: &[&str] = &["benchmark", "check-aof", "check-rdb", "cli", "sentinel", "server"];
+pub(super) const LIKE_REDIS: &[&str] =
+    &["benchmark", "check-aof", "check-config", "check-rdb", "cli", "sentinel", "server"];
 
 /// Returns the process of a node, its role and slots, and counters of its changes.
 pub(super) fn state(port: u16) -> Vec<String> {

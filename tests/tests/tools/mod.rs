@@ -8,6 +8,7 @@ mod backup_series;
 mod benchmark;
 mod benchmark_cluster;
 mod changes;
+mod check_config;
 mod check_move;
 mod cli;
 mod cluster;

@@ -74,6 +74,9 @@ pub(crate) struct CheckMove {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
+    /// Also check what changes when a single server becomes a cluster: databases, and commands with several keys
+    #[arg(long)]
+    pub to_cluster: bool,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

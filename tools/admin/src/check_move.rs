@@ -2,6 +2,8 @@
 
 mod inspect;
 mod keys;
+mod replication;
+mod to_cluster;
 
 use crate::args::CheckMove;
 use client::printable;
@@ -25,7 +27,9 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
         findings.extend(doubt.map(|text| ((Weight::Unknown, text), seed.to_string())));
         kinds.push(overview.kind);
         let new = overview.nodes().filter(|node| !nodes.contains_key(&node.address));
-        for (node, report) in in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities))))? {
+        for (node, report) in
+            in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities, args.to_cluster))))?
+        {
             // Sentinels can monitor a part of a cluster.
             if overview.kind == Kind::Sentinel && node.role == Role::Master && report.is_in_cluster {
                 seeds.extend(node.target.clone());
@@ -49,7 +53,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
     for ((weight, text), addresses) in by_text(findings) {
         print_line!("  {}: {}", weight.label(), printable(format!("{text} ({addresses})")));
     }
-    verdict(worst).map(|()| print_next_step(&kinds))
+    verdict(worst).map(|()| print_next_step(&kinds, args.to_cluster))
 }
 
 /// Programs read this, so fields are only added, never changed.
@@ -77,14 +81,15 @@ fn print_nodes(nodes: &BTreeMap<String, Node>) {
     print_line!("Masters: {masters}, replicas: {replicas}, Sentinels: {sentinels}. {versions}");
 }
 
-fn print_next_step(kinds: &[Kind]) {
+fn print_next_step(kinds: &[Kind], to_cluster: bool) {
     let section = match () {
-        () if kinds.contains(&Kind::Cluster) => "a cluster",
-        () if kinds.contains(&Kind::Sentinel) => "Sentinel",
-        () => "a single server",
+        () if kinds.contains(&Kind::Cluster) => "Live: a cluster",
+        () if to_cluster => "From one server to a cluster",
+        () if kinds.contains(&Kind::Sentinel) => "Live: Sentinel",
+        () => "Live: a single server",
     };
     print_line!("Nothing blocks the move.");
-    print_line!("Next: run 'balas backup', and follow \"Live: {section}\" in docs/tasks/migrating.md.");
+    print_line!("Next: run 'balas backup', and follow \"{section}\" in docs/tasks/migrating.md.");
 }
 
 fn verdict(worst: Option<Weight>) -> Result<(), Error> {

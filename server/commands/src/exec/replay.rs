@@ -1,7 +1,7 @@
 //! Loading the dataset: the AOF, by running its commands, or an RDB file.
 
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
-use command_table::{Flags, table};
+use command_table::{Command, Flags, table};
 use config::Settings;
 use disk::{DatasetLoader, LoadError, Seal, SyncMark, aof_names};
 use keyspace::Db;
@@ -23,19 +23,19 @@ use std::time::Instant;
 use store::{Files, Position};
 use threads::{ExclusiveProof, SoleAccess};
 
-/// Loads the files of the working directory into the dataset.
-pub struct Loader<'a> {
+/// Loads the files of the working directory into the dataset. A check passes a storage that does not change them.
+pub struct Loader<'a, S> {
     server: &'a Arc<Server>,
     sole: &'a SoleAccess<'a>,
     settings: Arc<Settings>,
-    storage: Disk,
+    storage: S,
     names: AofNames,
 }
 
-impl<'a> Loader<'a> {
-    pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccess<'a>) -> Loader<'a> {
+impl<'a, S: Storage> Loader<'a, S> {
+    pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccess<'a>, storage: S) -> Loader<'a, S> {
         let settings = server.settings();
-        Loader { server, sole, storage: Disk::new("."), names: aof_names(&settings), settings }
+        Loader { server, sole, storage, names: aof_names(&settings), settings }
     }
 
     /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and begins a new AOF with
@@ -113,6 +113,9 @@ impl<'a> Loader<'a> {
     /// Opens the AOF for writing after its files were loaded. Continues the replication history if the last seal of
     /// the last file is valid. Also returns whether the AOF was cut.
     fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(End, bool)> {
+        if self.server.config.is_check {
+            return Ok((End::Open, false));
+        }
         let size: u64 = found.files.iter().map(|file| file.size_bytes).sum();
         let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
         let write_base =
@@ -232,6 +235,9 @@ impl<'a> Loader<'a> {
                 }
                 Ok(Some(Record::Command(command))) => command.iter().collect::<ArgVec>(),
                 Ok(Some(_)) => continue,
+                Err(AofError::Truncated { .. }) if file.is_last && self.storage.is_being_written(path) => {
+                    return Ok(seal);
+                }
                 Err(AofError::Truncated { valid_up_to })
                     if file.is_last && self.settings.aof_load_truncated =>
                 {
@@ -251,7 +257,9 @@ impl<'a> Loader<'a> {
                     return Err(LoadError::Truncated { file: file.name.clone(), valid_up_to });
                 }
                 Err(source @ AofError::Format { .. }) if file.is_last => {
-                    SyncMark::note_damage(&self.settings);
+                    if !self.server.config.is_check {
+                        SyncMark::note_damage(&self.settings);
+                    }
                     let is_cut = self.cuts_corrupt_tail(path, reader.valid_up_to())?;
                     return if is_cut {
                         Ok(seal)
@@ -271,6 +279,10 @@ impl<'a> Loader<'a> {
                     }
                     None => LoadError::UnknownCommand { file: file.name.clone(), name },
                 });
+            }
+            if self.server.config.is_check && table().resolve(argv).is_some_and(acts_outside) {
+                let name = String::from_utf8_lossy(argv.name()).into_owned();
+                return Err(LoadError::NotRehearsed { file: file.name.clone(), name });
             }
             if !command.is_some_and(|command| command.has(Flags::LOGGED_WITHOUT_DATA)) {
                 seal.iter_mut().for_each(Seal::note_write);
@@ -338,6 +350,13 @@ impl<'a> Loader<'a> {
     }
 }
 
+/// Whether a command can change files or reach other processes. No server logs one, but an AOF can be edited.
+fn acts_outside(command: &Command) -> bool {
+    let is_admin =
+        command.has(Flags::ADMIN) && !command.spec.flags.intersects(Flags::CHANGES_NOTHING | Flags::WRITE);
+    is_admin && command.full_name != "cluster|syncslots" || command.full_name == "migrate"
+}
+
 /// Fails unless any server would skip the command at `offset`. An intact AOF can have such commands: it lacks the writes that a
 /// script has kept out with `redis.set_repl`, and those of a writable replica can conflict with its master's.
 fn check_failure(
@@ -364,7 +383,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
-    let loader = Loader::new(server, &sole);
+    let loader = Loader::new(server, &sole, Disk::new("."));
     let found = plan(&loader.storage, &loader.names)?;
     if found.files.is_empty() {
         return Err(LoadError::NoAof);

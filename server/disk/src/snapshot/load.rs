@@ -160,6 +160,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
             loader.expired_keys.iter_mut().for_each(|keys| keys.push((loader.db, entry.key.to_vec())));
             return Ok(());
         }
+        if let Some(filter) = loader.disk.key_filter.get() {
+            let Some(kept) = filter(entry) else { return Ok(()) };
+            entry = kept;
+        }
         entry.value.drop_expired_state(loader.now_ms);
         let mut made = entry.value.into_entry(&entry.key, entry.expire_at_ms);
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));

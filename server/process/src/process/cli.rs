@@ -1,6 +1,6 @@
 //! The command line: a configuration file, `-` for standard input, and directives.
 
-use crate::process::config_file::{ConfigError, Loaded, secret_args};
+use crate::process::config_file::{ConfigError, Loaded, Purpose, secret_args};
 use command_table::Mode;
 use config::text_of;
 use os::identity;
@@ -37,6 +37,10 @@ pub struct Start {
 /// Parses the arguments after the program's name. Later sources override earlier ones. The order is: the
 /// file, standard input, directives.
 pub fn parse(args: &[String], mode: Mode) -> Result<Asked, ConfigError> {
+    parse_for(Purpose::Start, args, mode)
+}
+
+pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result<Asked, ConfigError> {
     match args.first().map(String::as_str) {
         Some("-v" | "--version") => return Ok(Asked::Version),
         Some("-h" | "--help") => return Ok(Asked::Help),
@@ -75,7 +79,7 @@ pub fn parse(args: &[String], mode: Mode) -> Result<Asked, ConfigError> {
     }
     start.loaded.read_args(rest)?;
     start.loaded.adopt_defaults();
-    start.loaded.settle()?;
+    start.loaded.settle(purpose)?;
     start.sentinel = start.loaded.sentinel_conf()?;
     Ok(Asked::Serve(Box::new(start)))
 }

@@ -14,6 +14,14 @@ use std::path::Path;
 
 const BAD: &str = "Bad directive or wrong number of arguments";
 
+/// What a configuration is read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Start,
+    /// No file may be created.
+    Check,
+}
+
 /// The configuration from all sources: the values of the table, and directives outside of it.
 #[derive(Default)]
 pub struct Loaded {
@@ -277,7 +285,7 @@ impl Loaded {
     }
 
     /// Renames commands, and checks what depends on several directives. Must be called only once.
-    pub fn settle(&self) -> Result<(), ConfigError> {
+    pub fn settle(&self, purpose: Purpose) -> Result<(), ConfigError> {
         let fault = |reason| Err(ConfigError { place: Location::Whole, reason });
         if let Some(place) = self.module_directive.clone().filter(|_| !self.loads_module) {
             return Err(ConfigError { place, reason: BAD.into() });
@@ -291,10 +299,10 @@ impl Loaded {
         }
         let settings = Settings::from_values(&self.values);
         // Once the process is a daemon, nobody would see this error.
-        if let Err(error) = open_log(&settings) {
+        if let Err(error) = open_log(&settings, purpose) {
             return fault(format!("Can't open the log file: {}", config::strerror(&error)));
         }
-        if let Err(error) = open_audit_log(&settings) {
+        if let Err(error) = open_audit_log(&settings, purpose) {
             return fault(format!("Can't open the audit log file: {}", config::strerror(&error)));
         }
         if settings.cluster_enabled && settings.replicaof.is_some() {
@@ -322,19 +330,23 @@ pub(super) fn is_of_module(name: &str) -> bool {
 }
 
 /// Opens the log file as the server will, without changing it.
-fn open_log(settings: &Settings) -> std::io::Result<()> {
+fn open_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
     let name = &settings.logfile;
     if name.is_empty() {
         return Ok(());
     }
     let path = settings.dir.join(path_of(name));
-    std::fs::OpenOptions::new().create(true).append(true).open(path).map(|_| ())
+    match purpose {
+        Purpose::Start => std::fs::OpenOptions::new().create(true).append(true).open(path).map(|_| ()),
+        Purpose::Check => os::check_writable(&path),
+    }
 }
 
 /// As [`open_log`], for the audit log.
-fn open_audit_log(settings: &Settings) -> std::io::Result<()> {
+fn open_audit_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
     match settings.audit_log_file.as_str() {
         "" => Ok(()),
+        name if purpose == Purpose::Check => os::check_writable(&settings.dir.join(path_of(name))),
         name => session::check_audit_file(&settings.dir.join(path_of(name))),
     }
 }

@@ -1,40 +1,28 @@
 //! Loads the dataset before the server accepts commands.
 
+use cluster::Routing;
 use commands::Loader;
 use config::Settings;
 use disk::LoadError;
 use node::Server;
+use persistence::storage::{Disk, Storage};
+use protocol::Slot;
 use replication::Master;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use store::Files;
+use threads::SoleAccess;
 
 /// Loads the dataset. Meanwhile, clients get the error LOADING.
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     disk::bring_back_old_files(&settings).map_err(LoadError::OldFiles)?;
-    let files = if settings.appendonly {
+    if settings.appendonly {
         make_aof_folder(&settings)?;
-        let loader = Loader::new(server, &sole);
-        match loader.open_aof()? {
-            Files::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
-            files => files,
-        }
-    } else if server.replication.has_leftover_dump() {
-        os::log::warning(&format!(
-            "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, run \
-             `touch {0}` before the start.",
-            settings.dbfilename
-        ));
-        Files::Missing
-    } else {
-        Loader::new(server, &sole).load_dump()?
-    };
-    if let Some(cluster) = &server.cluster {
-        cluster.account_for_keys();
     }
+    let files = load_files(server, &sole, Disk::new("."), false)?;
     let exclusive = server.gate.enter_exclusive();
     server.replication.note_start(exclusive.proof(), &files);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
@@ -45,6 +33,50 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
         server.replication.replace_dump_soon();
     }
     Ok(())
+}
+
+/// The part of the load that a check runs too. `is_chosen`: an operator has chosen these files, so they are no leftovers.
+pub(super) fn load_files(
+    server: &Arc<Server>,
+    sole: &SoleAccess<'_>,
+    storage: impl Storage,
+    is_chosen: bool,
+) -> Result<Files, LoadError> {
+    let (settings, loader) = (server.settings(), Loader::new(server, sole, storage));
+    let files = if settings.appendonly {
+        match loader.open_aof()? {
+            Files::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
+            files => files,
+        }
+    } else if !is_chosen && server.replication.has_leftover_dump() {
+        os::log::warning(&format!(
+            "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, run \
+             `touch {0}` before the start.",
+            settings.dbfilename
+        ));
+        Files::Missing
+    } else {
+        loader.load_dump()?
+    };
+    if let Some(cluster) = &server.cluster {
+        cluster.account_for_keys();
+        warn_of_foreign_keys(server, &cluster.view(|machine| machine.routing()));
+    }
+    Ok(files)
+}
+
+/// Warns if a master has loaded keys that clients cannot reach, because other masters own their slots.
+fn warn_of_foreign_keys(server: &Server, routing: &Routing) {
+    let is_foreign = |&slot: &Slot| !routing.is_mine(slot) && routing.importing_from(slot).is_some();
+    let counts = Slot::all().filter(is_foreign).map(|slot| server.data.keys_in_slot(slot));
+    let (slots, keys) =
+        counts.filter(|&keys| keys > 0).fold((0, 0), |(slots, sum), keys| (slots + 1, sum + keys));
+    if keys > 0 && routing.myself().is_master {
+        os::log::warning(&format!(
+            "WARNING: {keys} of the loaded keys are in {slots} slots that other masters own. They are kept, but clients \
+             are sent to those masters. Unless a migration is running, run 'balas cluster fix' to move the keys there."
+        ));
+    }
 }
 
 /// Whether the files of the dataset are so small that clients wait until they are loaded. Redis answers LOADING only

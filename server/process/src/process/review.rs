@@ -1,6 +1,7 @@
 //! Tells what a start would make of another server's configuration, for `balas check-move`.
 
 use super::config_file::is_of_module;
+use command_table::{Find, Flags, table};
 use config::{PARAMS, Settings, Values, row_of};
 use std::collections::BTreeMap;
 
@@ -33,4 +34,18 @@ pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (V
         }
     }
     (errors, warnings)
+}
+
+pub use acl::may_replicate;
+
+/// Whether one call of a command can have several keys. `name` is a full name, such as `xinfo|stream`.
+pub fn needs_one_slot(name: &str) -> bool {
+    table().find_full(name.as_bytes()).is_some_and(|command| {
+        let has_several = match command.spec.keys {
+            [] => false,
+            [only] => !matches!(only.find, Find::Range { last: 0, .. }),
+            _ => true,
+        };
+        has_several || command.has(Flags::RUNS_QUEUE)
+    })
 }

@@ -1,6 +1,6 @@
 //! Asks one node what it uses.
 
-use super::keys;
+use super::{keys, replication, to_cluster};
 use client::{Client, ClientError, Info, Value, attribute};
 use protocol::{AbsentType, Module};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =
 const BUNDLED_MODULES: [&str; 4] = ["json", "lua", "timeseries", "vectorset"];
 
 /// The starts of the commands that such modules send to each other.
-const INTERNAL_COMMANDS: [&str; 3] = ["_ft.", "search.", "timeseries."];
+const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "timeseries."];
 
 /// Returns the errors and the warnings of a start with these directives and these lines of ACL LIST.
 type Review = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
@@ -25,6 +25,10 @@ type Review = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<Stri
 pub struct Abilities {
     /// Takes a name such as `get` or `config|get`.
     pub has_command: fn(&str) -> bool,
+    /// Whether a command can have several keys, which a cluster accepts only in one slot.
+    pub needs_one_slot: fn(&str) -> bool,
+    /// Takes the line of a user, and all lines of ACL LIST.
+    pub may_replicate: fn(&str, &[String]) -> bool,
     pub review: Review,
 }
 
@@ -53,7 +57,7 @@ pub(super) struct Report {
     pub has_sentinels: bool,
 }
 
-pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities) -> Report {
+pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities, to_cluster: bool) -> Report {
     let mut report = Report::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
         report.add(Weight::Note, format!("Balas has not been run with {version}: try a replica first"));
@@ -69,12 +73,20 @@ pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities) -> Rep
     let client = Client::connect(address, if is_sentinel { &logins.sentinels } else { &logins.servers });
     let result = client.and_then(|client| {
         let mut inspector = Inspector { client, abilities, report: &mut report };
-        if is_sentinel { inspector.sentinel() } else { inspector.server(node.role) }
+        if is_sentinel { inspector.sentinel() } else { inspector.server(node.role, to_cluster) }
     });
     if let Err(error) = result {
         report.add(Weight::Unknown, format!("the node: {error}"));
     }
     report
+}
+
+/// Returns the commands that have succeeded since the statistics were reset, in lower case.
+pub(super) fn used_commands(info: &Info) -> impl Iterator<Item = String> {
+    info.prefixed("cmdstat_").filter_map(|(name, figures)| {
+        let count = |field| attribute(figures, ',', field).and_then(|n| n.parse().ok()).unwrap_or(0u64);
+        (count("calls") > count("failed_calls")).then(|| name.to_ascii_lowercase())
+    })
 }
 
 fn is_untested(version: &str) -> bool {
@@ -86,7 +98,7 @@ fn is_untested(version: &str) -> bool {
 }
 
 impl Report {
-    fn add(&mut self, weight: Weight, text: impl Into<String>) {
+    pub(super) fn add(&mut self, weight: Weight, text: impl Into<String>) {
         self.findings.insert((weight, text.into()));
     }
 }
@@ -132,60 +144,37 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    fn server(&mut self, role: Role) -> Checked {
+    fn server(&mut self, role: Role, to_cluster: bool) -> Checked {
         let info = Info::parse(&self.ask(&["INFO", "all"])?.text());
         self.report.is_in_cluster = info.is_in_cluster();
         self.report.has_sentinels =
             !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
+        if to_cluster && !info.is_in_cluster() {
+            to_cluster::inspect(&info, self.abilities, self.report);
+        }
         if info.is_balas() {
             return Ok(());
         }
         self.commands(&info);
         self.modules()?;
-        self.configuration()?;
+        let (acl_lines, masteruser) = self.configuration()?;
+        if info.text("aof_enabled") == "1" {
+            let text = "its AOF can have commands and keys that the server no longer shows. Before Balas starts with it, run \
+                        'balas check-config --load-data' on that machine, and BGREWRITEAOF if this fails";
+            self.report.add(Weight::Note, text);
+        }
         if role != Role::Master {
             return Ok(());
         }
+        replication::inspect(&mut self.client, &acl_lines, &masteruser, self.abilities, self.report)?;
         let commands = self.optional_list(&["COMMAND", "LIST"])?;
-        if !commands.is_empty() && !commands.iter().any(|name| name == "psync") {
-            let text = "it has no PSYNC, which a live move and 'balas backup' need. Its RDB file can move";
-            self.report.add(Weight::Blocker, text);
-        } else if self.forbids_replication()? {
-            let text = "no user may run PSYNC and REPLCONF, which a live move and 'balas backup' need. Its RDB file can move";
-            self.report.add(Weight::Blocker, text);
-        }
         self.keys(&info, &commands)
     }
 
-    /// Whether the ACL is known to deny replication to each user that can log in. The user of the check need not be the one.
-    fn forbids_replication(&mut self) -> Checked<bool> {
-        let lines = self.optional_list(&["ACL", "LIST"])?;
-        let words = lines.iter().map(|line| Vec::from_iter(line.split(' ')));
-        let users = Vec::from_iter(
-            words.filter(|words| words[0] == "user" && words.len() > 2 && words[2..].contains(&"on")),
-        );
-        for user in &users {
-            let mut is_denied =
-                |command: &[&str]| match self.client.call(&[&["ACL", "DRYRUN", user[1]], command].concat()) {
-                    Err(ClientError::Reply(_)) => Ok(false),
-                    verdict => verdict.map(|verdict| verdict.text() != "OK"),
-                };
-            if user.last() == Some(&"+@all")
-                || !is_denied(&["PSYNC", "?", "-1"])? && !is_denied(&["REPLCONF"])?
-            {
-                return Ok(false);
-            }
-        }
-        Ok(!users.is_empty())
-    }
-
     fn commands(&mut self, info: &Info) {
-        for (name, figures) in info.prefixed("cmdstat_") {
-            let name = name.to_ascii_lowercase();
-            let count = |field| attribute(figures, ',', field).and_then(|n| n.parse().ok()).unwrap_or(0u64);
+        for name in used_commands(info) {
             let is_internal = INTERNAL_COMMANDS.iter().any(|start| name.starts_with(start));
-            if count("calls") > count("failed_calls") && !is_internal && !(self.abilities.has_command)(&name)
-            {
+            if !is_internal && !(self.abilities.has_command)(&name) {
                 let name = name.to_ascii_uppercase().replace('|', " ");
                 self.report.add(Weight::Blocker, format!("the command {name} is in use"));
             }
@@ -213,14 +202,17 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    fn configuration(&mut self) -> Checked {
+    /// Returns the lines of ACL LIST, and `masteruser`.
+    fn configuration(&mut self) -> Checked<(Vec<String>, String)> {
         let directives = self.ask(&["CONFIG", "GET", "*"])?;
         let directives = directives.items().chunks_exact(2).map(|pair| (pair[0].text(), pair[1].text()));
         let acl_lines: Vec<String> = self.ask(&["ACL", "LIST"])?.items().iter().map(Value::text).collect();
-        let (errors, warnings) = (self.abilities.review)(&directives.collect(), &acl_lines);
+        let mut directives = BTreeMap::from_iter(directives);
+        let (errors, warnings) = (self.abilities.review)(&directives, &acl_lines);
         errors.into_iter().for_each(|text| self.report.add(Weight::Blocker, text));
         warnings.into_iter().for_each(|text| self.report.add(Weight::Note, text));
-        Ok(())
+        let masteruser = ["masteruser", "primaryuser"].into_iter().find_map(|name| directives.remove(name));
+        Ok((acl_lines, masteruser.unwrap_or_default()))
     }
 
     fn keys(&mut self, info: &Info, commands: &[String]) -> Checked {

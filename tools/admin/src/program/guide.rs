@@ -20,6 +20,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("cluster check", &["10.0.0.1:6379"]),
         ("memory", &["10.0.0.1:6379", "dump.rdb --json"]),
         ("diff", &["10.0.0.1:6379 10.0.1.1:6379", "backup-monday 10.0.0.1:6379 --match 'user:*' --json"]),
+        ("check-config", &["/etc/balas/redis.conf", "redis.conf --load-data", "sentinel.conf --sentinel"]),
         ("check-rdb", &["dump.rdb"]),
         ("check-aof", &["--fix appendonlydir/appendonly.aof.manifest"]),
     ]),
@@ -70,7 +71,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("restore", &["backup-monday 10.0.0.1:6379", "dump.rdb --dir balas-cluster --merge"]),
     ]),
     ("Move from Redis or Valkey", &[
-        ("check-move", &["10.0.0.1:6379"]),
+        ("check-move", &["10.0.0.1:6379", "10.0.0.1:6379 --to-cluster"]),
         ("copy-indexes", &["10.0.0.1:6379 10.0.1.1:6379"]),
     ]),
     ("Set up your shell", &[

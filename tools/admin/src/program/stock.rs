@@ -2,8 +2,8 @@
 
 use clap::{Arg, ArgAction, Command, ValueHint};
 
-pub(crate) fn commands() -> [Command; 5] {
-    [server(), cli(), benchmark(), check_rdb(), check_aof()]
+pub(crate) fn commands() -> [Command; 6] {
+    [server(), cli(), benchmark(), check_config(), check_rdb(), check_aof()]
 }
 
 pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -29,6 +29,20 @@ fn server() -> Command {
         .after_help("Each directive of redis.conf is also an option, which overrides the file.")
 }
 
+fn check_config() -> Command {
+    Command::new("check-config")
+        .about("Tells whether a server would start with a configuration and its data. Only reads")
+        .override_usage("balas check-config [--load-data] [FILE] [--DIRECTIVE VALUE]... [-]")
+        .arg(file("A redis.conf. With -, directives are also read from the standard input"))
+        .arg(flag("load-data", "Also load the AOF or the RDB file, as a start does"))
+        .arg(flag("sentinel", "FILE is a sentinel.conf"))
+        .after_help(
+            "Run it as the user of the server, in its working directory, and with its arguments. It changes no file and\n\
+             opens no port, so that server can keep running. It leaves that server a reserve of memory.\n\
+             The exit code is 0 if Balas would start, 1 if not, and 2 if the check is incomplete.",
+        )
+}
+
 fn check_rdb() -> Command {
     Command::new("check-rdb")
         .about("Checks an RDB file, like redis-check-rdb")
@@ -46,7 +60,10 @@ fn check_aof() -> Command {
         .arg(file("The manifest in appendonlydir, or a single AOF").required(true))
         .arg(flag("fix", "Cut the last file at the damage, after a confirmation"))
         .arg(option("truncate-to-timestamp", "SECONDS", truncates).conflicts_with("fix"))
-        .after_help("It prints where the AOF is damaged. The exit code is 0 if it is valid.")
+        .after_help(
+            "It prints where the AOF is damaged. Without options, it then loads the AOF as a start does.\n\
+             The exit code is 0 if Balas can load it, 1 if not, and 2 if the check is incomplete.",
+        )
 }
 
 pub(crate) fn cli() -> Command {

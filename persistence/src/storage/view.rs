@@ -1,0 +1,219 @@
+//! A [`Storage`] that reads a folder of the file system, and never changes it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::{Disk, Storage, StorageFile, folder_of};
+
+/// A folder in which a server may be running. Changes are kept in memory.
+///
+/// **Invariant:** a file keeps the contents and the length that it had when it was first looked at, also if the server
+/// appends to it, replaces it or removes it.
+#[derive(Clone)]
+pub struct View {
+    disk: Disk,
+    /// The files that were looked at or changed. `None` if there is no such file.
+    files: Arc<Mutex<BTreeMap<String, Option<Contents>>>>,
+}
+
+#[derive(Clone)]
+enum Contents {
+    OnDisk { file: Arc<File>, len: u64 },
+    Written(ViewFile),
+}
+
+/// A file that exists only in a [`View`].
+#[derive(Clone, Default)]
+pub struct ViewFile(Arc<Mutex<Vec<u8>>>);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl View {
+    pub fn of(disk: Disk) -> View {
+        View { disk, files: Arc::default() }
+    }
+
+    fn find(&self, name: &str) -> io::Result<Option<Contents>> {
+        let mut files = lock(&self.files);
+        if let Some(known) = files.get(name) {
+            return Ok(known.clone());
+        }
+        let found = match File::open(self.disk.path(name)) {
+            Ok(file) => Some(Contents::OnDisk { len: file.metadata()?.len(), file: Arc::new(file) }),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(io::Error::new(error.kind(), format!("Can't open {name}: {error}"))),
+        };
+        files.insert(name.to_owned(), found.clone());
+        Ok(found)
+    }
+
+    fn get(&self, name: &str) -> io::Result<Contents> {
+        self.find(name)?.ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    fn set(&self, name: &str, contents: Option<Contents>) {
+        lock(&self.files).insert(name.to_owned(), contents);
+    }
+}
+
+/// Whether a file is longer than `len`, or becomes so within a moment. Its last command is then still being written.
+pub(crate) fn grows_beyond(file: &File, len: u64) -> bool {
+    const LOOKS: u32 = 50;
+    const PAUSE: Duration = Duration::from_millis(10);
+    (0..LOOKS).any(|look| {
+        if look > 0 {
+            std::thread::sleep(PAUSE);
+        }
+        file.metadata().is_ok_and(|now| now.len() > len)
+    })
+}
+
+impl Storage for View {
+    type File = ViewFile;
+
+    fn create(&self, name: &str) -> io::Result<ViewFile> {
+        let file = ViewFile::default();
+        self.set(name, Some(Contents::Written(file.clone())));
+        Ok(file)
+    }
+
+    fn append(&self, name: &str) -> io::Result<ViewFile> {
+        match self.find(name)? {
+            None => self.create(name),
+            Some(Contents::Written(file)) => Ok(file),
+            Some(Contents::OnDisk { .. }) => Err(ErrorKind::ReadOnlyFilesystem.into()),
+        }
+    }
+
+    fn read(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        Ok(match self.get(name)? {
+            Contents::OnDisk { file, len } => Box::new(ReaderAt { file, offset: 0 }.take(len)),
+            Contents::Written(file) => Box::new(io::Cursor::new(lock(&file.0).clone())),
+        })
+    }
+
+    fn size(&self, name: &str) -> io::Result<Option<u64>> {
+        Ok(self.find(name)?.map(|contents| match contents {
+            Contents::OnDisk { len, .. } => len,
+            Contents::Written(file) => lock(&file.0).len() as u64,
+        }))
+    }
+
+    fn is_being_written(&self, name: &str) -> bool {
+        matches!(self.get(name), Ok(Contents::OnDisk { file, len }) if grows_beyond(&file, len))
+    }
+
+    fn truncate(&self, name: &str, size: u64) -> io::Result<()> {
+        match self.get(name)? {
+            Contents::OnDisk { file, len } => {
+                self.set(name, Some(Contents::OnDisk { file, len: len.min(size) }))
+            }
+            Contents::Written(mut file) => file.truncate(size)?,
+        }
+        Ok(())
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let contents = self.get(from)?;
+        self.set(from, None);
+        self.set(to, Some(contents));
+        Ok(())
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.set(name, None);
+        Ok(())
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let mut names = self.disk.list(folder)?;
+        for (path, contents) in lock(&self.files).iter().filter(|(path, _)| folder_of(path) == folder) {
+            let name = path.rsplit('/').next().unwrap_or(path);
+            names.retain(|other| other != name);
+            names.extend(contents.is_some().then(|| name.to_owned()));
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    fn create_folder(&self, _: &str) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync_folder(&self, _: &str) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads a file that has other readers, without the position that they share.
+struct ReaderAt {
+    file: Arc<File>,
+    offset: u64,
+}
+
+impl Read for ReaderAt {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(buffer, self.offset).inspect(|&len| self.offset += len as u64)
+    }
+}
+
+impl Write for ViewFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        lock(&self.0).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl StorageFile for ViewFile {
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn duplicate(&self) -> ViewFile {
+        self.clone()
+    }
+
+    fn truncate(&mut self, size: u64) -> io::Result<()> {
+        lock(&self.0).truncate(usize::try_from(size).unwrap_or(usize::MAX));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use balas_tests::folder::TempFolder;
+
+    #[test]
+    fn a_file_stays_as_it_was_found_and_the_folder_is_not_changed() {
+        let folder = TempFolder::new();
+        let (disk, view) = (Disk::new(&*folder), View::of(Disk::new(&*folder)));
+        let text = |mut file: Box<dyn Read + Send>| io::read_to_string(&mut file).unwrap();
+        for name in ["grows", "goes", "stays"] {
+            disk.create(name).unwrap().write_all(b"abc").unwrap();
+            assert_eq!(view.size(name).unwrap(), Some(3));
+        }
+        disk.append("grows").unwrap().write_all(b"def").unwrap();
+        disk.remove("goes").unwrap();
+        assert_eq!(["grows", "goes"].map(|name| text(view.read(name).unwrap())), ["abc", "abc"]);
+        assert!(view.is_being_written("grows") && !view.is_being_written("stays"));
+
+        view.truncate("stays", 1).unwrap();
+        view.rename("stays", "moved").unwrap();
+        view.remove("grows").unwrap();
+        view.create("new").unwrap().write_all(b"x").unwrap();
+        assert_eq!(view.list("").unwrap(), ["goes", "moved", "new"]);
+        assert_eq!(["moved", "new"].map(|name| text(view.read(name).unwrap())), ["a", "x"]);
+        assert_eq!(disk.list("").unwrap(), ["grows", "stays"]);
+        assert_eq!(text(disk.read("stays").unwrap()), "abc");
+    }
+}

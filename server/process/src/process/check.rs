@@ -1,0 +1,226 @@
+//! `balas check-config`, and the part of `balas check-aof` that runs the commands: a rehearsal of the start.
+//!
+//! ```text
+//!  the start:  parse ─▶ Server::new ─▶ bind ─────▶ ACL ─▶ threads ─▶ load through Disk ─▶ serve
+//!  the check:  parse ─▶ Server::new ─▶ resources ─▶ ACL ───────────▶ load through View ─▶ report
+//! ```
+//!
+//! **Invariant:** a check writes no file, takes no lock, listens on no port and connects to nobody, so another server can run
+//! in the same directory. It starts none of the server's threads, and [`Config::is_check`] tells the parts that would write.
+
+mod aof;
+mod headroom;
+mod resources;
+mod thinning;
+
+use super::cli::{self, Asked, Start};
+use super::config_file::Purpose;
+use super::{enter_dir, limit_databases_in_cluster, load, seed_hash};
+use command_table::Mode;
+use config::{Config, Settings};
+use disk::{LoadError, aof_names};
+use node::Server;
+use os::{complain, identity, limits, log, memory, say, title};
+use persistence::aof::{PlanError, plan};
+use persistence::check::{EXIT_FAILURE, EXIT_OK};
+use persistence::storage::{Disk, View};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use store::Files;
+use thinning::Thinning;
+
+pub use aof::check_aof;
+
+/// The check has not come to an end, so it is unknown whether the server starts.
+const EXIT_INCOMPLETE: i32 = 2;
+
+const LOAD_OPTION: &str = "--load-data";
+
+/// Why a check has not passed.
+enum Failure {
+    /// The server would not start.
+    Start(String),
+    Load(LoadError),
+    /// All data was read, but it needs so many bytes, which this process may not have.
+    TooLarge(u64),
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        Failure::Start(error.to_string())
+    }
+}
+
+impl From<LoadError> for Failure {
+    fn from(error: LoadError) -> Failure {
+        Failure::Load(error)
+    }
+}
+
+impl Failure {
+    /// Returns the error, and the advice for it on a second line.
+    fn text(&self) -> String {
+        match self {
+            Failure::Start(text) => text.clone(),
+            Failure::TooLarge(bytes) => format!(
+                "The data is valid, but needs at least {}, and the memory here is limited to {}.",
+                mebibytes(*bytes),
+                mebibytes(headroom::usable_bytes())
+            ),
+            Failure::Load(error) => {
+                error.advice().map_or(error.to_string(), |advice| format!("{error}\n{advice}"))
+            }
+        }
+    }
+
+    fn exit_code(&self) -> i32 {
+        match self {
+            Failure::Load(error) if error.is_of_check() => EXIT_INCOMPLETE,
+            Failure::TooLarge(_) => EXIT_INCOMPLETE,
+            _ => EXIT_FAILURE,
+        }
+    }
+}
+
+/// Runs `balas check-config`. `args` are those of a server, and `--load-data`. `hide` removes passwords from an error.
+/// Returns the exit code.
+pub fn check_config(args: &[String], mode: Mode, hide: fn(String) -> String) -> i32 {
+    let loads = args.iter().any(|arg| arg == LOAD_OPTION);
+    let args = Vec::from_iter(args.iter().filter(|arg| *arg != LOAD_OPTION).cloned());
+    let result = match cli::parse_for(Purpose::Check, &args, mode) {
+        Ok(Asked::Serve(start)) if start.configured => rehearse(*start, loads),
+        Ok(_) => {
+            complain!("Usage: balas check-config [{LOAD_OPTION}] FILE [--DIRECTIVE VALUE]...");
+            return EXIT_INCOMPLETE;
+        }
+        Err(error) => Err(Failure::Start(hide(error.to_string().trim_start().to_owned()))),
+    };
+    let Err(failure) = result else { return EXIT_OK };
+    let code = failure.exit_code();
+    let verdict = if code == EXIT_FAILURE { "Balas would not start." } else { "The check is incomplete." };
+    complain!("{}\n{verdict} No file was changed.", failure.text());
+    code
+}
+
+fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
+    let server = prepare(start)?;
+    let settings = server.settings();
+    resources::check(&settings, server.sentinel.is_some())?;
+    let marked = disk::marked_old_files(&settings).map_err(LoadError::OldFiles)?;
+    say!("The configuration is valid.");
+    if server.sentinel.is_some() {
+        return Ok(());
+    }
+    let aof = aof_names(&settings);
+    if !settings.appendonly && Path::new(&aof.path(&aof.manifest())).exists() {
+        say!("WARNING: {} has an AOF, which is not loaded without 'appendonly yes'.", aof.folder);
+    }
+    if !loads {
+        say!("The data was not checked. To load it too, pass {LOAD_OPTION}.");
+        return Ok(());
+    }
+    if let Some(set) = &marked {
+        say!("A start brings back the files in {}.", set.display());
+        std::env::set_current_dir(set)?;
+    }
+    let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
+    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, marked.is_some())?;
+    let source = match files {
+        Files::Missing => {
+            say!("There is no data to load in {}. Balas would start empty.", settings.dir.display());
+            return Ok(());
+        }
+        Files::Dump { .. } => &settings.dbfilename,
+        Files::Aof { .. } => "the AOF",
+    };
+    let keys = server.data.keyspace().len() as u64 + freed_keys;
+    let size = mebibytes(memory::used_bytes() + freed_bytes);
+    say!("The data loads: {keys} keys from {source}, in {size} of memory. No file was changed.");
+    if freed_keys > 0 {
+        say!(
+            "These are estimates: memory is scarce here, so {freed_keys} keys were freed after they were checked."
+        );
+    }
+    if store::exceeds(server.data.counted_bytes() + freed_bytes, settings.maxmemory_bytes) {
+        say!("WARNING: This exceeds maxmemory, so Balas would evict keys or refuse writes.");
+    }
+    Ok(())
+}
+
+/// Takes the steps of a start up to the load, as far as they change nothing. Their warnings go to standard output.
+fn prepare(start: Start) -> io::Result<Arc<Server>> {
+    let Start { loaded, sentinel, file, secret_args, .. } = start;
+    // If this fails, the password stays visible, as that of a tool does.
+    let _ = title::hide_args(&secret_args);
+    let mut values = loaded.values;
+    let settings = Settings::from_values(&values);
+    enter_dir(&mut values)?;
+    identity::set(settings.identity, settings.extended_redis_compatibility);
+    log::configure_for_check(&settings);
+    limit_databases_in_cluster(&settings, &mut values);
+    let ignored = values.warning_of_ignored(&config::Values::default());
+    loaded.warnings.iter().chain(&ignored).for_each(|warning| log::warning(warning));
+    limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
+    values.normalise();
+    let mut config = Config::new(values, file);
+    (config.is_sentinel, config.is_check) = (sentinel.is_some(), true);
+    let settings = config.settings_shared();
+    seed_hash(&settings);
+    let server = Arc::new(Server::new(config, sentinel)?);
+    server.acl.load_at_start(&settings, &loaded.users).map_err(io::Error::other)?;
+    Ok(server)
+}
+
+/// Opens the manifest and all its files. A rewrite of the running server can remove one of them in between.
+fn view_of_aof(settings: &Settings) -> Result<View, LoadError> {
+    const ATTEMPTS: usize = 10;
+    let mut left = ATTEMPTS;
+    loop {
+        let view = View::of(Disk::new("."));
+        left -= 1;
+        match plan(&view, &aof_names(settings)) {
+            Err(PlanError::Missing { .. }) if left > 0 => {}
+            planned => return Ok(planned.map(|_| view)?),
+        }
+    }
+}
+
+/// The result of a load. The dataset lacks the keys that [`Thinning`] has freed.
+struct Loaded {
+    files: Files,
+    freed_keys: u64,
+    freed_bytes: u64,
+}
+
+/// Loads the dataset. Ends the process if the machine or the container runs short of memory.
+fn load_data(server: &Arc<Server>, view: View, is_marked: bool) -> Result<Loaded, Failure> {
+    let settings = server.settings();
+    let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
+    let thinning = Arc::new(Thinning::new(aof, server.disk.read_options()));
+    let (for_loader, for_watch) = (thinning.clone(), thinning.clone());
+    server.disk.key_filter.get_or_init(|| Box::new(move |entry| for_loader.filter(entry)));
+    let _watch = headroom::Watch::start(move || for_watch.switch_on(), give_up)?;
+    load::take_role(server, &settings);
+    let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
+    let files = load::load_files(server, &sole, view, is_marked)?;
+    let (freed_keys, freed_bytes) = thinning.freed();
+    let needed_bytes = memory::used_bytes() + freed_bytes;
+    if needed_bytes > headroom::usable_bytes() {
+        return Err(Failure::TooLarge(needed_bytes));
+    }
+    Ok(Loaded { files, freed_keys, freed_bytes })
+}
+
+fn give_up(shortage: headroom::Room) -> ! {
+    complain!(
+        "The check is incomplete. It has stopped after using {}, because {shortage}. No file was changed.\n\
+             After a BGREWRITEAOF, it needs less. Or run it on a copy of the files, on another machine.",
+        mebibytes(memory::used_bytes())
+    );
+    std::process::exit(EXIT_INCOMPLETE)
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}

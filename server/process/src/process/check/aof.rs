@@ -1,0 +1,76 @@
+//! `balas check-aof` and `redis-check-aof`.
+
+use super::{EXIT_FAILURE, EXIT_OK, Failure, load_data, prepare, view_of_aof};
+use crate::process::cli::{self, Asked};
+use crate::process::config_file::Purpose;
+use command_table::Mode;
+use config::text_of;
+use os::{clock, say};
+use persistence::check::{check_aof_command, is_manifest_file};
+use persistence::storage::{Disk, Storage, View};
+use std::io;
+use std::path::Path;
+
+/// The check does not know the settings of the server, so it allows more databases than are in common use.
+const DATABASES: &str = "4096";
+/// The folder in which the view has an AOF of one file.
+const UNUSED_FOLDER: &str = "checked-aof";
+
+/// Returns the exit code. `is_balas`: it was called as `balas check-aof`. Then a valid AOF is also loaded, unless it is being repaired.
+pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
+    let now_ms = clock::now_ms();
+    let code =
+        check_aof_command("redis-check-aof", args, now_ms, &mut io::stdin().lock(), &mut io::stdout())?;
+    let ([path], EXIT_OK, true) = (args, code, is_balas) else { return Ok(code) };
+    match load(Path::new(path)) {
+        Ok(()) => say!("[move] Balas: yes"),
+        Err(failure) => {
+            let code = failure.exit_code();
+            say!("[move] Balas: {}: {}", if code == EXIT_FAILURE { "no" } else { "unknown" }, failure.text());
+            say!(
+                "This check has used default settings. To use those of the server, run 'balas check-config --load-data'."
+            );
+            return Ok(code);
+        }
+    }
+    Ok(EXIT_OK)
+}
+
+/// Loads a manifest with its files, or a single file, as a server whose settings name it.
+fn load(path: &Path) -> Result<(), Failure> {
+    let text = |part: Option<&std::ffi::OsStr>| part.map(|part| text_of(part.as_encoded_bytes()));
+    let name = text(path.file_name()).unwrap_or_default();
+    let folder = persistence::storage::parent_folder(path).canonicalize()?;
+    let is_manifest = is_manifest_file(path)?;
+    let (dir, aof_folder, aof_name) = match is_manifest {
+        true => (
+            folder.parent().unwrap_or(&folder),
+            text(folder.file_name()).unwrap_or(".".into()),
+            name.strip_suffix(".manifest").unwrap_or(&name),
+        ),
+        false => (&*folder, UNUSED_FOLDER.into(), &*name),
+    };
+    let directives = [
+        ("--dir", &*text_of(dir.as_os_str().as_encoded_bytes())),
+        ("--appendonly", "yes"),
+        ("--appenddirname", &aof_folder),
+        ("--appendfilename", aof_name),
+        ("--databases", DATABASES),
+        ("--maxclients", "1"),
+    ]
+    .map(|(name, value)| [name.to_owned(), value.to_owned()]);
+    let start = match cli::parse_for(Purpose::Check, directives.as_flattened(), Mode::Server) {
+        Ok(Asked::Serve(start)) => start,
+        Ok(_) => unreachable!("the arguments are directives"),
+        Err(error) => return Err(Failure::Start(error.to_string())),
+    };
+    let server = prepare(*start)?;
+    let view = if is_manifest && aof_name == name {
+        let view = View::of(Disk::new("."));
+        view.rename(&format!("{aof_folder}/{name}"), &format!("{aof_folder}/{name}.manifest"))?;
+        view
+    } else {
+        view_of_aof(&server.settings())?
+    };
+    load_data(&server, view, true).map(drop)
+}

@@ -1,0 +1,122 @@
+//! Keeps a check from taking the memory that a running server needs.
+
+use config::container::{Container, Group, proc_bytes, system_memory_bytes, usable_memory_bytes};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+use std::{fmt, io};
+
+/// A load takes a few megabytes in this time.
+const INTERVAL: Duration = Duration::from_millis(5);
+/// This share of the memory of the machine and of each control group stays free, within the bounds below.
+const RESERVE_PERCENT: u64 = 10;
+const RESERVE_BYTES_MIN: u64 = 32 << 20;
+const RESERVE_BYTES_MAX: u64 = 4 << 30;
+
+/// The memory that one limit leaves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Room {
+    owner: &'static str,
+    free_bytes: u64,
+    reserve_bytes: u64,
+}
+
+impl Room {
+    /// The room of a limit that other processes share.
+    fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> Room {
+        let reserve_bytes = (limit_bytes / 100 * RESERVE_PERCENT).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
+        Room { owner, free_bytes, reserve_bytes }
+    }
+
+    /// Whether a fork of the running server, for example, could soon make it short.
+    fn is_scarce(&self) -> bool {
+        self.free_bytes < 3 * self.reserve_bytes
+    }
+
+    fn is_short(&self) -> bool {
+        self.free_bytes < self.reserve_bytes
+    }
+}
+
+impl fmt::Display for Room {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} has less than {} of free memory", self.owner, super::mebibytes(self.reserve_bytes))
+    }
+}
+
+/// Reads all limits. Swap space does not count, because the server's keys would be moved there.
+fn rooms() -> impl Iterator<Item = Room> {
+    let machine = proc_bytes("/proc/meminfo", "MemAvailable:")
+        .map(|free_bytes| Room::shared("the machine", system_memory_bytes(), free_bytes));
+    let of_group = |Group { limit_bytes, occupied_bytes }| {
+        Room::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
+    };
+    let of_ulimit = |(resource, label)| {
+        let (limit_bytes, _) = getrlimit(resource).ok().filter(|&(soft, _)| soft != RLIM_INFINITY)?;
+        let free_bytes = limit_bytes.saturating_sub(proc_bytes("/proc/self/status", label)?);
+        Some(Room {
+            owner: "the process, under its ulimit,",
+            free_bytes,
+            reserve_bytes: 2 * RESERVE_BYTES_MIN,
+        })
+    };
+    let groups = Container::own().limited_groups().unwrap_or_default();
+    let ulimits = [(Resource::RLIMIT_AS, "VmSize:"), (Resource::RLIMIT_DATA, "VmData:")];
+    machine
+        .into_iter()
+        .chain(groups.into_iter().map(of_group))
+        .chain(ulimits.into_iter().filter_map(of_ulimit))
+}
+
+/// Returns the memory that a server could use if it were alone, and started as this process was.
+pub(super) fn usable_bytes() -> u64 {
+    let ulimits = [Resource::RLIMIT_AS, Resource::RLIMIT_DATA].map(getrlimit).into_iter().flatten();
+    let of_machine = Some(usable_memory_bytes()).filter(|&bytes| bytes > 0);
+    ulimits.map(|(soft, _)| soft).chain(of_machine).min().unwrap_or(u64::MAX)
+}
+
+/// Watches the free memory until it is dropped.
+pub(super) struct Watch {
+    _running: Sender<()>,
+}
+
+impl Watch {
+    /// Calls `economize` while memory is scarce. Calls `give_up` when it is short, and the check has taken a noticeable part.
+    /// If the kernel must end a process nevertheless, it chooses this one.
+    pub(super) fn start(economize: impl Fn() + Send + 'static, give_up: fn(Room) -> !) -> io::Result<Watch> {
+        /// So little is no danger, and lets a check run on a full machine.
+        const NOTICEABLE_BYTES: u64 = 16 << 20;
+        // Without `/proc`, the check runs unprotected.
+        let _ = os::oom::volunteer();
+        let ((running, ended), before_bytes) = (channel(), os::memory::used_bytes());
+        let look = move || {
+            for room in rooms().filter(Room::is_scarce) {
+                economize();
+                if room.is_short() && os::memory::used_bytes() > before_bytes + NOTICEABLE_BYTES {
+                    give_up(room);
+                }
+            }
+        };
+        look();
+        std::thread::Builder::new().name("headroom".into()).spawn(move || {
+            while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                look();
+            }
+        })?;
+        Ok(Watch { _running: running })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenth_stays_free_within_bounds() {
+        let is_short =
+            |limit_mb: u64, free_mb: u64| Room::shared("", limit_mb << 20, free_mb << 20).is_short();
+        assert!(is_short(100, 31) && !is_short(100, 32));
+        assert!(is_short(10_000, 999) && !is_short(10_000, 1000));
+        assert!(is_short(1 << 20, 4095) && !is_short(1 << 20, 4096));
+    }
+}

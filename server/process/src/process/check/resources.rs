@@ -1,0 +1,53 @@
+//! Whether a start would get its sockets and could write its files. A check takes none of them, because another server has them.
+
+use crate::process::{failed, group_named};
+use config::{Settings, path_of};
+use os::{Listeners, check_writable};
+use persistence::aof::plan;
+use persistence::storage::{Disk, View, parent_folder};
+use std::io;
+use std::path::Path;
+
+/// Requires: the working directory is `dir`.
+pub(super) fn check(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
+    let mut ports = vec![(settings.port, "tcp"), (settings.tls.port, "tls"), (settings.http_port, "http")];
+    ports.extend(settings.cluster_enabled.then(|| (cluster::bus_port(settings), "cluster")));
+    ports.retain(|&(port, _)| port != 0);
+    Listeners::check(settings, &ports)?;
+    if !settings.unixsocket.is_empty() && !settings.unixsocketgroup.is_empty() {
+        let group = &settings.unixsocketgroup;
+        group_named(group).map_err(failed(&format!("chown error for group '{group}'")))?;
+    }
+    if is_sentinel { Ok(()) } else { check_data_files(settings) }
+}
+
+fn check_data_files(settings: &Settings) -> io::Result<()> {
+    let writable =
+        |path: &Path| check_writable(path).map_err(failed(&format!("Can't write {}", path.display())));
+    // Files are replaced by temporary ones in the same directory.
+    let replaceable = |path: &Path| {
+        let folder = parent_folder(path);
+        check_writable(&folder.join("temp"))
+            .map_err(failed(&format!("Can't create files in {}", folder.display())))
+    };
+    if settings.cluster_enabled {
+        let conf = settings.dir.join(&settings.cluster_config_file);
+        writable(&conf).and_then(|()| replaceable(&conf))?;
+    }
+    if settings.appendonly {
+        let folder = settings.dir.join(&settings.appenddirname);
+        if !folder.exists() {
+            return writable(&folder);
+        }
+        replaceable(&folder.join(&settings.appendfilename))?;
+        // Damage is reported by the load.
+        let found = plan(&View::of(Disk::new(".")), &disk::aof_names(settings)).ok();
+        let last = found.and_then(|found| found.manifest.incrs.last().map(|last| folder.join(&last.name)));
+        last.map_or(Ok(()), |last| writable(&last))?;
+    } else if !settings.save.is_empty()
+        && let Err(error) = replaceable(&settings.dir.join(path_of(&settings.dbfilename)))
+    {
+        os::log::warning(&format!("WARNING: {error}. Balas would start, but its saves would fail."));
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Lets a check load a dataset that does not fit beside the running server.
+//!
+//! Only a command of the AOF can depend on a loaded key. So when memory becomes scarce, the keys that no command names are
+//! decoded and built as usual, but then freed.
+
+use command_table::table;
+use keyspace::hash::hash;
+use os::memory;
+use persistence::aof::{AofNames, AofReader, Record, plan};
+use persistence::rdb::{Event, LoadedEntry, ReadOptions, Reader, has_magic};
+use persistence::storage::{Storage, View};
+use protocol::ArgVec;
+use std::collections::HashSet;
+use std::io::{self, Read};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+pub(super) struct Thinning {
+    /// The AOF, if the server has one.
+    aof: Option<(View, AofNames)>,
+    options: ReadOptions,
+    is_on: AtomicBool,
+    /// One key is always kept, because the loader treats an empty dataset differently.
+    has_kept_one: AtomicBool,
+    /// The hashes of the keys that commands name. They are collected when the first key could be freed.
+    named: OnceLock<HashSet<u64>>,
+    freed_keys: AtomicU64,
+    freed_bytes: AtomicU64,
+}
+
+impl Thinning {
+    pub(super) fn new(aof: Option<(View, AofNames)>, options: ReadOptions) -> Thinning {
+        let (is_on, has_kept_one, named, freed_keys, freed_bytes) = Default::default();
+        Thinning { aof, options, is_on, has_kept_one, named, freed_keys, freed_bytes }
+    }
+
+    pub(super) fn switch_on(&self) {
+        self.is_on.store(true, Relaxed);
+    }
+
+    /// Returns the number and the size of the keys that were freed.
+    pub(super) fn freed(&self) -> (u64, u64) {
+        (self.freed_keys.load(Relaxed), self.freed_bytes.load(Relaxed))
+    }
+
+    /// Returns the entry if it must be stored.
+    pub(super) fn filter(&self, entry: LoadedEntry) -> Option<LoadedEntry> {
+        if !self.is_on.load(Relaxed)
+            || !self.has_kept_one.swap(true, Relaxed)
+            || self.named.get_or_init(|| self.find_named()).contains(&hash(&entry.key))
+        {
+            return Some(entry);
+        }
+        memory::use_own_counter();
+        let built = entry.value.into_entry(&entry.key, entry.expire_at_ms);
+        let before_bytes = memory::allocated_by_thread();
+        drop(built);
+        self.freed_bytes.fetch_add((before_bytes - memory::allocated_by_thread()).max(0) as u64, Relaxed);
+        self.freed_keys.fetch_add(1, Relaxed);
+        None
+    }
+
+    /// Reads each file up to its first error, at which the load ends too.
+    fn find_named(&self) -> HashSet<u64> {
+        let mut named = HashSet::new();
+        let Some((view, names)) = &self.aof else { return named };
+        let files = plan(view, names).map(|found| found.files).unwrap_or_default();
+        for file in files {
+            let Some(commands) = self.commands_of(view, &names.path(&file.name)) else { continue };
+            let mut reader = AofReader::new(commands, 0);
+            while let Ok(Some(record)) = reader.next() {
+                let Record::Command(command) = record else { continue };
+                let words: ArgVec = command.iter().collect();
+                let argv = words.as_argv();
+                let command = table().resolve(argv).or_else(|| table().find_logged(argv));
+                if let Some(command) = command.filter(|command| command.spec.arity_fits(argv)) {
+                    let _ = command.spec.each_key(argv, |at, _| named.extend([hash(argv.get(at))]));
+                }
+            }
+        }
+        named
+    }
+
+    /// Returns what follows the RDB preamble of a file.
+    fn commands_of(&self, view: &View, path: &str) -> Option<Box<dyn Read>> {
+        let mut head = Vec::new();
+        view.read(path).ok()?.take(9).read_to_end(&mut head).ok()?;
+        let file = view.read(path).ok()?;
+        if !has_magic(&head) {
+            return Some(file);
+        }
+        let mut reader = Reader::new(file, self.options);
+        while !matches!(reader.next().ok()?, Event::Eof { .. }) {}
+        let (buffered, rest) = reader.into_parts();
+        Some(Box::new(io::Cursor::new(buffered).chain(rest)))
+    }
+}

@@ -1,0 +1,210 @@
+//! `balas check-config` and `check-aof` agree with the start, and change nothing.
+
+use balas_tests::cluster::Cluster;
+use balas_tests::output::{assert_output, text};
+use balas_tests::resp::{encode, split_line};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
+const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
+
+fn run(server: &Server, args: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(Kind::Balas.program());
+    text(command.args(args.split_whitespace()).current_dir(&server.folder).output().unwrap())
+}
+
+/// Returns the inode, the time of the last change and the contents of everything in a folder.
+fn files_in(folder: &Path) -> BTreeMap<PathBuf, (u64, i64, i64, Vec<u8>)> {
+    let found = folder.metadata().unwrap();
+    let contents = fs::read(folder).unwrap_or_default();
+    let mut files =
+        BTreeMap::from([(folder.into(), (found.ino(), found.ctime(), found.ctime_nsec(), contents))]);
+    fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .for_each(|entry| files.extend(files_in(&entry.unwrap().path())));
+    files
+}
+
+/// Runs a check, and asserts that it changes no file.
+#[track_caller]
+fn check(server: &Server, args: &str) -> (Option<i32>, String) {
+    let before = files_in(&server.folder);
+    let output = run(server, args);
+    assert!(before == files_in(&server.folder), "{args} has changed a file: {output:?}");
+    output
+}
+
+fn append(server: &Server, file: &str, lines: &str, tail: &str) {
+    let mut bytes = Vec::new();
+    lines.split_terminator("; ").for_each(|line| encode(&split_line(line), &mut bytes));
+    let mut file = fs::File::options().append(true).create(true).open(server.folder.join(file)).unwrap();
+    file.write_all(&[&bytes, tail.as_bytes()].concat()).unwrap();
+}
+
+#[test]
+fn what_stops_the_start_fails_the_check_with_the_same_error() {
+    for (directives, error) in [
+        ("no-such-directive 1", "Bad directive"),
+        ("logfile missing/log", "Can't open the log file"),
+        ("audit-log-file missing/audit", "Can't open the audit log file"),
+        ("aclfile missing.acl", "ACL errors"),
+        ("aclfile redis.conf\nuser a on", "both 'aclfile' and 'user'"),
+        ("tls-port 1\ntls-cert-file missing.crt\ntls-key-file missing.key", "Failed to configure TLS"),
+        ("bind 192.0.2.1", "Failed listening on port"),
+        ("unixsocket redis.conf", "Failed opening Unix socket"),
+        ("unixsocket missing/socket", "Failed opening Unix socket"),
+        ("cluster-enabled yes\ncluster-config-file redis.conf", "corrupted cluster config file"),
+        ("dbfilename redis.conf", "Fatal error loading the DB"),
+    ] {
+        let mut server = Server::new(Kind::Balas, &[directives]);
+        assert_output(check(&server, "check-config redis.conf --load-data"), 1, error);
+        server.launch();
+        assert_eq!(server.wait_for_exit(), Some(1), "{directives}");
+        assert!(server.log().contains(error), "{directives}");
+    }
+}
+
+#[test]
+fn a_valid_configuration_creates_nothing() {
+    let files = "logfile own.log\npidfile pid\naudit-log-file audit\nunixsocket socket\ndaemonize yes";
+    let server = Server::new(Kind::Balas, &[files, "appendonly yes", "cluster-enabled yes"]);
+    assert_output(check(&server, "check-config redis.conf"), 0, "The data was not checked");
+    assert_output(check(&server, "check-config --load-data redis.conf"), 0, "Balas would start empty");
+    let twice = format!("check-config redis.conf --http-port {}", server.port);
+    assert_output(check(&server, &twice), 1, "(http), aborting");
+    assert_output(check(&server, "check-config --load-data"), 2, "Usage");
+
+    let sentinel = Server::new(Kind::Balas, &["sentinel monitor main 127.0.0.1 1 2"]);
+    assert_output(check(&sentinel, "check-config redis.conf --sentinel"), 0, "valid");
+    assert_output(check(&sentinel, "check-config redis.conf"), 1, "not in sentinel mode");
+}
+
+#[test]
+fn the_repairs_of_a_start_are_only_rehearsed() {
+    let mut server = Server::new(Kind::Balas, &["appendonly yes", "save 1 1"]);
+    let load =
+        |server: &Server, more: &str| check(server, &format!("check-config redis.conf --load-data {more}"));
+    // An AOF of Redis 6, with a torn end.
+    append(&server, "appendonly.aof", "SET a 1; FLUSHALL; SET b 1; SET c 1", "*2\r\n$3\r\nDEL");
+    assert_output(load(&server, ""), 0, "2 keys from the AOF");
+    assert_output(load(&server, "--aof-load-truncated no"), 1, "Unexpected end of file");
+
+    server.restart();
+    server.terminate();
+    fs::write(server.folder.join("appendonlydir/temp-appendonly.aof.incr"), "leftover").unwrap();
+    fs::write(server.folder.join(format!("replication-{}.synced", server.port)), "mark").unwrap();
+    append(&server, INCREMENT, "", "garbage\r\n");
+    assert_output(load(&server, ""), 1, "Bad file format");
+    assert_output(load(&server, "--aof-load-corrupt-tail-max-size 100"), 0, "2 keys from the AOF");
+    assert_output(load(&server, "--appenddirname other --replicaof 127.0.0.1 1"), 0, "2 keys from dump.rdb");
+    assert_output(load(&server, "--appendonly no"), 0, "appendonlydir has an AOF, which is not loaded");
+    assert_output(load(&server, "--appendonly no --maxmemory 1"), 0, "exceeds maxmemory");
+
+    let set = format!("replaced-data-{}", server.port);
+    fs::create_dir(server.folder.join(&set)).unwrap();
+    append(&server, &format!("{set}/appendonly.aof"), "SET old 1", "");
+    append(&server, &format!("{set}/this-backup-is-right"), "", "");
+    assert_output(load(&server, ""), 0, "1 keys from the AOF");
+    append(&server, &format!("{set}/appendonly.aof"), "CONFIG REWRITE", "");
+    assert_output(load(&server, ""), 2, "a check must not run");
+}
+
+#[test]
+fn a_command_that_the_start_rejects_fails_both_checks() {
+    for (lines, error) in [
+        ("VADD trial VALUES 2 1 2 a; DEL trial", "key 'trial'"),
+        ("NO.SUCH command", "Unknown command 'NO.SUCH'"),
+        ("SET a 1 NOSUCHOPTION", "Can't apply a command"),
+    ] {
+        let mut server = Server::start(Kind::Stock, &["appendonly yes"]);
+        server.ask_line("SET a 1");
+        server.terminate();
+        fs::copy(server.folder.join(MANIFEST), server.folder.join("appendonlydir/copy")).unwrap();
+        let of_aof = [MANIFEST, INCREMENT, "appendonlydir/copy"].map(|file| format!("check-aof {file}"));
+        of_aof.iter().for_each(|args| assert_output(check(&server, args), 0, "[move] Balas: yes"));
+        append(&server, INCREMENT, lines, "");
+        for args in of_aof.iter().map(String::as_str).chain(["check-config redis.conf --load-data"]) {
+            assert_output(check(&server, args), 1, error);
+            assert_output(check(&server, args), 1, "Nothing was changed");
+        }
+    }
+}
+
+#[test]
+fn the_old_server_can_append_and_rewrite_meanwhile() {
+    let server = Server::start(Kind::Stock, &["appendonly yes", "aof-load-truncated no", "appendfsync no"]);
+    let (is_done, value) = (AtomicBool::new(false), "x".repeat(200_000));
+    let outputs = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut client = server.client();
+            while !is_done.load(Ordering::Relaxed) {
+                client.ok(&["SET", "key", &value]);
+                client.call_line("BGREWRITEAOF");
+            }
+        });
+        let outputs = [(); 10].map(|()| run(&server, "check-config redis.conf --load-data"));
+        is_done.store(true, Ordering::Relaxed);
+        outputs
+    });
+    outputs.into_iter().for_each(|output| assert_output(output, 0, "keys from the AOF"));
+}
+
+#[test]
+fn a_command_that_is_being_written_is_no_damage() {
+    let server = Server::new(Kind::Balas, &["appendonly yes", "aof-load-truncated no"]);
+    append(&server, "appendonly.aof", "SET a 1", "*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$100000000\r\n");
+    let is_done = AtomicBool::new(false);
+    let outputs = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                append(&server, "appendonly.aof", "", "x");
+                std::thread::yield_now();
+            }
+        });
+        let outputs = ["check-config redis.conf --load-data", "check-aof appendonly.aof"]
+            .map(|args| run(&server, args));
+        is_done.store(true, Ordering::Relaxed);
+        outputs
+    });
+    let [of_config, of_aof] = outputs;
+    assert_output(of_config, 0, "1 keys from the AOF");
+    assert_output(of_aof, 0, "is being written");
+}
+
+#[test]
+fn a_cluster_node_names_the_keys_that_it_cannot_serve() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let single = Server::start(Kind::Stock, &[]);
+    let seed = |lines: &[&str], node: &Server| {
+        let mut client = single.client();
+        lines.iter().for_each(|line| client.ok(&split_line(line)));
+        fs::copy(single.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+        // The node is running, and has locked nodes.conf.
+        run(node, "check-config redis.conf --load-data")
+    };
+    let node = &mut cluster.nodes[0];
+    assert_output(seed(&["SELECT 1", "SET c 1", "SAVE"], node), 1, "in a cluster 'cluster-databases'");
+    let warning = "1 of the loaded keys are in 1 slots that other masters own";
+    assert_output(seed(&["FLUSHALL", "MSET a 1 b 1", "SAVE"], node), 0, warning);
+
+    node.kill();
+    assert_output(check(node, "check-config redis.conf --load-data"), 0, "2 keys from dump.rdb");
+    node.restart();
+    assert!(node.log().contains(warning));
+    wait_until("the node serves", SOON, || node.ask_line("CLUSTER INFO").contains("cluster_state:ok"));
+    let fixed = run(&cluster.nodes[0], &format!("cluster fix {} --yes", cluster.nodes[0].address()));
+    assert_eq!(fixed.0, Some(0), "{}", fixed.1);
+    for key in ["a", "b"] {
+        assert_eq!(cluster.nodes[cluster.owner_of(key)].ask(&["GET", key]), "1");
+    }
+}

@@ -1,0 +1,46 @@
+//! Finds out whether a master accepts a replica, without starting a sync.
+
+use super::inspect::{Abilities, Report, Weight};
+use client::{Client, ClientError};
+
+const CONSEQUENCE: &str = "which a live move and 'balas backup' need. Its RDB file can move";
+
+/// `acl_lines` are those of ACL LIST. `masteruser` is the user as which a replica with the master's settings logs in.
+pub(super) fn inspect(
+    client: &mut Client,
+    acl_lines: &[String],
+    masteruser: &str,
+    abilities: Abilities,
+    report: &mut Report,
+) -> Result<(), ClientError> {
+    for command in ["PSYNC", "REPLCONF"] {
+        // Without arguments, neither does anything. A server looks a command up before it checks the user's permissions.
+        match client.call(&[command]) {
+            Err(ClientError::Reply(text)) if text.starts_with("NOPERM") || text.contains("wrong number") => {}
+            Err(ClientError::Reply(_)) => {
+                report.add(Weight::Blocker, format!("it has no {command}, {CONSEQUENCE}"));
+                return Ok(());
+            }
+            reply => drop(reply?),
+        }
+    }
+    let users = Vec::from_iter(
+        acl_lines.iter().filter_map(|line| Some((line.strip_prefix("user ")?.split(' ').next()?, line))),
+    );
+    let allowed = users.iter().filter(|(_, line)| (abilities.may_replicate)(line, acl_lines));
+    let allowed = Vec::from_iter(allowed.map(|&(name, _)| name));
+    let masteruser = if masteruser.is_empty() { "default" } else { masteruser };
+    match allowed[..] {
+        // The refusal of ACL LIST has been reported.
+        _ if users.is_empty() || allowed.contains(&masteruser) => {}
+        [] => report.add(Weight::Blocker, format!("no user may run PSYNC and REPLCONF, {CONSEQUENCE}")),
+        _ => {
+            let text = format!(
+                "the user '{masteruser}' may not run PSYNC and REPLCONF. For masteruser and 'balas backup', choose one that may: {}",
+                allowed.join(", ")
+            );
+            report.add(Weight::Note, text);
+        }
+    }
+    Ok(())
+}
