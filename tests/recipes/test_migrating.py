@@ -2,7 +2,7 @@
 
 from harness.waiting import wait_until
 from manual import section
-from support import GroupRecipe, Recipe
+from support import KEYS, GroupRecipe, Recipe
 
 PAGE = "docs/tasks/migrating.md"
 
@@ -22,6 +22,28 @@ class Groups(GroupRecipe):
         self.follow(replace.replaced("balas redis.conf", "redis-server redis.conf"), at=replica)
         self.assert_balas(replica, False)
         self.assert_keys(replica)
+
+    def test_from_one_server_to_a_cluster(self) -> None:
+        first = self.server("appendonly yes", "redis-server")
+        ask, rehearse, restart, count, grow = section(PAGE, "From one server to a cluster")
+        self.must("balas cli -e -n 1 set misplaced 1", first)
+        code, output = self.shell(ask.commands[0], first)
+        self.assertEqual((code, "database 1 has 1 keys" in output), (1, True), output)
+        self.must("balas cli -e -n 1 move misplaced 0 && balas cli -e config resetstat", first)
+        self.must("balas cli -e mset one 1 two 2", first)
+        self.assertEqual(self.shell(rehearse.commands[-1], first)[0], 1, "the AOF still selects database 1")
+        self.follow(ask, rehearse, restart, count, at=first)
+
+        self.assertEqual(self.must(count.commands[0], first), "0")
+        self.assertIn("CROSSSLOT", self.must("balas cli mget one two", first))
+        self.assertEqual(self.must(count.commands[0], first), "1")
+
+        others = [self.prepare(machine, settings="cluster-enabled yes") for machine in (2, 3)]
+        self.start(*others)
+        self.follow(grow, at=first)
+        self.assertEqual([node["role"] for node in self.wait_for_cluster(first)], ["master"] * 3)
+        self.assertNotEqual(self.must("balas cli dbsize", others[1]), "0")
+        self.assert_keys(first, KEYS | {"misplaced": "1", "one": "1", "two": "2"})
 
     def test_a_sentinel_group(self) -> None:
         master = self.server(program="redis-server")
