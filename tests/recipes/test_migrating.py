@@ -11,10 +11,10 @@ class Groups(GroupRecipe):
     def test_a_cluster(self) -> None:
         nodes = self.cluster("redis-server")
         master, replica = nodes["10.0.0.1:6379"], nodes["10.0.0.3:6380"]
-        replace, promote = section(PAGE, "Live: a cluster")
+        replace, promote, compare = section(PAGE, "Live: a cluster")
         self.follow(replace, promote, at=replica)
         self.assertEqual(self.info(master)["role"], "slave")
-        self.follow(replace.replaced("10.0.0.3", "10.0.0.1").replaced("6380", "6379"), at=master)
+        self.follow(replace.replaced("10.0.0.3", "10.0.0.1").replaced("6380", "6379"), compare, at=master)
         self.assert_balas(master)
         self.assert_balas(replica)
         self.assert_keys(master)
@@ -58,13 +58,13 @@ class Groups(GroupRecipe):
             return self.shell("balas sentinel check 10.0.0.1:26379")[0] == 0
 
         wait_until("the Sentinels know each other", is_healthy)
-        replace_sentinel, replace_server, promote = section(PAGE, "Live: Sentinel")
+        replace_sentinel, replace_server, promote, compare = section(PAGE, "Live: Sentinel")
         for sentinel in sentinels:
             self.follow(replace_sentinel.replaced("10.0.0.1", sentinel.host), at=sentinel)
         self.follow(replace_server, promote, at=replica)
         self.wait_for(replica, role="master")
         wait_until("the failover is complete", is_healthy)
-        self.follow(replace_server.replaced("10.0.0.2", "10.0.0.1"), at=master)
+        self.follow(replace_server.replaced("10.0.0.2", "10.0.0.1"), compare, at=master)
         for node in [master, replica, *sentinels]:
             self.assert_balas(node)
         self.assert_keys(replica)
