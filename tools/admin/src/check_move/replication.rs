@@ -3,7 +3,7 @@
 use super::inspect::{Abilities, Report, Weight};
 use client::{Client, ClientError};
 
-const CONSEQUENCE: &str = "which a live move and 'balas backup' need. Its RDB file can move";
+const CONSEQUENCE: &str = "which a live move and 'balas backup' need. The data can move in an RDB file, or with 'balas backup --scan'";
 
 /// `acl_lines` are those of ACL LIST. `masteruser` is the user as which a replica with the master's settings logs in.
 pub(super) fn inspect(
