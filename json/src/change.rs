@@ -1,8 +1,9 @@
 //! Changes of a document at the locations that a path has found.
 
 use crate::path::{Location, Target};
-use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value, View};
+use crate::value::{Array, FloatType, MAX_DEPTH, Names, Number, Value, View};
 use std::mem;
+use std::ops::Range;
 
 /// How a value gets to its places.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +27,32 @@ impl Location {
     /// Returns whether a value with this [depth](View::depth) may be put here.
     pub fn has_room_for(&self, depth: usize) -> bool {
         self.depth() + depth <= MAX_DEPTH
+    }
+}
+
+impl View<'_> {
+    /// Returns the value that JSON.CLEAR of Redis leaves, unless it leaves this one.
+    pub fn cleared(self) -> Option<Value> {
+        match self {
+            View::Array(array) if !array.is_empty() => Some(Value::EMPTY_ARRAY),
+            View::Object(object) if !object.is_empty() => Some(Value::EMPTY_OBJECT),
+            View::Number(number) if number.as_f64() != 0.0 => Some(Number::Int(0).into()),
+            _ => None,
+        }
+    }
+}
+
+impl Array<'_> {
+    /// Resolves an index that may count from the end. One outside the array means its first or last element.
+    pub fn nearest(self, index: i64) -> usize {
+        let len = self.len() as i64;
+        if index < 0 { index + len } else { index.min(len - 1) }.max(0) as usize
+    }
+
+    /// Returns the elements that JSON.ARRTRIM of Redis keeps.
+    pub fn trimmed(self, start: i64, stop: i64) -> Range<usize> {
+        let (first, last) = (self.nearest(start), self.nearest(stop));
+        if self.is_empty() || start >= self.len() as i64 || first > last { 0..0 } else { first..last + 1 }
     }
 }
 
@@ -116,17 +143,22 @@ impl Value {
     }
 
     fn add(&mut self, location: &Location, value: &Value) -> bool {
+        location.has_room_for(value.view().depth()) && self.add_member(location, value.clone())
+    }
+
+    /// Adds the member that a location names, and returns whether its object lacked it.
+    pub(crate) fn add_member(&mut self, location: &Location, value: Value) -> bool {
         let Some((name, to_parent)) = location.0.split_last() else { return false };
         let add = |parent: &mut Value| match (parent.view(), name.view()) {
             (View::Object(object), View::String(name)) if object.get(name).is_none() => {
                 let mut names = Names::default();
                 names.push(name);
-                parent.add_members(&names.0, &mut [value.clone()]);
+                parent.add_members(&names.0, &mut [value]);
                 true
             }
             _ => false,
         };
-        location.has_room_for(value.view().depth()) && self.update_within(to_parent, add) == Some(true)
+        self.update_within(to_parent, add) == Some(true)
     }
 
     fn patch(&mut self, patch: View<'_>, copies: Copies) {

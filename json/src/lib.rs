@@ -1,4 +1,4 @@
-//! JSON documents: compact values, their text, and the paths of Redis. There is no IO.
+//! JSON documents: compact values, their text, and the paths of Redis and [Valkey](valkey). There is no IO.
 //!
 //! A [`Value`] owns a document, and a [`View`] borrows a part of it. [`Path::select`] and [`Value::elements`] return views
 //! instead of references, because the numbers of an array are packed, and are no `Value`s in memory.
@@ -11,6 +11,7 @@ mod cbor;
 mod print;
 mod path;
 mod change;
+pub mod valkey;
 #[cfg(test)]
 mod tests;
 

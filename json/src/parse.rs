@@ -17,6 +17,13 @@ pub enum ParseError {
     Syntax(#[from] serde_json::Error),
 }
 
+impl ParseError {
+    pub(crate) fn is_too_deep(&self) -> bool {
+        // The builder raises no other error of this category unless it rounds.
+        matches!(self, ParseError::Syntax(error) if error.is_data())
+    }
+}
+
 impl Value {
     pub fn parse(text: &[u8]) -> Result<Value, ParseError> {
         Builder::new(None, MAX_DEPTH).parse(text)
@@ -27,9 +34,14 @@ impl Value {
         Builder::new(floats, MAX_DEPTH).parse(text)
     }
 
+    /// Parses a value with at most so many levels.
+    pub(crate) fn parse_within(text: &[u8], max_depth: usize) -> Result<Value, ParseError> {
+        Builder { counts_levels_alone: true, ..Builder::new(None, max_depth) }.parse(text)
+    }
+
     /// Parses a document of a dump.
     pub fn parse_stored(text: &[u8]) -> Result<Value, ParseError> {
-        Builder::new(None, MAX_STORED_DEPTH).parse(text)
+        Value::parse_within(text, MAX_STORED_DEPTH)
     }
 }
 
@@ -38,17 +50,25 @@ struct Builder {
     names: Names,
     floats: Option<FloatType>,
     levels_left: usize,
+    /// Otherwise, the parser has its own limit of levels, whose error is that of Redis.
+    counts_levels_alone: bool,
 }
 
 impl Builder {
     fn new(floats: Option<FloatType>, max_depth: usize) -> Builder {
-        Builder { values: Vec::new(), names: Names::default(), floats, levels_left: max_depth }
+        Builder {
+            values: Vec::new(),
+            names: Names::default(),
+            floats,
+            levels_left: max_depth,
+            counts_levels_alone: false,
+        }
     }
 
     fn parse(mut self, text: &[u8]) -> Result<Value, ParseError> {
         self.values.reserve_exact((1 + text.len() / 8).min(64));
         let mut parser = serde_json::Deserializer::from_str(str::from_utf8(text)?);
-        if self.levels_left > MAX_DEPTH {
+        if self.counts_levels_alone {
             parser.disable_recursion_limit();
         }
         (&mut self).deserialize(&mut parser)?;

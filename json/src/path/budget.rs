@@ -3,13 +3,16 @@
 //! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length, and a command can
 //! repeat a path or a key. So the budget is a constant, plus a multiple of the size of the documents.
 
+use super::Edge;
 use super::patterns::Patterns;
-use crate::value::{MAX_DEPTH, Value};
+use crate::value::{MAX_DEPTH, Value, View};
 
 const BASE_STEPS: usize = 1 << 23;
 const BASE_MATCHES: usize = 1 << 20;
 const BASE_BYTES: usize = 256 << 20;
 const STEPS_PER_BYTE: usize = 32;
+/// A location counts as one more match for this many levels.
+const LEVELS_PER_MATCH: usize = 8;
 
 /// The limit that a command has reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -30,14 +33,14 @@ pub enum TooComplex {
 
 /// What is left until one limit is reached.
 #[derive(Clone, Copy)]
-pub(super) struct Allowance {
+pub(crate) struct Allowance {
     left: usize,
     limit: TooComplex,
 }
 
 impl Allowance {
     #[inline]
-    pub(super) fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
+    pub(crate) fn spend(&mut self, amount: usize) -> Result<(), TooComplex> {
         self.left = self.left.checked_sub(amount).ok_or(self.limit)?;
         Ok(())
     }
@@ -45,8 +48,8 @@ impl Allowance {
 
 pub struct Budget {
     /// A step is about the time for visiting one value.
-    pub(super) steps: Allowance,
-    pub(super) matches: Allowance,
+    pub(crate) steps: Allowance,
+    pub(crate) matches: Allowance,
     /// The size of the matches, and of what is made of them.
     bytes: Allowance,
     pub(super) patterns: Option<Box<Patterns>>,
@@ -82,6 +85,12 @@ impl Budget {
             part.left = part.left.saturating_add(size.saturating_mul(factor));
         }
         self
+    }
+
+    #[inline]
+    pub(crate) fn pay_for_match(&mut self, value: View<'_>, trail: &[Edge<'_>]) -> Result<(), TooComplex> {
+        self.matches.spend(1 + trail.len() / LEVELS_PER_MATCH)?;
+        self.spend_bytes(value.memory_bytes() + trail.iter().map(Edge::bytes).sum::<usize>())
     }
 
     /// Pays for bytes that the command reads, copies or prints.

@@ -7,7 +7,44 @@ use std::cmp::{Ordering, Reverse};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Location(pub(crate) Vec<Value>);
 
+/// One step of a [`Location`], borrowed from the document.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Edge<'a> {
+    Index(usize),
+    Name(&'a [u8]),
+}
+
+impl Edge<'_> {
+    /// Returns its size in a [`Location`].
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Edge::Index(_) => size_of::<Value>(),
+            Edge::Name(name) => View::String(name).memory_bytes(),
+        }
+    }
+}
+
 impl Location {
+    pub(crate) fn of(trail: &[Edge<'_>]) -> Location {
+        let owned = |edge: &Edge| match *edge {
+            Edge::Index(index) => Number::from(index as u64).into(),
+            Edge::Name(name) => Value::from_utf8(name),
+        };
+        Location(trail.iter().map(owned).collect())
+    }
+
+    /// Returns whether removing these values would remove the last child of the root.
+    pub fn empty_the_root(locations: &[Location], root: &Value) -> bool {
+        let mut children: Vec<_> = locations.iter().filter(|location| location.depth() == 1).collect();
+        children.sort_by(|left, right| left.change_order(right));
+        children.dedup();
+        match root.view() {
+            _ if children.is_empty() => false,
+            View::Array(array) => array.len() == children.len(),
+            root => root.as_object().is_some_and(|object| object.len() == children.len()),
+        }
+    }
+
     /// Returns the number of containers around the value.
     pub fn depth(&self) -> usize {
         self.0.len()

@@ -3,33 +3,15 @@
 use super::budget::{Allowance, Budget, TooComplex};
 use super::patterns::Patterns;
 use super::syntax::{Comparison, Filter, Step, Term};
-use super::{Location, Path};
+use super::{Edge, Location, Path};
 use crate::value::{Value, View};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Comparing this many bytes counts as one step.
-const BYTES_PER_STEP: usize = 16;
-/// A location counts as one more match for this many levels.
-const LEVELS_PER_MATCH: usize = 8;
-const MAX_RECURSION: usize = 800;
-
-#[derive(Clone, Copy)]
-enum Edge<'a> {
-    Index(usize),
-    Name(&'a [u8]),
-}
-
-impl Edge<'_> {
-    /// Returns its size in a [`Location`].
-    fn bytes(&self) -> usize {
-        match self {
-            Edge::Index(_) => size_of::<Value>(),
-            Edge::Name(name) => View::String(name).memory_bytes(),
-        }
-    }
-}
+pub(crate) const BYTES_PER_STEP: usize = 16;
+pub(crate) const MAX_RECURSION: usize = 800;
 
 impl Path {
     /// Returns all matches, or none if the path is [`TooComplex`].
@@ -60,14 +42,8 @@ impl Path {
         root: &Value,
         budget: &mut Budget,
     ) -> Result<Vec<Location>, TooComplex> {
-        let owned = |edge: &Edge| match *edge {
-            Edge::Index(index) => crate::value::Number::from(index as u64).into(),
-            Edge::Name(name) => Value::from_utf8(name),
-        };
         let mut matches = Vec::new();
-        Path::search(steps, root, budget, true, |_, trail| {
-            matches.push(Location(trail.iter().map(owned).collect()))
-        })?;
+        Path::search(steps, root, budget, true, |_, trail| matches.push(Location::of(trail)))?;
         Ok(matches)
     }
 
@@ -89,8 +65,7 @@ impl Path {
             patterns: budget.patterns.take(),
         };
         let result = search.follow(steps, root.view(), &mut |value, trail| {
-            budget.matches.spend(1 + trail.len() / LEVELS_PER_MATCH)?;
-            budget.spend_bytes(value.memory_bytes() + trail.iter().map(Edge::bytes).sum::<usize>())?;
+            budget.pay_for_match(value, trail)?;
             found(value, trail);
             Ok(())
         });
@@ -287,10 +262,10 @@ fn from_start(index: i64, len: usize) -> usize {
     usize::try_from(index).unwrap_or_else(|_| len.saturating_sub(index.unsigned_abs() as usize))
 }
 
-fn children<'a>(
+pub(crate) fn children<'a, E>(
     parent: View<'a>,
-    mut visit: impl FnMut(Edge<'a>, View<'a>) -> Result<(), TooComplex>,
-) -> Result<(), TooComplex> {
+    mut visit: impl FnMut(Edge<'a>, View<'a>) -> Result<(), E>,
+) -> Result<(), E> {
     match parent {
         View::Array(array) => {
             array.iter().enumerate().try_for_each(|(at, child)| visit(Edge::Index(at), child))

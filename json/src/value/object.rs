@@ -1,4 +1,4 @@
-//! Objects. Members are in the order of their insertion. As in Redis, the last one takes the place of a removed one.
+//! Objects. Members are in the order of their insertion. In Redis, the last one takes the place of a removed one.
 
 use super::array::{self, Array, Elements};
 use super::block::{self, Block, Size};
@@ -68,7 +68,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    fn position(self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn position(self, name: &[u8]) -> Option<usize> {
         match &self.0.0 {
             Node::Record(.., record) => {
                 shape::find(&record.header.header, name).map(|(position, _)| position)
@@ -171,6 +171,27 @@ impl Value {
             }),
             _ => {}
         }
+    }
+
+    /// Removes members, and keeps the order of the others, as Valkey does. Takes time in proportion to the size of the object.
+    pub(crate) fn remove_members_in_order(&mut self, names: &[Value]) {
+        /// From this many removals, creating a large object again is faster than renumbering its members for each.
+        const MANY: usize = 64;
+        let position = |object: &Value, name: &Value| Object(object).position(wide::text(name.view()));
+        if matches!(self.0, Node::Wide(..)) && names.len() < MANY.min(Object(self).len()) {
+            for name in names {
+                if let (Some(position), Node::Wide(size, wide)) = (position(self, name), &mut self.0) {
+                    change_wide(size, wide, |wide| wide.shift_remove(position));
+                }
+            }
+            return;
+        }
+        let mut is_removed = vec![false; Object(self).len()];
+        names.iter().filter_map(|name| position(self, name)).for_each(|position| is_removed[position] = true);
+        let kept = Object(self).iter().zip(is_removed).filter(|(_, is_removed)| !is_removed);
+        let (names, mut values): (_, Vec<_>) =
+            kept.map(|((name, value), _)| (name, value.to_value())).unzip();
+        *self = Value::object(&list(names).0, &mut values);
     }
 
     /// Removes a member, and returns whether there was one.

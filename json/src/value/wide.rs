@@ -156,6 +156,25 @@ impl Wide {
         }
     }
 
+    /// Removes a member, and moves all later ones up.
+    pub(super) fn shift_remove(&mut self, position: usize) {
+        self.free(self.place_of(position).0);
+        for array in [&mut self.names, &mut self.values] {
+            array.splice(position..position + 1, &[]);
+        }
+        let (len, mask) = (self.len(), self.table.mask);
+        if len < mask / 8 {
+            self.rebuild_table();
+        } else if position < len {
+            let (mask, removed) = (mask as u32, position as u32 + 1);
+            for segment in &mut self.table.segments {
+                Arc::make_mut(segment)
+                    .iter_mut()
+                    .for_each(|entry| *entry -= u32::from(*entry & mask > removed));
+            }
+        }
+    }
+
     /// Returns the place of a member, and the hash of its name.
     fn place_of(&self, position: usize) -> (usize, usize) {
         let hash = self.table.hash(self.name(position));

@@ -1,0 +1,136 @@
+//! Tells whether Redis gets the same document from a write as Valkey, without running it.
+
+use super::edit::Edit;
+use super::syntax::{self, Step};
+use super::write::{self, Operation, Plan, Write};
+use crate::path::{Budget, Location, Path, Target};
+use crate::value::{Operator, Value, View};
+
+/// Valkey refuses a longer path.
+const MAX_PATH_BYTES: usize = 128 << 10;
+
+/// Sorted from the worst to the best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Agreement {
+    /// The documents differ, or that cannot be ruled out.
+    None,
+    /// Members may have another order.
+    ExceptOrder,
+    Full,
+}
+
+impl Write<'_> {
+    /// Requires: `plan` is that of this write for `root`, and has not been applied.
+    pub fn agreement(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Agreement {
+        if !is_within_limits(self.path) || self.has_same_values(plan, root, budget) != Some(true) {
+            return Agreement::None;
+        }
+        let keeps_order = plan.edits.0.iter().all(|(at, edit)| edit.keeps_order_in_redis(root, at));
+        if keeps_order { Agreement::Full } else { Agreement::ExceptOrder }
+    }
+
+    /// `None` if Redis fails.
+    fn has_same_values(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Option<bool> {
+        let path = Path::parse(self.path).ok()?;
+        if let Operation::Set(text, mode) = self.operation {
+            let depth = Value::parse(text).ok()?.view().depth();
+            let has_room = plan.edits.0.iter().all(|(at, _)| at.has_room_for(depth));
+            let is_same = match (path.target(root, mode, budget).ok()?, &plan.edits.0[..]) {
+                (None, edits) => edits.is_empty(),
+                (Some(Target::NewMember(location)), [(at, Edit::Add(_))]) => location == *at,
+                (Some(Target::NewMember(_)), _) => false,
+                (Some(Target::Matches(all)), edits) => {
+                    edits.len() == all.len() && plan.has_matches(all) && !plan.has_nested_matches()
+                }
+            };
+            return Some(has_room && is_same);
+        }
+        if !plan.has_matches(path.locate(root, budget).ok()?) {
+            return Some(false);
+        }
+        let mut values = plan.locations.iter().filter_map(|location| root.at(location));
+        let mut calculates = |operator, operand| {
+            values.by_ref().zip(&plan.results).all(|(old, new)| match (old, new) {
+                (View::Number(old), Some(new)) => {
+                    old.apply(operator, operand).is_ok_and(|own| *new == own.into())
+                }
+                _ => true,
+            })
+        };
+        Some(match &self.operation {
+            Operation::Add(addend) => calculates(Operator::Add, *addend),
+            Operation::Multiply(factor) => calculates(Operator::Multiply, *factor),
+            Operation::Delete => {
+                plan.locations.iter().all(|at| at.depth() > 0)
+                    && !Location::empty_the_root(&plan.locations, root)
+            }
+            Operation::Clear => {
+                !plan.has_nested_matches() && values.all(|value| value.cleared() == write::cleared(value))
+            }
+            Operation::AppendText(text) => {
+                !Value::parse(text).ok()?.as_str()?.contains('\0')
+                    && plan.edits.0.iter().all(|(_, edit)| matches!(edit, Edit::Append(_)))
+            }
+            Operation::Insert(index, texts) => {
+                let depths = texts.iter().map(|text| Some(1 + Value::parse(text).ok()?.view().depth()));
+                let depth = depths.collect::<Option<Vec<_>>>()?.into_iter().max()?;
+                let is_from_end = index.is_some_and(|index| index < 0);
+                plan.edits.0.iter().all(|(at, _)| at.has_room_for(depth))
+                    && !plan.has_nested_arrays()
+                    && !(is_from_end && values.filter_map(View::as_array).any(|array| array.is_empty()))
+            }
+            Operation::Trim(start, stop) => {
+                !plan.has_nested_arrays()
+                    && values
+                        .filter_map(View::as_array)
+                        .all(|array| array.trimmed(*start, *stop) == write::kept(*start, *stop, array.len()))
+            }
+            Operation::Pop(_) => !plan.has_nested_arrays(),
+            Operation::Toggle | Operation::Set(..) => true,
+        })
+    }
+}
+
+impl Plan {
+    /// Whether the writes of one JSON.MSET to one document could depend on each other. Redis finds all places before the first
+    /// write, and Valkey each after the writes before it.
+    pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a Write<'a>, &'a Plan)>) -> bool {
+        let mut places = Vec::new();
+        for (write, plan) in plans {
+            if plan.edits.is_empty() || syntax::Path::parse(write.path).steps.iter().any(Step::branches) {
+                return true;
+            }
+            places.extend(plan.edits.0.iter().map(|(at, _)| at));
+        }
+        are_nested(places)
+    }
+
+    fn has_matches(&self, mut others: Vec<Location>) -> bool {
+        let mut own: Vec<_> = self.locations.iter().collect();
+        own.sort_by(|left, right| left.change_order(right));
+        others.sort_by(Location::change_order);
+        own.into_iter().eq(&others)
+    }
+
+    fn has_nested_matches(&self) -> bool {
+        are_nested(self.locations.iter().collect())
+    }
+
+    /// Valkey may move such an array before it changes it.
+    fn has_nested_arrays(&self) -> bool {
+        are_nested(self.edits.0.iter().map(|(at, _)| at).collect())
+    }
+}
+
+/// Whether one location is within another one, or equal to it.
+fn are_nested(mut locations: Vec<&Location>) -> bool {
+    locations.sort_by(|left, right| left.change_order(right));
+    locations.windows(2).any(|two| two[0].0.starts_with(&two[1].0))
+}
+
+/// Whether a path is within the limits that only Valkey has. It allows 20 of `..`, and counts one again for each branch that gets to it.
+fn is_within_limits(path: &[u8]) -> bool {
+    let steps = syntax::Path::parse(path).steps;
+    let mut within_branches = steps.iter().skip_while(|step| !step.branches()).skip(1);
+    path.len() <= MAX_PATH_BYTES && !within_branches.any(|step| matches!(step, Step::Containers))
+}

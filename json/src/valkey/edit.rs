@@ -1,0 +1,199 @@
+//! `Edit`: one change at one location. Unlike the write that has led to it, it has a command that means the same in every server.
+
+use super::pointer;
+use crate::change::Copies;
+use crate::path::Location;
+use crate::value::{Number, Value, View};
+use std::ops::Range;
+
+/// If a removal would leave another order of members in Redis, an object with at most this memory is logged as a whole.
+const SMALL_OBJECT_BYTES: usize = 4096;
+/// Valkey limits the length of a path, so longer names are not used in one.
+const MAX_NAME_BYTES: usize = 256;
+
+#[derive(Clone, Debug)]
+pub enum Edit {
+    /// Replaces a value, unless an earlier edit has removed it.
+    Replace(Value),
+    /// Adds the member that the location names.
+    Add(Value),
+    /// Removes members, and keeps the order of the others.
+    RemoveMembers(Vec<Value>),
+    /// Appends to a string.
+    Append(Value),
+    /// Inserts elements before an index.
+    Insert(usize, Value),
+    RemoveElement(usize),
+    /// Removes the elements outside of a range that is not empty.
+    Keep(Range<usize>),
+}
+
+/// Edits, in the order in which they are applied.
+#[derive(Clone, Debug, Default)]
+pub struct Edits(pub(super) Vec<(Location, Edit)>);
+
+/// A command without its key.
+pub struct Effect {
+    pub name: &'static str,
+    pub arguments: Vec<Vec<u8>>,
+}
+
+impl Edits {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the memory that the edits after the first one can add, and that of the values which they replace.
+    pub fn further_bytes(&self, root: &Value) -> (usize, usize) {
+        let (mut added, mut freed) = (0_usize, 0_usize);
+        for (location, edit) in self.0.iter().skip(1) {
+            let old = || root.at(location).map_or(0, View::memory_bytes);
+            let (more, less) = match edit {
+                Edit::Replace(new) => (new.memory_bytes(), old()),
+                Edit::Add(new) | Edit::Insert(_, new) => (new.view().memory_bytes(), 0),
+                // The string may be shared, so it may have to be copied.
+                Edit::Append(suffix) => (suffix.memory_bytes() + old(), 0),
+                _ => (0, 0),
+            };
+            (added, freed) = (added.saturating_add(more), freed.saturating_add(less));
+        }
+        (added, freed.min(root.memory_bytes()))
+    }
+
+    pub fn apply(self, root: &mut Value, copies: Copies) {
+        self.apply_and(root, copies, |_, _, _, _| {});
+    }
+
+    /// Like [`Edits::apply`], and returns commands with the same effect in Redis and Valkey. Returns `None` if the whole document
+    /// has to be sent instead, or is shorter.
+    pub fn apply_for_effects(self, root: &mut Value, copies: Copies) -> Option<Vec<Effect>> {
+        let (mut all, mut bytes) = (Some(Vec::new()), 0);
+        self.apply_and(root, copies, |root, location, edit, keeps_order| {
+            let is_worth_it = bytes <= root.memory_bytes().max(SMALL_OBJECT_BYTES);
+            let Some(so_far) = all.as_mut() else { return };
+            match is_worth_it.then(|| effects(root, location, edit, keeps_order)).flatten() {
+                Some(effects) => {
+                    let words = effects.iter().flat_map(|effect| &effect.arguments);
+                    bytes += words.map(|word| word.len() + size_of::<Vec<u8>>()).sum::<usize>();
+                    so_far.extend(effects);
+                }
+                None => all = None,
+            }
+        });
+        all
+    }
+
+    /// Calls `applied` after each edit. Its last argument tells whether Redis would leave the same order of members.
+    fn apply_and(
+        self,
+        root: &mut Value,
+        copies: Copies,
+        mut applied: impl FnMut(&Value, &Location, &Edit, bool),
+    ) {
+        for (at, (location, edit)) in self.0.into_iter().enumerate() {
+            let is_displaced = at > 0 && matches!(edit, Edit::Replace(_)) && root.at(&location).is_none();
+            let Some(location) =
+                (if is_displaced { pointer::resolve(root, &location) } else { Some(location) })
+            else {
+                continue;
+            };
+            let keeps_order = edit.keeps_order_in_redis(root, &location);
+            match &edit {
+                Edit::Add(new) => drop(root.add_member(&location, copies.make(new.clone()))),
+                _ => drop(root.update(&location, |value| edit.change(value, copies))),
+            }
+            applied(root, &location, &edit, keeps_order);
+        }
+    }
+}
+
+impl Edit {
+    fn change(&self, value: &mut Value, copies: Copies) {
+        match self {
+            Edit::Replace(new) | Edit::Add(new) => *value = copies.make(new.clone()),
+            Edit::RemoveMembers(names) => value.remove_members_in_order(names),
+            Edit::Append(suffix) => drop(value.push_str(suffix.as_str().unwrap_or_default())),
+            Edit::Insert(at, new) => {
+                let new = new.elements().into_iter().flatten().map(|element| copies.make(element.to_value()));
+                value.splice(*at..*at, &Vec::from_iter(new));
+            }
+            Edit::RemoveElement(at) => value.splice(*at..at + 1, &[]),
+            Edit::Keep(range) => {
+                let len = value.view().as_array().map_or(0, |array| array.len());
+                for outside in [range.end..len, 0..range.start].into_iter().filter(|range| !range.is_empty())
+                {
+                    value.splice(outside, &[]);
+                }
+            }
+        }
+    }
+
+    /// In Redis, the last member takes the place of a removed one. Requires: the edit has not been applied.
+    pub(super) fn keeps_order_in_redis(&self, root: &Value, location: &Location) -> bool {
+        let Edit::RemoveMembers(names) = self else { return true };
+        let Some(object) = root.at(location).and_then(View::as_object) else { return true };
+        let is_near_end = |name: &Value| {
+            let position = name.as_str().and_then(|name| object.position(name.as_bytes()));
+            position.is_some_and(|position| position + 2 >= object.len())
+        };
+        names.len() + 1 >= object.len() || names.iter().all(is_near_end)
+    }
+}
+
+/// Returns the commands for an edit that has been applied.
+fn effects(root: &Value, location: &Location, edit: &Edit, keeps_order: bool) -> Option<Vec<Effect>> {
+    let path = portable_path(&location.0)?;
+    let command = |name, rest: Vec<Vec<u8>>| {
+        Some(vec![Effect { name, arguments: std::iter::once(path.clone()).chain(rest).collect() }])
+    };
+    let number = |number: usize| number.to_string().into_bytes();
+    // At the root, JSON.SET would remove the time to live in Valkey.
+    let set = || command("JSON.SET", vec![text(root.at(location).filter(|_| location.depth() > 0)?)]);
+    match edit {
+        // In Valkey, a slash in the name of a new member begins another level.
+        Edit::Add(_) if location.0.last()?.as_str()?.contains('/') => None,
+        Edit::Replace(_) | Edit::Add(_) => set(),
+        Edit::RemoveMembers(names) => {
+            let object = root.at(location)?;
+            // Redis deletes a document that JSON.DEL has emptied.
+            let is_empty = object.as_object()?.is_empty();
+            if is_empty || !keeps_order && object.memory_bytes() <= SMALL_OBJECT_BYTES {
+                return set();
+            }
+            let delete = |name| {
+                let path = portable_path(&[&location.0, std::slice::from_ref(name)].concat())?;
+                Some(Effect { name: "JSON.DEL", arguments: vec![path] })
+            };
+            names.iter().map(delete).collect()
+        }
+        Edit::Append(suffix) => command("JSON.STRAPPEND", vec![text(suffix.view())]),
+        Edit::Insert(at, new) => {
+            command("JSON.ARRINSERT", std::iter::once(number(*at)).chain(new.elements()?.map(text)).collect())
+        }
+        Edit::RemoveElement(at) => command("JSON.ARRPOP", vec![number(*at)]),
+        Edit::Keep(range) => command("JSON.ARRTRIM", vec![number(range.start), number(range.end - 1)]),
+    }
+}
+
+fn text(value: View<'_>) -> Vec<u8> {
+    let mut text = Vec::new();
+    value.write(&mut text);
+    text
+}
+
+/// Returns a path that names a location in Redis and Valkey, unless a name has a character that they treat differently.
+fn portable_path(edges: &[Value]) -> Option<Vec<u8>> {
+    let mut path = b"$".to_vec();
+    for edge in edges {
+        match edge.view() {
+            View::Number(Number::Int(index)) => path.extend(format!("[{index}]").bytes()),
+            View::String(name)
+                if name.len() <= MAX_NAME_BYTES && !name.iter().any(|byte| b"\0'\\~".contains(byte)) =>
+            {
+                path.extend([b"['", name, b"']"].concat());
+            }
+            _ => return None,
+        }
+    }
+    Some(path)
+}

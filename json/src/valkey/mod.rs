@@ -1,0 +1,120 @@
+//! The paths and writes of Valkey's JSON module, where they are not those of Redis.
+//!
+//! A write has two phases. A [`Write`] is *planned* without changing the document, which gives its [`Edit`]s and the results
+//! for the reply. Then the edits are applied, which cannot fail.
+
+mod agreement;
+mod edit;
+mod parse;
+mod pointer;
+mod select;
+mod syntax;
+mod write;
+
+pub use agreement::Agreement;
+pub use edit::{Edit, Edits, Effect};
+pub use syntax::Path;
+pub use write::{Limits, Operation, Plan, Write};
+
+use crate::path::TooComplex;
+
+/// The texts are the replies of Valkey.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    TooComplex(#[from] TooComplex),
+    #[error("SYNTAXERR Failed to parse JSON string due to syntax error")]
+    InvalidJson,
+    #[error("SYNTAXERR Invalid JSON path")]
+    InvalidPath,
+    #[error("SYNTAXERR Invalid object member name")]
+    InvalidName,
+    #[error("SYNTAXERR Invalid number")]
+    InvalidNumber,
+    #[error("SYNTAXERR Invalid identifier")]
+    InvalidWord,
+    #[error("SYNTAXERR Invalid dot sequence")]
+    InvalidDots,
+    #[error("SYNTAXERR Expression token cannot be empty")]
+    EmptyBracket,
+    #[error("SYNTAXERR Array index is not a number")]
+    InvalidIndex,
+    #[error("SYNTAXERR Step in the slice cannot be zero")]
+    ZeroStep,
+    #[error("SYNTAXERR Dollar sign cannot apply to non-root element")]
+    NotAtRoot,
+    #[error("ERR Invalid use of wildcard")]
+    WildcardOfScalar,
+    #[error("NONEXISTENT JSON path does not exist")]
+    NoPath,
+    #[error("WRONGTYPE JSON element is not a number")]
+    NotNumber,
+    #[error("WRONGTYPE JSON element is not a bool")]
+    NotBool,
+    #[error("WRONGTYPE JSON element is not a string")]
+    NotString,
+    #[error("WRONGTYPE JSON element is not an object")]
+    NotObject,
+    #[error("WRONGTYPE JSON element is not an array")]
+    NotArray,
+    #[error("WRONGTYPE Value is not a number")]
+    OperandNotNumber,
+    #[error("WRONGTYPE Value is not a string")]
+    OperandNotString,
+    #[error("OVERFLOW Addition would overflow")]
+    SumOverflow,
+    #[error("OVERFLOW Multiplication would overflow")]
+    ProductOverflow,
+    #[error("OUTOFBOUNDARIES Array index is out of bounds")]
+    OutOfRange,
+    #[error("LIMIT Document path nesting limit is exceeded")]
+    DocumentTooDeep,
+    #[error("LIMIT Parser recursion depth is exceeded")]
+    PathTooDeep,
+    #[error("ERROR Cannot insert a member into a non-object value")]
+    MemberOfNonObject,
+    /// Only for a write that Valkey has logged.
+    #[error(
+        "ERR the result of this write in Valkey is undefined, because it moves an array that it also changes"
+    )]
+    Undefined,
+}
+
+impl Error {
+    /// Whether the error ends the whole search. Any other one ends only the branch of a wildcard, slice, filter or `..`.
+    pub fn ends_search(self) -> bool {
+        use Error::*;
+        matches!(
+            self,
+            TooComplex(_)
+                | InvalidPath
+                | InvalidName
+                | InvalidNumber
+                | InvalidWord
+                | EmptyBracket
+                | InvalidIndex
+                | ZeroStep
+                | PathTooDeep
+        )
+    }
+
+    /// Whether the command could succeed with another document.
+    pub fn depends_on_document(self) -> bool {
+        use Error::*;
+        matches!(
+            self,
+            InvalidPath
+                | WildcardOfScalar
+                | NoPath
+                | NotNumber
+                | NotBool
+                | NotString
+                | NotObject
+                | NotArray
+                | SumOverflow
+                | ProductOverflow
+                | OutOfRange
+                | MemberOfNonObject
+        )
+    }
+}

@@ -1,0 +1,378 @@
+//! Parses the paths of Valkey by recursive descent, without backtracking.
+
+use super::Error;
+use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
+use crate::value::Value;
+
+/// The most parentheses within each other.
+const MAX_NESTING: usize = 64;
+/// A name without quotes ends before one of these.
+const AFTER_NAME: &str = ".[]()<>=!'\" |&";
+const TWO_CHARACTER_TOKENS: [&str; 7] = ["..", "==", "!=", "<=", ">=", "&&", "||"];
+
+type Parsed<T> = Result<T, Error>;
+
+impl Path {
+    /// As in Valkey, the text ends at a zero byte.
+    pub fn parse(text: &[u8]) -> Path {
+        let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
+        let mut steps = Vec::new();
+        let rest = str::from_utf8(text).map_err(|_| Error::InvalidName);
+        if let Err(error) = rest.and_then(|rest| Parser { rest, nesting: 0 }.steps(&mut steps)) {
+            steps.push(Step::Fail(error));
+        }
+        Path { steps, is_legacy: !text.starts_with(b"$") }
+    }
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+    nesting: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn eat(&mut self, token: &str) -> bool {
+        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn eat_dot(&mut self) -> bool {
+        !self.rest.starts_with("..") && self.eat(".")
+    }
+
+    fn skip_spaces(&mut self) {
+        self.rest = self.rest.trim_start_matches(' ');
+    }
+
+    /// Like [`Parser::eat`], with the spaces on both sides.
+    fn eat_spaced(&mut self, token: &str) -> bool {
+        self.skip_spaces();
+        let is_next = self.eat(token);
+        self.skip_spaces();
+        is_next
+    }
+
+    fn expect(&mut self, token: &str) -> Parsed<()> {
+        self.eat(token).then_some(()).ok_or(Error::InvalidPath)
+    }
+
+    fn expect_spaced(&mut self, token: &str) -> Parsed<()> {
+        self.eat_spaced(token).then_some(()).ok_or(Error::InvalidPath)
+    }
+
+    fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
+        let (taken, rest) =
+            self.rest.split_at(self.rest.find(|next| !accepts(next)).unwrap_or(self.rest.len()));
+        self.rest = rest;
+        taken
+    }
+
+    fn steps(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
+        if !self.eat("$") {
+            self.eat_dot();
+        }
+        while !self.rest.is_empty() {
+            self.step(steps)?;
+            // In each branch, the rest is read like a whole path.
+            if steps.last().is_some_and(Step::branches) {
+                if self.eat("$") {
+                    steps.push(Step::OnlyRoot);
+                } else {
+                    self.eat_dot();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn step(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
+        if self.eat("..") {
+            if self.rest.starts_with('.') {
+                return Err(Error::InvalidDots);
+            }
+            steps.push(Step::Containers);
+            return Ok(());
+        }
+        self.eat_dot();
+        let step = if self.eat("[") {
+            self.bracket(steps)?
+        } else if self.eat("*") {
+            self.eat_dot();
+            if self.rest.starts_with("[?") {
+                steps.push(Step::OnlyArray(Error::InvalidPath));
+            }
+            self.after_wildcard()?
+        } else {
+            let name = self.bare_name()?;
+            self.name_step(name)
+        };
+        steps.push(step);
+        Ok(())
+    }
+
+    /// A wildcard directly before a filter has no effect.
+    fn after_wildcard(&mut self) -> Parsed<Step> {
+        if self.eat("[?") { self.filter_step() } else { Ok(Step::Children) }
+    }
+
+    /// Valkey takes a name for the last one if at most one token follows.
+    fn name_step(&self, name: Value) -> Step {
+        Step::Name { name, is_last: self.rest.len() <= 1 || TWO_CHARACTER_TOKENS.contains(&self.rest) }
+    }
+
+    fn bare_name(&mut self) -> Parsed<Value> {
+        match self.take_while(|next| !AFTER_NAME.contains(next)) {
+            "" => Err(Error::InvalidName),
+            name => Ok(name.into()),
+        }
+    }
+
+    /// Reads what follows an opening bracket. May add a step that comes before the one that it returns.
+    fn bracket(&mut self, steps: &mut Vec<Step>) -> Parsed<Step> {
+        if self.eat_spaced("*") {
+            self.expect_spaced("]")?;
+            return self.after_wildcard();
+        }
+        match self.rest.chars().next() {
+            None => return Err(Error::EmptyBracket),
+            Some(',') => return Err(Error::InvalidPath),
+            Some('"' | '\'') => return self.names(),
+            _ if self.eat("?") => return self.filter_step(),
+            _ => {}
+        }
+        let first = if self.rest.starts_with(':') { 0 } else { self.integer()? };
+        self.skip_spaces();
+        if !self.rest.starts_with([':', ',']) {
+            return self.expect_spaced("]").map(|()| Step::Index(first));
+        }
+        steps.push(Step::OnlyArray(Error::NotArray));
+        if self.eat_spaced(":") {
+            return self.slice(first);
+        }
+        let mut indices = vec![first];
+        while self.eat_spaced(",") {
+            if self.rest.starts_with([',', ']']) {
+                return Err(Error::InvalidPath);
+            }
+            indices.push(self.integer()?);
+        }
+        self.expect_spaced("]").map(|()| Step::Indices(indices))
+    }
+
+    fn names(&mut self) -> Parsed<Step> {
+        let mut names = vec![self.quoted_name()?];
+        while self.eat_spaced(",") {
+            names.push(self.quoted_name()?);
+        }
+        self.expect_spaced("]")?;
+        Ok(if names.len() == 1 { self.name_step(names.remove(0)) } else { Step::Names(names) })
+    }
+
+    /// Reads what follows the first colon.
+    fn slice(&mut self, start: i64) -> Parsed<Step> {
+        let end = if self.rest.starts_with([':', ']']) { None } else { Some(self.integer()?) };
+        let step = if self.eat_spaced(":") && !self.rest.starts_with(']') { self.integer()? } else { 1 };
+        self.expect_spaced("]")?;
+        if step == 0 { Err(Error::ZeroStep) } else { Ok(Step::Slice { start, end, step }) }
+    }
+
+    /// As in Valkey, a number that is too large wraps around.
+    fn integer(&mut self) -> Parsed<i64> {
+        let sign = if !self.eat("+") && self.eat("-") { -1 } else { 1 };
+        let append = |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+        match self.take_while(|next| next.is_ascii_digit()) {
+            "" => Err(Error::InvalidIndex),
+            digits => Ok(digits.bytes().fold(0, append).wrapping_mul(sign)),
+        }
+    }
+
+    /// Reads the text up to a quote that does not follow a backslash. Returns also whether there is such a quote.
+    fn until(&mut self, quote: char) -> (&'a str, bool) {
+        let end =
+            self.rest.match_indices(quote).map(|(at, _)| at).find(|&at| !self.rest[..at].ends_with('\\'));
+        let (text, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        self.rest = rest.get(1..).unwrap_or_default();
+        (text, end.is_some())
+    }
+
+    /// Reads what follows an opening double quote.
+    fn json_string(&mut self) -> Parsed<Value> {
+        match self.until('"') {
+            (text, true) => literal(&format!("\"{text}\"")),
+            _ => Err(Error::InvalidJson),
+        }
+    }
+
+    fn quoted_name(&mut self) -> Parsed<Value> {
+        if self.eat("\"") {
+            return self.json_string();
+        }
+        self.expect("'")?;
+        let (mut name, mut rest) = (String::new(), self.until('\'').0.chars().peekable());
+        while let Some(next) = rest.next() {
+            let escaped = rest.peek().filter(|_| next == '\\').and_then(|&letter| unescaped(letter));
+            rest.next_if(|_| escaped.is_some());
+            name.push(escaped.unwrap_or(next));
+        }
+        Ok(name.as_str().into())
+    }
+
+    /// Reads what follows `[?`.
+    fn filter_step(&mut self) -> Parsed<Step> {
+        self.expect("(")?;
+        let filter = self.parenthesized()?;
+        self.expect_spaced("]").map(|()| Step::Filter(filter))
+    }
+
+    /// Reads what follows an opening parenthesis.
+    fn parenthesized(&mut self) -> Parsed<Filter> {
+        self.nesting += 1;
+        if self.nesting > MAX_NESTING {
+            return Err(Error::PathTooDeep);
+        }
+        let filter = self.list("||", Filter::Any, |parser| parser.list("&&", Filter::All, Parser::test))?;
+        self.nesting -= 1;
+        self.expect_spaced(")").map(|()| filter)
+    }
+
+    fn list(
+        &mut self,
+        operator: &str,
+        combine: fn(Vec<Filter>) -> Filter,
+        operand: impl Fn(&mut Self) -> Parsed<Filter>,
+    ) -> Parsed<Filter> {
+        let mut operands = vec![operand(self)?];
+        while self.eat_spaced(operator) {
+            operands.push(operand(self)?);
+        }
+        Ok(if operands.len() == 1 { operands.remove(0) } else { combine(operands) })
+    }
+
+    fn test(&mut self) -> Parsed<Filter> {
+        if self.eat_spaced("(") {
+            return self.parenthesized();
+        }
+        if !self.eat("@") {
+            let (comparison, operand) = self.before_current()?;
+            self.skip_spaces();
+            if [")", "&&", "||"].iter().any(|end| self.rest.starts_with(end)) {
+                return Ok(Filter::Compare(Subject::Current, comparison, operand));
+            }
+            let name = self.member()?.ok_or(Error::InvalidPath)?;
+            let subject = if self.eat("[") { self.element(name)? } else { Subject::Member(name) };
+            return Ok(Filter::Compare(subject, comparison, operand));
+        }
+        let subject = match self.member()? {
+            None => Subject::Current,
+            Some(name) if self.eat_spaced("[") => {
+                if self.eat_spaced("?") {
+                    return self.any_element(name);
+                }
+                self.element(name)?
+            }
+            Some(name) if ["<", ">", "==", "!="].iter().any(|start| self.rest.starts_with(start)) => {
+                Subject::Member(name)
+            }
+            Some(name) => return Ok(Filter::Has(name)),
+        };
+        Ok(Filter::Compare(subject, self.comparison()?, self.operand()?))
+    }
+
+    /// Reads a comparison with the operand on the left, including its `@`.
+    fn before_current(&mut self) -> Parsed<(Comparison, Operand)> {
+        let (operand, comparison) = (self.operand()?, self.comparison()?);
+        self.expect("@").map(|()| (comparison.reversed(), operand))
+    }
+
+    /// Reads the name after `@`, if there is one.
+    fn member(&mut self) -> Parsed<Option<Value>> {
+        let has_dot = self.eat_dot();
+        if !self.eat("[") {
+            return has_dot.then(|| self.bare_name()).transpose();
+        }
+        self.skip_spaces();
+        let name = self.quoted_name()?;
+        self.expect_spaced("]").map(|()| Some(name))
+    }
+
+    /// Reads what follows `@.name[`.
+    fn element(&mut self, name: Value) -> Parsed<Subject> {
+        self.skip_spaces();
+        let index = self.integer()?;
+        self.expect("]").map(|()| Subject::Element(name, index))
+    }
+
+    /// Reads what follows `@.name[?`.
+    fn any_element(&mut self, name: Value) -> Parsed<Filter> {
+        self.expect("(")?;
+        let (comparison, operand) =
+            if self.eat("@") { (self.comparison()?, self.operand()?) } else { self.before_current()? };
+        self.expect_spaced(")")?;
+        self.expect("]").map(|()| Filter::Compare(Subject::AnyElement(name), comparison, operand))
+    }
+
+    fn comparison(&mut self) -> Parsed<Comparison> {
+        let token = ["==", "!=", "<=", ">=", "<", ">"].into_iter().find(|token| self.eat_spaced(token));
+        let token = token.ok_or(Error::InvalidPath)?;
+        Ok(Comparison {
+            less: token.starts_with(['<', '!']),
+            equal: token.ends_with('=') && token != "!=",
+            greater: token.starts_with(['>', '!']),
+        })
+    }
+
+    fn operand(&mut self) -> Parsed<Operand> {
+        if self.rest.starts_with('$') {
+            return self.inner_path().map(Operand::Path);
+        }
+        let value = if self.eat("\"") {
+            self.json_string()
+        } else if self.eat("'") {
+            literal(&format!("\"{}\"", self.until('\'').0.replace("\\'", "'").replace('"', "\\\"")))
+        } else if self.rest.starts_with(['n', 't', 'f']) {
+            literal(self.take_while(|next| next.is_ascii_alphanumeric())).map_err(|_| Error::InvalidWord)
+        } else {
+            match self.take_while(|next| next.is_ascii_digit() || "+-.eE".contains(next)) {
+                "" => Err(Error::InvalidNumber),
+                number => literal(number),
+            }
+        };
+        value.map(Operand::Literal)
+    }
+
+    /// Reads a path in a filter. Its brackets contain only numbers and quoted names.
+    fn inner_path(&mut self) -> Parsed<Path> {
+        let start = self.rest;
+        loop {
+            self.take_while(|next| next == '.' || !AFTER_NAME.contains(next));
+            if !self.eat("[") {
+                return Ok(Path::parse(&start.as_bytes()[..start.len() - self.rest.len()]));
+            }
+            while !self.rest.is_empty() && !self.eat("]") {
+                if self.eat("'") {
+                    self.until('\'');
+                } else if self.eat("\"") {
+                    self.until('"');
+                } else if self.take_while(|next| next.is_ascii_digit() || "+-".contains(next)).is_empty() {
+                    return Err(Error::InvalidPath);
+                }
+            }
+        }
+    }
+}
+
+fn literal(text: &str) -> Parsed<Value> {
+    Value::parse(text.as_bytes()).map_err(|_| Error::InvalidJson)
+}
+
+/// Returns the character that a backslash and a letter stand for between single quotes.
+fn unescaped(letter: char) -> Option<char> {
+    match letter {
+        '\\' | '\'' => Some(letter),
+        'b' => Some('\u{8}'),
+        'f' => Some('\u{c}'),
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        't' => Some('\t'),
+        _ => None,
+    }
+}

@@ -1,0 +1,317 @@
+//! Finds the matches of a path of Valkey, depth first.
+
+use super::Error;
+use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
+use crate::path::{BYTES_PER_STEP, Budget, Edge, Location, MAX_RECURSION, TooComplex, children};
+use crate::value::{Number, Value, View};
+use foldhash::HashSet;
+
+/// What the matches are for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Read,
+    /// A name fails at a value that is no object.
+    Delete,
+    /// The same, and missing members are noted.
+    Set,
+}
+
+#[derive(Default)]
+pub(super) struct Found<'a> {
+    pub matches: Vec<(View<'a>, Vec<Edge<'a>>)>,
+    /// The objects that lack the last name of the path, with that name.
+    pub missing: Vec<(Location, Value)>,
+    /// The error that has ended the search. The matches before it are kept.
+    pub error: Option<Error>,
+}
+
+impl Found<'_> {
+    /// Drops the repetitions among the first `count` matches.
+    pub(super) fn deduplicate(&mut self, count: usize) {
+        if count > 1 {
+            let mut seen = HashSet::default();
+            let is_kept =
+                self.matches.iter().enumerate().map(|(at, (_, trail))| at >= count || seen.insert(trail));
+            let mut is_kept = is_kept.collect::<Vec<_>>().into_iter();
+            self.matches.retain(|_| is_kept.next() == Some(true));
+        }
+    }
+}
+
+impl Path {
+    /// Returns the matches for a command that reads. With the older dialect, there is at least one.
+    pub fn select<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Vec<View<'a>>, Error> {
+        let found = self.search(root.view(), Purpose::Read, budget);
+        match found.error {
+            Some(error) if self.is_legacy || error.ends_search() => Err(error),
+            _ if self.is_legacy && found.matches.is_empty() => Err(Error::NoPath),
+            _ => Ok(found.matches.into_iter().map(|(value, _)| value).collect()),
+        }
+    }
+
+    pub(super) fn search<'a>(&self, root: View<'a>, purpose: Purpose, budget: &mut Budget) -> Found<'a> {
+        let mut search = Search {
+            root,
+            purpose,
+            is_legacy: self.is_legacy,
+            budget,
+            recursion: 0,
+            trail: Vec::new(),
+            found: Found::default(),
+            has_descended: false,
+            distinct: 0,
+        };
+        search.found.error = search.follow(&self.steps, root).err();
+        search.found.deduplicate(search.distinct);
+        search.found
+    }
+}
+
+struct Search<'a, 'b> {
+    root: View<'a>,
+    purpose: Purpose,
+    is_legacy: bool,
+    budget: &'b mut Budget,
+    recursion: usize,
+    /// The way to the current value.
+    trail: Vec<Edge<'a>>,
+    found: Found<'a>,
+    /// The search has passed a `..`. No member is added after that.
+    has_descended: bool,
+    /// The number of matches at the end of the last `..`, which drops all repetitions so far.
+    distinct: usize,
+}
+
+type Followed = Result<(), Error>;
+
+/// Returns the result of one branch for the step that has several.
+fn of_branch(result: Followed) -> Followed {
+    result.or_else(|error| if error.ends_search() { Err(error) } else { Ok(()) })
+}
+
+impl<'a> Search<'a, '_> {
+    fn follow(&mut self, steps: &[Step], value: View<'a>) -> Followed {
+        self.budget.steps.spend(1)?;
+        if self.recursion == MAX_RECURSION {
+            return Err(TooComplex::Steps.into());
+        }
+        let Some((step, rest)) = steps.split_first() else {
+            self.budget.pay_for_match(value, &self.trail)?;
+            self.found.matches.push((value, self.trail.clone()));
+            return Ok(());
+        };
+        self.recursion += 1;
+        let result = match step {
+            Step::Containers => self.containers(steps, value),
+            _ => self.take(step, rest, value),
+        };
+        self.recursion -= 1;
+        result
+    }
+
+    fn take(&mut self, step: &Step, rest: &[Step], value: View<'a>) -> Followed {
+        match (step, value) {
+            (Step::Name { name, is_last }, View::Object(_)) => match self.member(value, name)? {
+                Some((name, child)) => self.enter(Edge::Name(name), rest, child),
+                None => self.note_missing(name, *is_last),
+            },
+            (Step::Names(names), View::Object(_)) => names.iter().try_for_each(|name| {
+                let member = self.member(value, name)?;
+                of_branch(member.map_or(Ok(()), |(name, child)| self.enter(Edge::Name(name), rest, child)))
+            }),
+            (Step::Name { .. } | Step::Names(_), _) if self.purpose == Purpose::Read => Ok(()),
+            (Step::Name { .. } | Step::Names(_), _) => Err(Error::MemberOfNonObject),
+            (Step::Index(index), View::Array(array)) => {
+                self.element(value, from_start(*index, array.len()), rest)
+            }
+            // Valkey skips an index that is out of range, unless the array is empty.
+            (Step::Indices(indices), View::Array(array)) => {
+                self.budget.steps.spend(indices.len())?;
+                let len = array.len() as i64;
+                let indices = indices.iter().map(|&index| from_start(index, array.len()));
+                indices
+                    .filter(|&index| index >= 0 && (index < len || len == 0))
+                    .try_for_each(|index| self.element(value, index, rest))
+            }
+            (&Step::Slice { start, end, step }, View::Array(array)) => {
+                let bound = |index| from_start(index, array.len()).clamp(0, array.len() as i64);
+                let (mut index, end) = (bound(start), bound(end.unwrap_or(i64::MAX)));
+                while if step > 0 { index < end } else { index > end } {
+                    of_branch(self.element(value, index, rest))?;
+                    index = index.saturating_add(step);
+                }
+                Ok(())
+            }
+            (Step::Index(_) | Step::Indices(_) | Step::Slice { .. }, _) => Err(Error::NotArray),
+            (Step::Children, View::Array(_) | View::Object(_)) => {
+                children(value, |edge, child| of_branch(self.enter(edge, rest, child)))
+            }
+            (Step::Children, _) if self.is_legacy => Err(Error::InvalidPath),
+            (Step::Children, _) => Err(Error::WildcardOfScalar),
+            (Step::Filter(filter), _) => {
+                self.passing(filter, value)?.into_iter().try_for_each(|index| match value {
+                    View::Array(_) => of_branch(self.element(value, index as i64, rest)),
+                    View::Object(_) => self.follow(rest, value),
+                    _ => of_branch(self.follow(rest, value)),
+                })
+            }
+            (Step::OnlyRoot, _) if !self.trail.is_empty() => Err(Error::NotAtRoot),
+            (Step::OnlyArray(_), View::Array(_)) | (Step::OnlyRoot | Step::Containers, _) => {
+                self.follow(rest, value)
+            }
+            (Step::OnlyArray(error) | Step::Fail(error), _) => Err(*error),
+        }
+    }
+
+    /// `steps` begins with `..`.
+    fn containers(&mut self, steps: &[Step], value: View<'a>) -> Followed {
+        self.has_descended = true;
+        if matches!(value, View::Array(_) | View::Object(_)) {
+            of_branch(self.follow(&steps[1..], value))?;
+            children(value, |edge, child| self.enter(edge, steps, child))?;
+        }
+        self.distinct = self.found.matches.len();
+        Ok(())
+    }
+
+    fn member(&mut self, parent: View<'a>, name: &Value) -> Result<Option<(&'a [u8], View<'a>)>, Error> {
+        self.budget.steps.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
+        let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(None) };
+        Ok(object.entry(name))
+    }
+
+    fn note_missing(&mut self, name: &Value, is_last: bool) -> Followed {
+        if self.purpose != Purpose::Set || self.has_descended {
+            return Ok(());
+        }
+        if !is_last {
+            return Err(Error::NoPath);
+        }
+        self.budget.pay_for_match(name.view(), &self.trail)?;
+        self.found.missing.push((Location::of(&self.trail), name.clone()));
+        Ok(())
+    }
+
+    fn element(&mut self, array: View<'a>, index: i64, rest: &[Step]) -> Followed {
+        let index = usize::try_from(index).map_err(|_| Error::OutOfRange)?;
+        let element = array.as_array().and_then(|array| array.get(index)).ok_or(Error::OutOfRange)?;
+        self.enter(Edge::Index(index), rest, element)
+    }
+
+    fn enter(&mut self, edge: Edge<'a>, steps: &[Step], child: View<'a>) -> Followed {
+        self.trail.push(edge);
+        let result = self.follow(steps, child);
+        self.trail.pop();
+        result
+    }
+
+    /// Returns the indices of the elements that pass a filter. Any other value than an array counts as its own element 0.
+    /// The results of `||` are in the order of its operands.
+    fn passing(&mut self, filter: &Filter, value: View<'a>) -> Result<Vec<usize>, Error> {
+        self.budget.steps.spend(1 + value.as_array().map_or(0, |array| array.len()))?;
+        let mut passing = Vec::new();
+        match filter {
+            Filter::Any(operands) => {
+                let mut seen = HashSet::default();
+                for operand in operands {
+                    passing.extend(
+                        self.passing(operand, value)?.into_iter().filter(|&index| seen.insert(index)),
+                    );
+                }
+            }
+            Filter::All(operands) => {
+                for (at, operand) in operands.iter().enumerate() {
+                    let next = self.passing(operand, value)?;
+                    if at == 0 {
+                        passing = next;
+                    } else {
+                        let next = HashSet::from_iter(next);
+                        passing.retain(|index| next.contains(index));
+                    }
+                }
+            }
+            Filter::Has(_) if !matches!(value, View::Array(_) | View::Object(_)) => {
+                return Err(Error::InvalidPath);
+            }
+            Filter::Has(name) => {
+                for (index, candidate) in candidates(value) {
+                    passing.extend(self.member(candidate, name)?.map(|_| index));
+                }
+            }
+            Filter::Compare(subject, comparison, operand) => {
+                let operand = self.operand(operand)?;
+                for (index, candidate) in candidates(value) {
+                    let subjects = self.subjects(subject, candidate, value.as_array().is_some())?;
+                    self.budget
+                        .steps
+                        .spend(subjects.len() * (1 + operand.memory_bytes() / BYTES_PER_STEP))?;
+                    if subjects.into_iter().any(|subject| compare(subject, *comparison, operand.view())) {
+                        passing.push(index);
+                    }
+                }
+            }
+        }
+        Ok(passing)
+    }
+
+    /// Returns the values that are compared for one candidate.
+    fn subjects(
+        &mut self,
+        subject: &Subject,
+        candidate: View<'a>,
+        is_element: bool,
+    ) -> Result<Vec<View<'a>>, Error> {
+        let mut member = |name| Ok::<_, Error>(self.member(candidate, name)?.map(|(_, value)| value));
+        let one = match subject {
+            // At an object itself, Valkey compares the member with the empty name.
+            Subject::Current if !is_element && candidate.as_object().is_some() => member(&"".into())?,
+            Subject::Current => Some(candidate),
+            Subject::Member(name) => member(name)?,
+            _ if !is_element => None,
+            Subject::Element(name, index) => member(name)?
+                .and_then(View::as_array)
+                .and_then(|array| array.get(usize::try_from(from_start(*index, array.len())).ok()?)),
+            Subject::AnyElement(name) => {
+                return Ok(member(name)?.and_then(View::elements).into_iter().flatten().collect());
+            }
+        };
+        Ok(Vec::from_iter(one))
+    }
+
+    fn operand(&mut self, operand: &Operand) -> Result<Value, Error> {
+        let path = match operand {
+            Operand::Literal(value) => return Ok(value.clone()),
+            Operand::Path(path) => path,
+        };
+        let found = path.search(self.root, Purpose::Read, self.budget);
+        match (found.error, &found.matches[..]) {
+            (Some(error), _) => Err(error),
+            (_, [(View::Array(_) | View::Object(_), _)]) => Err(Error::InvalidPath),
+            (_, [(value, _)]) => Ok(value.to_value()),
+            _ => Err(Error::InvalidPath),
+        }
+    }
+}
+
+fn candidates(value: View<'_>) -> impl Iterator<Item = (usize, View<'_>)> {
+    let itself = value.as_array().is_none().then_some(value);
+    value.elements().into_iter().flatten().chain(itself).enumerate()
+}
+
+/// Resolves an index that counts from the end. The result may be out of range.
+pub(super) fn from_start(index: i64, len: usize) -> i64 {
+    if index < 0 { index + len as i64 } else { index }
+}
+
+/// Values of different types pass no comparison, not even `!=`.
+fn compare(left: View, comparison: Comparison, right: View) -> bool {
+    let order = match (left, right) {
+        (View::Number(Number::Int(left)), View::Number(Number::Int(right))) => Some(left.cmp(&right)),
+        (View::Number(left), View::Number(right)) => left.as_f64().partial_cmp(&right.as_f64()),
+        (View::String(left), View::String(right)) => Some(left.cmp(right)),
+        (View::Bool(left), View::Bool(right)) => Some(left.cmp(&right)),
+        (View::Null, View::Null) => return comparison == Comparison::EQUAL,
+        _ => None,
+    };
+    order.is_some_and(|order| comparison.accepts(order))
+}

@@ -1,0 +1,341 @@
+//! Plans the writes of Valkey.
+
+use super::edit::{Edit, Edits};
+use super::select::{Purpose, from_start};
+use super::syntax::Path;
+use super::{Error, pointer};
+use crate::parse::MAX_STORED_DEPTH;
+use crate::path::{Budget, Location, SetMode};
+use crate::value::{MAX_DEPTH, Number, Operator, Value, View};
+use std::ops::Range;
+
+/// Valkey stores the result of a calculation with doubles in 17 digits. Below this limit, a whole number has no exponent.
+const PLAIN_DIGITS_LIMIT: f64 = 1e17;
+/// 2 to the power of 63.
+const INTEGER_LIMIT: f64 = -(i64::MIN as f64);
+
+/// A command without its key. Values are texts, because an error in one comes after the errors of the path.
+#[derive(Clone, Debug)]
+pub struct Write<'a> {
+    pub path: &'a [u8],
+    pub operation: Operation<'a>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Operation<'a> {
+    Set(&'a [u8], SetMode),
+    Delete,
+    Clear,
+    Add(Number),
+    Multiply(Number),
+    Toggle,
+    AppendText(&'a [u8]),
+    /// Inserts values before an index, or else at the end.
+    Insert(Option<i64>, Vec<&'a [u8]>),
+    Pop(i64),
+    Trim(i64, i64),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Limits {
+    OfClients,
+    /// Valkey has run the write already, so it must have the same result here, or fail.
+    OfReplay,
+}
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub edits: Edits,
+    /// For each match: the new number, boolean or length, or the removed element. `None` if it has another type.
+    pub results: Vec<Option<Value>>,
+    /// The number of values that are deleted or cleared.
+    pub count: usize,
+    /// NX or XX has prevented the write.
+    pub is_prevented: bool,
+    pub is_legacy: bool,
+    /// The matches, without repetitions.
+    pub(super) locations: Vec<Location>,
+}
+
+impl Limits {
+    fn max_depth(self) -> usize {
+        if self == Limits::OfClients { MAX_DEPTH } else { MAX_STORED_DEPTH }
+    }
+
+    /// Parses a value that is put within so many containers. As in Valkey, the text ends at a zero byte.
+    pub fn parse(self, text: &[u8], depth: usize) -> Result<Value, Error> {
+        let parse = |text| Value::parse_within(text, self.max_depth().saturating_sub(depth));
+        let value = parse(text).or_else(|error| match text.iter().position(|&byte| byte == 0) {
+            Some(end) => parse(&text[..end]),
+            None => Err(error),
+        });
+        match value {
+            Ok(value) if depth <= self.max_depth() => Ok(value),
+            Err(error) if !error.is_too_deep() => Err(Error::InvalidJson),
+            _ => Err(Error::DocumentTooDeep),
+        }
+    }
+}
+
+impl Write<'_> {
+    /// Requires: JSON.SET and JSON.DEL do not have the [root](Path::is_root) as their path.
+    pub fn plan(&self, root: &Value, limits: Limits, budget: &mut Budget) -> Result<Plan, Error> {
+        let path = Path::parse(self.path);
+        let purpose = match self.operation {
+            Operation::Set(..) => Purpose::Set,
+            Operation::Delete => Purpose::Delete,
+            _ => Purpose::Read,
+        };
+        let mut found = path.search(root.view(), purpose, budget);
+        // JSON.TOGGLE has the errors of a command that reads.
+        let is_lenient = matches!(self.operation, Operation::Toggle) && !path.is_legacy;
+        if let Some(error) = found.error.filter(|error| !is_lenient || error.ends_search()) {
+            return Err(error);
+        }
+        found.deduplicate(found.matches.len());
+        let (values, locations): (Vec<_>, _) =
+            found.matches.iter().map(|(value, trail)| (*value, Location::of(trail))).unzip();
+        let mut plan = Plan { is_legacy: path.is_legacy, locations, ..Plan::default() };
+        match self.operation {
+            Operation::Set(text, mode) => plan.set(root, found.missing, (text, mode), limits, budget)?,
+            Operation::Delete => plan.delete(),
+            Operation::Clear => plan.clear(&values),
+            _ => plan.change_each(&self.operation, &values, limits)?,
+        }
+        Ok(plan)
+    }
+}
+
+impl Plan {
+    fn set(
+        &mut self,
+        root: &Value,
+        mut missing: Vec<(Location, Value)>,
+        (text, mode): (&[u8], SetMode),
+        limits: Limits,
+        budget: &mut Budget,
+    ) -> Result<(), Error> {
+        self.is_prevented = match mode {
+            SetMode::Always => false,
+            SetMode::IfMissing => !self.locations.is_empty(),
+            SetMode::IfPresent => !missing.is_empty(),
+        };
+        if self.is_prevented {
+            return Ok(());
+        }
+        missing.sort_by(|(left, _), (right, _)| left.change_order(right));
+        missing.dedup();
+        let tokens =
+            missing.first().and_then(|(_, name)| pointer::tokens(name.as_str()?)).unwrap_or_default();
+        let depths = missing.iter().map(|(parent, _)| parent.depth() + tokens.len());
+        let depth = self.locations.iter().map(Location::depth).chain(depths).max();
+        let new = limits.parse(text, depth.unwrap_or(0))?;
+        self.edits.0.extend(self.locations.iter().map(|at| (at.clone(), Edit::Replace(new.clone()))));
+        let Some((name, inner)) = tokens.split_first() else { return Ok(()) };
+        // Valkey swaps the new value with a single match, so the members that it adds get the old value of that match.
+        let swapped = if let [only] = &self.locations[..] { root.at(only) } else { None };
+        if swapped.is_some_and(|old| old.depth() + depth.unwrap_or(0) > limits.max_depth()) {
+            return Err(Error::DocumentTooDeep);
+        }
+        let new = swapped.map_or(new, View::to_value);
+        for (mut location, _) in missing {
+            location.0.push(name.as_str().into());
+            let old = root.at(&location);
+            let mut member = old.map_or(Value::NULL, View::to_value);
+            // Also a replica limits the nulls that an index in the name adds.
+            let mut limited = (limits == Limits::OfReplay).then(Budget::default);
+            pointer::create(&mut member, inner, &new, limited.as_mut().unwrap_or(budget))?;
+            self.edits
+                .0
+                .push((location, if old.is_some() { Edit::Replace(member) } else { Edit::Add(member) }));
+        }
+        Ok(())
+    }
+
+    /// A match within another one counts too. An emptied document stays.
+    fn delete(&mut self) {
+        let mut locations: Vec<_> = self.locations.iter().filter(|at| at.depth() > 0).cloned().collect();
+        self.count = locations.len();
+        Location::keep_outermost(&mut locations);
+        // The members of one object become neighbors, and no removal moves a later one.
+        locations.sort_by_key(|location| std::cmp::Reverse(location.depth()));
+        for mut parent in locations {
+            let Some(edge) = parent.0.pop() else { continue };
+            match (edge.view(), self.edits.0.last_mut()) {
+                (View::Number(Number::Int(index)), _) => {
+                    self.edits.0.push((parent, Edit::RemoveElement(index as usize)));
+                }
+                (_, Some((last, Edit::RemoveMembers(names)))) if *last == parent => names.push(edge),
+                _ => self.edits.0.push((parent, Edit::RemoveMembers(vec![edge]))),
+            }
+        }
+    }
+
+    fn clear(&mut self, values: &[View<'_>]) {
+        let changes =
+            self.locations.iter().zip(values).filter_map(|(at, value)| Some((at, cleared(*value)?)));
+        self.edits.0 = changes.map(|(at, new)| (at.clone(), Edit::Replace(new))).collect();
+        self.edits.0.sort_by(|(left, _), (right, _)| right.change_order(left));
+        self.edits.0.dedup_by(|(inner, _), (outer, _)| inner.0.starts_with(&outer.0));
+        self.count = self.edits.0.len();
+    }
+
+    /// Plans an operation that applies to the matches of one type.
+    fn change_each(
+        &mut self,
+        operation: &Operation<'_>,
+        values: &[View<'_>],
+        limits: Limits,
+    ) -> Result<(), Error> {
+        let (applies_to, other_type): (fn(&View<'_>) -> bool, _) = match operation {
+            Operation::Add(_) | Operation::Multiply(_) => {
+                (|value| value.as_f64().is_some(), Error::NotNumber)
+            }
+            Operation::Toggle => (|value| value.as_bool().is_some(), Error::NotBool),
+            Operation::AppendText(_) => (|value| matches!(value, View::String(_)), Error::NotString),
+            _ => (|value| value.as_array().is_some(), Error::NotArray),
+        };
+        if self.is_legacy && !values.iter().any(applies_to) {
+            return Err(if values.is_empty() { Error::NoPath } else { other_type });
+        }
+        let changed = self.locations.iter().zip(values).filter(|(_, value)| applies_to(value));
+        let depth = changed.map(|(location, _)| location.depth() + 1).max().unwrap_or(0);
+        let operand = match operation {
+            Operation::AppendText(text) => {
+                before_zero(limits.parse(text, 0)?.as_str().ok_or(Error::OperandNotString)?).into()
+            }
+            Operation::Insert(_, texts) => {
+                let new = texts.iter().map(|text| limits.parse(text, depth));
+                Value::array(&mut new.collect::<Result<Vec<_>, _>>()?)
+            }
+            _ => Value::NULL,
+        };
+        for (location, value) in self.locations.iter().zip(values) {
+            let (edit, result) = change(operation, &operand, *value)?;
+            self.edits.0.extend(edit.map(|edit| (location.clone(), edit)));
+            self.results.push(result);
+        }
+        self.edits.0.sort_by(|(left, _), (right, _)| left.change_order(right));
+        if limits == Limits::OfReplay && self.moves_a_changed_array(values) {
+            return Err(Error::Undefined);
+        }
+        Ok(())
+    }
+
+    /// Valkey keeps the addresses of its matches. If it first moves the elements of an array, and one of these is an array that it
+    /// changes later, it writes to another element or to freed memory. Requires: the edits are sorted.
+    fn moves_a_changed_array(&self, values: &[View<'_>]) -> bool {
+        let arrays =
+            self.locations.iter().zip(values).filter_map(|(at, value)| Some((at, value.as_array()?)));
+        if arrays.clone().nth(1).is_none() {
+            return false;
+        }
+        let mut matches: Vec<_> = self.locations.iter().enumerate().collect();
+        matches.sort_by(|(_, left), (_, right)| left.change_order(right));
+        let position = |location: &Location| {
+            let found = matches.binary_search_by(|(_, other)| other.change_order(location));
+            found.ok().map(|at| matches[at].0)
+        };
+        arrays.into_iter().any(|(location, array)| {
+            let edit = self.edits.0.binary_search_by(|(other, _)| other.change_order(location));
+            let moved = match edit.map(|at| &self.edits.0[at].1) {
+                Ok(Edit::Insert(..)) => 0..array.len(),
+                Ok(Edit::RemoveElement(at)) if at + 1 < array.len() => *at..array.len(),
+                Ok(Edit::Keep(range)) if range.start > 0 => 0..range.end,
+                _ => return false,
+            };
+            let is_later_match = |index: usize| {
+                let element = Location([&location.0[..], &[Number::from(index as u64).into()]].concat());
+                position(&element) > position(location)
+            };
+            array.range(moved.clone()).any(|element| element.as_array().is_some())
+                && moved.into_iter().any(is_later_match)
+        })
+    }
+}
+
+/// Returns the edit and the result for one match.
+fn change(
+    operation: &Operation<'_>,
+    operand: &Value,
+    value: View<'_>,
+) -> Result<(Option<Edit>, Option<Value>), Error> {
+    let replace = |new: Value| (Some(Edit::Replace(new.clone())), Some(new));
+    let length = |len: usize| Some(Number::from(len as u64).into());
+    Ok(match (operation, value) {
+        (Operation::Add(addend), View::Number(old)) => replace(add(old, *addend)?.into()),
+        (Operation::Multiply(factor), View::Number(old)) => replace(multiply(old, *factor)?.into()),
+        (Operation::Toggle, View::Bool(old)) => replace((!old).into()),
+        (Operation::AppendText(_), View::String(old)) => {
+            let suffix = operand.as_str().unwrap_or_default();
+            if old.contains(&0) {
+                let new = [before_zero(value.as_str().unwrap_or_default()), suffix].concat();
+                (Some(Edit::Replace(new.as_str().into())), length(new.len()))
+            } else {
+                (Some(Edit::Append(operand.clone())), length(old.len() + suffix.len()))
+            }
+        }
+        (Operation::Insert(index, new), View::Array(array)) => {
+            let len = array.len();
+            let at = match *index {
+                None => Some(len),
+                Some(..0) if len == 0 => Some(0),
+                Some(index) => usize::try_from(from_start(index, len)).ok().filter(|&at| at <= len),
+            };
+            (Some(Edit::Insert(at.ok_or(Error::OutOfRange)?, operand.clone())), length(len + new.len()))
+        }
+        (Operation::Pop(index), View::Array(array)) if !array.is_empty() => {
+            let at = array.nearest(*index);
+            (Some(Edit::RemoveElement(at)), array.get(at).map(View::to_value))
+        }
+        (Operation::Trim(start, stop), View::Array(array)) => match kept(*start, *stop, array.len()) {
+            kept if kept.len() == array.len() => (None, length(kept.len())),
+            kept if kept.is_empty() => (Some(Edit::Replace(Value::EMPTY_ARRAY)), length(0)),
+            kept => (Some(Edit::Keep(kept.clone())), length(kept.len())),
+        },
+        _ => (None, None),
+    })
+}
+
+/// Valkey's JSON.STRAPPEND cuts both strings at a zero byte.
+fn before_zero(text: &str) -> &str {
+    text.split('\0').next().unwrap_or_default()
+}
+
+/// Returns the elements that JSON.ARRTRIM keeps. Its indices do not count from the end.
+pub(super) fn kept(start: i64, stop: i64, len: usize) -> Range<usize> {
+    let (start, end) = (start.max(0), stop.saturating_add(1).min(len as i64));
+    if start < end { start as usize..end as usize } else { 0..0 }
+}
+
+/// Returns the value that JSON.CLEAR leaves, unless it leaves this one.
+pub(super) fn cleared(value: View<'_>) -> Option<Value> {
+    match value {
+        View::Bool(true) => Some(false.into()),
+        View::String([_, ..]) => Some("".into()),
+        View::Number(number @ (Number::Float(_) | Number::UInt(_))) if number.as_f64() != 0.0 => {
+            Some(Number::Float(0.0).into())
+        }
+        _ => value.cleared(),
+    }
+}
+
+/// A sum of integers that overflows becomes a double.
+fn add(left: Number, right: Number) -> Result<Number, Error> {
+    let exact = left.apply(Operator::Add, right).ok().filter(|sum| matches!(sum, Number::Int(_)));
+    exact.or_else(|| stored(left.as_f64() + right.as_f64(), PLAIN_DIGITS_LIMIT)).ok_or(Error::SumOverflow)
+}
+
+/// Also integers are multiplied as doubles.
+fn multiply(left: Number, right: Number) -> Result<Number, Error> {
+    match left.as_f64() * right.as_f64() {
+        product if product == -INTEGER_LIMIT => Ok(Number::Int(i64::MIN)),
+        product => stored(product, INTEGER_LIMIT).ok_or(Error::ProductOverflow),
+    }
+}
+
+/// Returns the number that a double is stored as: an integer if it is whole and below a limit.
+fn stored(result: f64, limit: f64) -> Option<Number> {
+    let is_integer = result.fract() == 0.0 && result.abs() < limit;
+    result.is_finite().then_some(if is_integer { Number::Int(result as i64) } else { Number::Float(result) })
+}
