@@ -8,6 +8,7 @@ pub mod index_catalog;
 pub mod storage;
 pub mod aof;
 pub mod rdb;
+pub mod json_writers;
 pub mod rebuild;
 pub mod migration;
 pub mod check;

@@ -5,6 +5,7 @@
 
 mod absent;
 pub mod glob;
+pub mod json_rules;
 pub mod lineage;
 pub mod restart_wait;
 pub mod link;

@@ -51,4 +51,5 @@ pub use parts::{Part, Payload};
 pub use raw::{Footprint, RawForm, Recipient};
 pub use reader::{Checksum, Doing, Event, LoadedEntry, ReadOptions, Reader, Usage, has_magic};
 pub use scan::{Body, Large, Pass, RawKey, Scanned, Scanner};
+pub(crate) use writer::JSON_FIELD;
 pub use writer::{ReplicationInfo, SavedBy, Writer};

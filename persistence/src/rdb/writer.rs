@@ -20,6 +20,9 @@ pub struct ReplicationInfo {
     pub stream_db: i64,
 }
 
+/// The AUX field of an AOF base from a release that marks JSON writes.
+pub(crate) const JSON_FIELD: &str = "balas-json";
+
 /// The state of the server when it saves a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SavedBy {
@@ -73,6 +76,9 @@ impl<W: Write> Writer<W> {
             number("repl-stream-db", i128::from(replication.stream_db))?;
             self.aux(b"repl-id", replication.id.as_bytes())?;
             self.aux(b"repl-offset", replication.offset.to_string().as_bytes())?;
+        }
+        if info.is_aof_base {
+            self.aux(JSON_FIELD.as_bytes(), b"1")?;
         }
         self.aux(b"aof-base", if info.is_aof_base { b"1" } else { b"0" })
     }

@@ -34,6 +34,7 @@ use crate::value::{Layout, Param};
 use keyspace::evict::Policy;
 use keyspace::types::bloom;
 use persistence::Dialect;
+use protocol::json_rules::Rules;
 use std::path::PathBuf;
 use transport::{CertificateName, ClientAuth};
 
@@ -65,6 +66,10 @@ table! {
     /// data directory.
     Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden().only_in_balas() =>
         rdb_dialect: Option<Dialect>;
+    /// Whose [rules](types.md#json-writes-of-other-servers) apply to the JSON writes of a stock master, and to those that another
+    /// server has appended to the AOF. `auto` follows the server that has logged them.
+    Param::choice("json-log-rules", <Option<Rules>>::NAMES, "auto").hidden().only_in_balas() =>
+        json_log_rules: Option<Rules>;
     /// `strict` refuses an RDB file or a RESTORE payload of an unknown version. `relaxed` loads it if it has only known
     /// types.
     Param::choice("rdb-version-check", VersionCheck::NAMES, "strict") => rdb_version_check: VersionCheck;

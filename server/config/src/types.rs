@@ -4,6 +4,7 @@ use crate::field::{Choice, Field, choice_enums, choices, numbers};
 use crate::value::Value;
 use keyspace::evict::Policy;
 use persistence::Dialect;
+use protocol::json_rules::Rules;
 
 /// A `save` point: take a snapshot after this many seconds if there were at least this many changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -167,6 +168,13 @@ choice_enums! {
         Panic = "panic" | "panic-on-replicas",
     }
 }
+
+// `json-log-rules`. `None` follows the server that has written the log.
+choices!(Option<Rules> {
+    "auto" => None,
+    "redis" => Some(Rules::Redis),
+    "valkey" => Some(Rules::Valkey),
+});
 
 // `rdb-dialect`. `None` keeps the dialect of the folder.
 choices!(Option<Dialect> {

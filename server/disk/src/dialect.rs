@@ -10,18 +10,41 @@ use parking_lot::Mutex;
 use persistence::rdb::{Backlens, depends_on_reader};
 use persistence::{Dialect, Features, Fork};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Default)]
 pub struct FolderDialect {
     found: OnceLock<Dialect>,
     /// The newer dialect in which the last file had to be written.
     exceeded_by: Mutex<Option<Dialect>>,
+    last_producer: Mutex<Option<Dialect>>,
+    /// This process has loaded or written an AOF base that does not show that Balas has logged what follows it.
+    needs_json_marks: AtomicBool,
 }
 
 impl FolderDialect {
     /// Records the server that has written a file or a master's snapshot. Only the first one counts.
     pub(crate) fn note_producer(&self, dialect: Dialect) {
         self.found.get_or_init(|| dialect);
+    }
+
+    /// Records the server that has written the dataset that was loaded last.
+    pub(crate) fn note_last_producer(&self, dialect: Dialect) {
+        *self.last_producer.lock() = Some(dialect);
+    }
+
+    pub fn last_producer(&self) -> Dialect {
+        self.last_producer.lock().unwrap_or(Dialect::Redis72)
+    }
+
+    /// Whether JSON writes with the rules of Redis need a [mark](protocol::json_rules) in the AOF.
+    #[inline]
+    pub fn needs_json_marks(&self) -> bool {
+        self.needs_json_marks.load(Ordering::Relaxed)
+    }
+
+    pub fn require_json_marks(&self) {
+        self.needs_json_marks.store(true, Ordering::Relaxed);
     }
 
     pub fn get(&self, settings: &Settings) -> Dialect {

@@ -57,6 +57,11 @@ pub enum LoadError {
          run 'balas check-aof --fix' on the manifest, which discards everything after the error."
     )]
     AofFormat { file: String, source: AofError },
+    #[error(
+        "Can't repeat a JSON write of another server in the append only file {file}, at offset {offset}: {error} (in the \
+         command '{command}')"
+    )]
+    ForeignJson { file: String, offset: u64, command: String, error: String },
     #[error("Unknown command '{name}' reading the append only file {file}")]
     UnknownCommand { file: String, name: String },
     #[error("Can't load the key '{}' of the append only file {file}: {what}", key.escape_ascii())]
@@ -77,6 +82,13 @@ impl LoadError {
             LoadError::Rdb(source) | LoadError::Preamble { source, .. } => Some(source),
             LoadError::Unsupported { .. } => None,
             LoadError::NotApplied { kind, .. } => return Some(remedy(*kind)),
+            LoadError::ForeignJson { .. } => {
+                return Some(
+                    "Nothing was changed. Start the server that has written the file, with its settings, and run \
+                     BGREWRITEAOF: this replaces the commands by their result. Or, if that was Valkey with valkey-json, \
+                     start with 'json-log-rules valkey', and if it was Redis 8.8 or Balas, with 'json-log-rules redis'.",
+                );
+            }
             LoadError::UnknownCommand { .. } => return Some(remedy(ErrorKind::Refused)),
             _ => return None,
         };

@@ -96,6 +96,7 @@ impl Task<'_> {
             &format!("{CATALOG}{catalog_version}"),
         ])?;
         link.send(Message::Ack)?;
+        link.valkey_reader = Some(self.replication.add_valkey_reader());
         let (log, exclusive) = (self.data.log(), self.gate.enter_exclusive());
         self.check()?;
         log.activate(exclusive.proof());

@@ -33,6 +33,9 @@ pub trait Applier {
 
     fn select_first_db(&mut self);
 
+    /// Says that the source is Valkey, whose JSON writes have its own rules.
+    fn follow_valkey(&mut self);
+
     /// Completes the statistics of the commands.
     fn end_batch(&mut self);
 }
@@ -180,6 +183,9 @@ impl Import<'_> {
             match (job.status().state, message) {
                 (State::WaitingForAck, Some(Message::Ack)) => {
                     job.set_state(State::ReceivingSnapshot);
+                    if !self.link.peer.is_balas {
+                        self.applier.follow_valkey();
+                    }
                     self.greet_source()?;
                 }
                 (_, Some(Message::Ack)) => {}

@@ -48,6 +48,8 @@ pub(crate) struct Link<'t> {
     pub socket: Socket,
     pub input: Commands,
     pub peer: Introduction,
+    /// Kept by an export until the target turns out to be Balas.
+    pub valkey_reader: Option<replication::ValkeyReader>,
     /// A message that has arrived during a write.
     unread: Option<Message>,
     /// When the other side has last sent something, by the steady clock.
@@ -104,7 +106,16 @@ impl Introduction {
 impl<'t> Link<'t> {
     pub(crate) fn new(task: &'t Task<'t>, socket: Socket) -> Link<'t> {
         let (now_ms, input, peer) = (clock::steady_ms(), Commands::default(), Introduction::default());
-        Link { task, socket, input, peer, unread: None, heard_ms: now_ms, acked_ms: now_ms }
+        Link {
+            task,
+            socket,
+            input,
+            peer,
+            valkey_reader: None,
+            unread: None,
+            heard_ms: now_ms,
+            acked_ms: now_ms,
+        }
     }
 
     /// Connects to the other node, logs in, and sends CLUSTER SYNCSLOTS with these arguments and the slots of the job.
@@ -175,6 +186,7 @@ impl<'t> Link<'t> {
                 return Err(Failure::UnexpectedMessage);
             }
         }
+        self.valkey_reader.take_if(|_| self.peer.is_balas);
         if self.input.len() > MESSAGES_MAX_BYTES { Err(Failure::UnexpectedMessage) } else { Ok(()) }
     }
 

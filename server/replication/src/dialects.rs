@@ -18,13 +18,15 @@
 //! that expire. Redis 8.0 to 8.12 cannot be told apart either, and count as Redis 8.8. They get a newer snapshot only
 //! if that is the dialect of the folder.
 
+use crate::json_marks::JsonReaders;
 use crate::log_entries::{LogEntry, all_entries, all_logged};
 use crate::{Replication, replica_label};
 use command_table::table;
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::Dialect;
 use persistence::rdb::{Feature, UnfitKey};
+use persistence::{Dialect, Fork};
+use protocol::json_rules::{self, Rules};
 use protocol::{Argv, Module, Modules};
 use session::ReplicaHandshake;
 use std::collections::{HashMap, HashSet};
@@ -78,6 +80,7 @@ pub(crate) struct ReplicaDialects {
     attempts: Mutex<HashMap<String, Attempts>>,
     /// The addresses of replicas that have not told their version, but have loaded a snapshot for Redis 7.4.
     proven: Mutex<HashSet<String>>,
+    pub(crate) json: JsonReaders,
 }
 
 /// What is known about the log for the replicas of one dialect.
@@ -139,6 +142,12 @@ impl ReplicaDialects {
         Dialect::ALL.into_iter().filter(|&dialect| self.is_present(dialect))
     }
 
+    #[inline]
+    pub(crate) fn has_fork(&self, fork: Fork) -> bool {
+        self.present.load(Ordering::Relaxed) != 0
+            && self.all_present().any(|dialect| dialect.fork() == Some(fork))
+    }
+
     /// Records that a replica has loaded its snapshot.
     pub(crate) fn note_loaded(&self, replica: &str, dialect: Option<Dialect>) {
         if dialect == Some(Dialect::Redis74) {
@@ -157,6 +166,7 @@ impl ReplicaDialects {
     /// Forgets all offsets, because another history begins.
     pub(crate) fn forget_history(&self) {
         *self.logs.lock() = Default::default();
+        self.json.forget_history();
     }
 
     /// Counts a full sync that is, or may be, in vain. Returns whether it is the first one.
@@ -189,7 +199,9 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
     // This replica may be Redis 7.4. If it is not, it loses nothing but the expiry.
     let is_harmless =
         dialect == Dialect::Redis72 && !entry.in_transaction && (is(b"HPEXPIREAT") || is(b"HPERSIST"));
-    (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
+    let rules = if dialect.fork() == Some(Fork::Valkey) { Rules::Valkey } else { Rules::Redis };
+    json_rules::is_safe_for(rules, entry.argv.name())
+        && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }
 
 /// Whether stock replicas can run wrapped commands. If `rename-command` has removed EVAL here, it has probably done so

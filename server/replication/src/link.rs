@@ -12,6 +12,7 @@ use crate::{LinkState, Replication, Watched};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::Peer;
+use protocol::json_rules::Writer;
 use protocol::lineage::Lineage;
 use session::{Conn, Mail, Session};
 use socket2::SockRef;
@@ -143,7 +144,8 @@ impl LinkAttempt<'_> {
         let mut wire = self.connect()?;
         replication.link_state.store(LinkState::Handshake);
         self.log_step("Non blocking connect for SYNC fired the event.");
-        let is_balas = self.handshake(&mut wire)?;
+        let (is_balas, is_valkey) = self.handshake(&mut wire)?;
+        let writer = || if is_balas { Writer::Balas } else { replication.stock_writer(is_valkey) };
         let verdict = self.check_master(&mut wire, is_balas)?;
         let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log().end());
         let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
@@ -152,7 +154,7 @@ impl LinkAttempt<'_> {
             Psync::Continue { replid } => {
                 self.keep_files(verdict.lineage(), false)?;
                 self.continue_history(replid, &verdict)?;
-                return self.hand_over(wire, Vec::new());
+                return self.hand_over(wire, Vec::new(), writer());
             }
             Psync::Full { replid, offset } => {
                 let master = self.master.name();
@@ -184,7 +186,7 @@ impl LinkAttempt<'_> {
         let leftover = self.transfer(&mut wire, &sync);
         self.report_lost_indexes(&sync);
         let leftover = leftover?;
-        self.hand_over(wire, leftover)
+        self.hand_over(wire, leftover, writer())
     }
 
     /// Checks that the server is the master, and that its dataset may replace that of this node.
@@ -200,8 +202,8 @@ impl LinkAttempt<'_> {
         if is_balas { self.check_balas(wire) } else { self.check_other(wire) }
     }
 
-    /// Introduces this node to the master. Returns whether the master is Balas, and can tell how it has started.
-    fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<bool> {
+    /// Introduces this node to the master. Returns whether the master is Balas, and whether it is Valkey.
+    fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<(bool, bool)> {
         let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
         // A master that requires a password replies with an error here. AUTH follows.
@@ -219,10 +221,11 @@ impl LinkAttempt<'_> {
             return Err(fault(format!("Unable to AUTH to MASTER: {refusal}")));
         }
         announce_address(wire, &settings)?;
-        let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17, KNOWS_STOP_MARK]
-            .into_iter()
-            .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
-            .chain(protocol::Module::ALL.map(protocol::Module::name));
+        let capabilities =
+            ["eof", "psync2", CAPABILITY, READS_RDB_17, KNOWS_STOP_MARK, crate::READS_JSON_MARKS]
+                .into_iter()
+                .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
+                .chain(protocol::Module::ALL.map(protocol::Module::name));
         let words = std::iter::once("REPLCONF").chain(capabilities.flat_map(|name| ["capa", name]));
         let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
@@ -233,7 +236,7 @@ impl LinkAttempt<'_> {
             // Balas needs the ID for its in-sync set, and Valkey to hand over before a shutdown.
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
-        Ok(is_balas)
+        Ok((is_balas, is_valkey))
     }
 
     fn psync(&self, wire: &mut Peer<'_>) -> io::Result<Psync> {
@@ -323,7 +326,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
-    fn hand_over(&self, wire: Peer<'_>, mut leftover: Vec<u8>) -> io::Result<()> {
+    fn hand_over(&self, wire: Peer<'_>, mut leftover: Vec<u8>, writer: Writer) -> io::Result<()> {
         let replication = self.replication;
         let Master { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();
@@ -332,6 +335,7 @@ impl LinkAttempt<'_> {
             SockRef::from(&socket).local_addr()?.as_socket().map_or_else(String::new, |at| at.to_string());
         let id = replication.mailboxes.next_client_id();
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
+        session.set_json_writer(writer);
         session.select(replication.data.history().stream_db());
         let mut conn = Box::new(Conn::to_master(socket, session, leftover));
         conn.output_mut().for_appending().extend_from_slice(&replication.acknowledgement());

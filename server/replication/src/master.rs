@@ -95,6 +95,7 @@ impl Replication {
             snapshot_only: handshake.snapshot_only,
             dialect: self.dialects.of_stream(&handshake, &address),
             knows_stop_mark: handshake.knows_stop_mark,
+            ignores_json_marks: crate::json_marks::ignores_marks(&handshake),
         };
         let (feed, dialect) = (Arc::new(Feed::new(conn.session().id(), socket, cursor)), replica.dialect);
         let mut replicas = self.replicas.lock();
@@ -213,6 +214,9 @@ impl Replication {
             return None;
         }
         let cursor = self.data.log().cursor_at(offset as u64 - 1).ok()?;
+        if crate::json_marks::ignores_marks(said) && self.dialects.json.has_valkey_only_from(cursor.get()) {
+            return None;
+        }
         self.can_continue(self.dialects.of_stream(said, address), cursor.get()).then_some(cursor)
     }
 }

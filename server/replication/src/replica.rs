@@ -42,6 +42,7 @@ pub struct Replica {
     /// The dialect whose commands it has. `None` if it is not a stock server.
     pub(crate) dialect: Option<Dialect>,
     pub(crate) knows_stop_mark: bool,
+    pub(crate) ignores_json_marks: bool,
 }
 
 impl Replica {

@@ -66,8 +66,15 @@ impl Replication {
         large: Option<&LargeArguments>,
         out: &mut Vec<u8>,
     ) {
-        if let Some((master, _)) = conn.master_link().filter(|(_, session)| session.multi().is_none()) {
-            self.stop_replicas_that_lack(master.held(), argv);
+        let is_whole = conn.session().multi().is_none();
+        let has_marks = is_whole && conn.session_mut().keeps_json_marks();
+        let marked = has_marks.then(|| self.mark_json(conn, argv, bytes)).flatten();
+        let (argv, bytes) =
+            marked.as_ref().map_or((argv, bytes), |(name, bytes)| (name.as_argv(), &bytes[..]));
+        match conn.master_link() {
+            Some((master, _)) if is_whole => self.stop_replicas_that_lack(master.held(), argv),
+            Some((master, _)) if protocol::json_rules::is_write(argv.name()) => master.expect_json_write(),
+            _ => {}
         }
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }

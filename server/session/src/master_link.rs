@@ -1,6 +1,7 @@
 //! The part of the master's stream that has run, but is not in the write log yet.
 
 use crate::LargeArguments;
+use protocol::json_rules::{self, Mark};
 use write_log::{Audience, Part, WriteLog};
 
 /// The buffer of a transaction shrinks to this size after use.
@@ -13,6 +14,8 @@ pub struct MasterLink {
     held: Vec<u8>,
     /// The commands in `held` that stay out of the AOF.
     unstored: Vec<std::ops::Range<usize>>,
+    /// The offsets of the JSON writes in `held`.
+    json_writes: Vec<usize>,
     /// The number of commands in `held`.
     held_commands: usize,
     /// The master has sent REPLCONF GETACK, the only command to which it gets a reply.
@@ -48,6 +51,20 @@ impl MasterLink {
         }
     }
 
+    /// Records that the next command that is held is a JSON write.
+    pub fn expect_json_write(&mut self) {
+        self.json_writes.push(self.held.len());
+    }
+
+    /// Gives each JSON write that is held its mark.
+    pub fn mark_held(&mut self, marks: &[Option<Mark>]) {
+        for (&start, mark) in self.json_writes.iter().zip(marks) {
+            if let Some((mark, name)) = mark.zip(json_rules::name_offset(&self.held[start..])) {
+                mark.put(&mut self.held[start + name..]);
+            }
+        }
+    }
+
     fn append_held(&mut self, log: &WriteLog) {
         const MULTI_AND_EXEC: usize = 2;
         let stored = std::mem::take(&mut self.held_commands) - self.unstored.len();
@@ -60,6 +77,7 @@ impl MasterLink {
             log.append_stream_parts(&self.held, parts);
         }
         self.unstored.clear();
+        self.json_writes.clear();
         self.held.clear();
         self.held.shrink_to(KEPT_BYTES);
     }

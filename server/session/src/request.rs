@@ -53,6 +53,8 @@ pub struct ReplicaHandshake {
     pub is_balas: bool,
     /// The replica understands the mark with which a master announces its orderly stop.
     pub knows_stop_mark: bool,
+    /// The replica knows the [marks](protocol::json_rules) of JSON writes.
+    pub reads_json_marks: bool,
     /// The replica has neither save points nor an AOF.
     pub persists_nothing: bool,
     /// The modules that the replica has named. Only Balas does so.

@@ -13,6 +13,7 @@ use crate::{
 use acl::{Acl, Membership, User};
 use command_table::{Command, DbSlot};
 use os::Socket;
+use protocol::json_rules::{Mark, Writer};
 use protocol::{ArgVec, Resp};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::AtomicBool;
@@ -124,6 +125,10 @@ pub struct Session {
     pub(crate) last_used_ms: i64,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) totals: Totals,
+    /// The server that has logged the JSON writes which this session repeats.
+    json_writer: Writer,
+    /// For each JSON write of the master that is not in the log yet, the mark that it gets there.
+    json_marks: Vec<Option<Mark>>,
     pub(crate) multi: Option<Box<Multi>>,
     /// Watched keys, with their databases.
     pub(crate) watched: Vec<(usize, Box<[u8]>)>,
@@ -405,6 +410,33 @@ impl Session {
         if self.must_obey() || self.is(SessionFlags::REPLICA) {
             self.failures.push(Failure { command, error: error.clone() });
         }
+    }
+
+    #[inline]
+    pub fn json_writer(&self) -> Writer {
+        self.json_writer
+    }
+
+    pub fn set_json_writer(&mut self, writer: Writer) {
+        self.json_writer = writer;
+    }
+
+    /// Records that a JSON write of the master has run. With `None`, its name stays as it is.
+    pub fn note_json_mark(&mut self, mark: Option<Mark>) {
+        self.json_marks.push(mark);
+    }
+
+    /// Whether one of the recorded JSON writes gets a mark. Otherwise, they are forgotten.
+    #[inline]
+    pub fn keeps_json_marks(&mut self) -> bool {
+        if self.json_marks.iter().all(Option::is_none) {
+            self.json_marks.clear();
+        }
+        !self.json_marks.is_empty()
+    }
+
+    pub fn take_json_marks(&mut self) -> Vec<Option<Mark>> {
+        std::mem::take(&mut self.json_marks)
     }
 
     /// Removes the failures that follow the first `kept` ones.

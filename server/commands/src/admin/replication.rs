@@ -430,6 +430,7 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         // Redis has this since 8.0, and does not tell its version. The channel is only an offer.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
         _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
+        _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,
         _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
         _ => protocol::Module::named(name).into_iter().for_each(|module| handshake.modules.insert(module)),

@@ -72,6 +72,10 @@ impl Applier for Importer {
         self.session.select(0);
     }
 
+    fn follow_valkey(&mut self) {
+        self.session.set_json_writer(self.executor.server.replication.stock_writer(true));
+    }
+
     fn end_batch(&mut self) {
         self.executor.end_batch();
     }

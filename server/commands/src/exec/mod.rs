@@ -19,6 +19,7 @@ mod foreign_indexes;
 mod indexes;
 pub(crate) mod handlers;
 pub(crate) mod import;
+mod json_replay;
 mod monitor;
 mod queue;
 mod refusal;

@@ -1,5 +1,6 @@
 //! Loading the dataset: the AOF, by running its commands, or an RDB file.
 
+use super::json_replay::JsonReplay;
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Command, Flags, table};
 use config::Settings;
@@ -14,6 +15,7 @@ use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
 use session::{ExclusiveAccess, Failure, Session};
 use stats::ThreadStats;
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -30,18 +32,20 @@ pub struct Loader<'a, S> {
     settings: Arc<Settings>,
     storage: S,
     names: AofNames,
+    json: RefCell<JsonReplay>,
 }
 
 impl<'a, S: Storage> Loader<'a, S> {
     pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccess<'a>, storage: S) -> Loader<'a, S> {
         let settings = server.settings();
-        Loader { server, sole, storage, names: aof_names(&settings), settings }
+        Loader { server, sole, storage, names: aof_names(&settings), settings, json: RefCell::default() }
     }
 
     /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and begins a new AOF with
     /// its contents. Files that a power failure has cut end within one batch after the point that is returned.
     pub fn open_aof(&self) -> Result<Files, LoadError> {
         let found = plan(&self.storage, &self.names)?;
+        self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
         for name in &found.leftovers {
             log::notice(&format!("Removing {name}, which a rewrite that came to nothing has left behind"));
             let removed = self.storage.remove(&self.names.path(name));
@@ -120,7 +124,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         let (had_base, had_increment) = (!found.manifest.is_empty(), !found.manifest.incrs.is_empty());
         let write_base =
             |file: &mut <Disk as Storage>::File| self.server.disk.snapshots().write_aof_base(self.sole, file);
-        let writer = AofWriter::open(Disk::new("."), self.names.clone(), found.manifest, None, write_base)?;
+        let mut writer =
+            AofWriter::open(Disk::new("."), self.names.clone(), found.manifest, None, write_base)?;
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
@@ -131,6 +136,10 @@ impl<'a, S: Storage> Loader<'a, S> {
             _ => End::Open,
         };
         let is_cut = SyncMark::shows_cut(&self.settings, &writer);
+        self.json
+            .borrow()
+            .note()
+            .map_or(Ok(()), |note| writer.write(note.as_bytes()).and_then(|()| writer.sync()))?;
         let manifest = writer.manifest();
         if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
             log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -230,6 +239,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             let argv = match reader.next() {
                 Ok(None) => return Ok(seal),
                 Ok(Some(Record::Annotation(line))) => {
+                    self.json.borrow_mut().pass_annotation(path, start, line);
                     Seal::read(&mut seal, line, start, session.db());
                     continue;
                 }
@@ -288,6 +298,7 @@ impl<'a, S: Storage> Loader<'a, S> {
                 seal.iter_mut().for_each(Seal::note_write);
             }
             self.server.data.defrag().wait_while_urgent();
+            self.json.borrow_mut().prepare(&mut session, argv, &self.storage, (path, start))?;
             replies.bytes.clear();
             // A `match` is necessary because of the lifetimes.
             let is_exclusive: Option<&mut dyn ExclusiveAccess> = match &mut exclusive {
@@ -303,6 +314,7 @@ impl<'a, S: Storage> Loader<'a, S> {
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
             let failures = session.take_failures(0);
+            failures.iter().try_for_each(|failure| self.json.borrow().check(failure, argv, file, start))?;
             failures.iter().try_for_each(|failure| check_failure(failure, argv, file, start))?;
         }
     }
@@ -388,6 +400,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     if found.files.is_empty() {
         return Err(LoadError::NoAof);
     }
+    loader.json.replace(JsonReplay::new(server, &loader.storage, &found.files));
     found.files.iter().try_for_each(|file| loader.load_file(file, Some(&mut *exclusive)).map(|_| ()))
 }
 

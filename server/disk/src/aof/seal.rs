@@ -4,20 +4,19 @@
 //! ```text
 //!  #balas-at:REPLID OFFSET CHECKSUM         after a write to the file, if another node knows the replication ID
 //!  #CHECKSUM                                the same ID, and the offset has grown by the bytes since the last seal
-//!  #balas-repl:REPLID OFFSET DB CHECKSUM    after an orderly shutdown. Earlier builds write no checksum
+//!  #balas-repl:REPLID OFFSET DB CHECKSUM    after an orderly shutdown, followed by `balas-json`. Earlier builds write less
 //! ```
 //!
 //! **Invariant:** an offset is trusted only if its seal is the last line of the AOF, and its checksum is that of all
 //! bytes before it, in all files. So it does not survive an edit, a lost block, or writes of another server.
 
 use persistence::aof::AofWriter;
+use persistence::json_writers::{FINAL_SEAL as FINAL, RUNNING_SEAL as RUNNING, SIGN};
 use persistence::storage::Disk;
 use std::io::{self, Write};
 use std::ops::Range;
 use store::{History, Position};
 
-const RUNNING: &str = "#balas-at:";
-const FINAL: &str = "#balas-repl:";
 const REPLID_LEN: usize = 40;
 const CHECKSUM_LEN: usize = 8;
 
@@ -85,7 +84,7 @@ impl Sealer {
     ) -> io::Result<()> {
         let Position { replid, offset, stream_db } = position;
         writer.write_with_annotation(&mut Vec::new(), |out, checksum| {
-            write!(out, "{FINAL}{replid} {offset} {stream_db} ").map(|()| end_line(out, checksum))
+            write!(out, "{FINAL}{replid} {offset} {stream_db} {checksum:08x} {SIGN}\r\n")
         })?;
         self.last =
             self.last.map(|last| Written { offset: *offset, file_bytes: writer.size_bytes(), ..last });

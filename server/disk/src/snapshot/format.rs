@@ -110,8 +110,13 @@ impl Snapshots {
         let has_offset = (log.is_active() || history.is_replica()) && !history.is_unknown();
         let replication =
             has_offset.then(|| ReplicationInfo { id: history.ids().replid, offset: log.end(), stream_db });
+        let dialect = self.saves.dialect.get(&self.config.settings_shared());
+        if format.purpose == Purpose::AofBase && (format.is_commands || dialect.fork() == Some(Fork::Valkey))
+        {
+            self.saves.dialect.require_json_marks();
+        }
         SavedBy {
-            dialect: self.saves.dialect.get(&self.config.settings_shared()),
+            dialect,
             ctime_s: clock::now_ms() / 1000,
             used_memory_bytes: os::memory::used_bytes(),
             replication,

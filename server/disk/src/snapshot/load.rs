@@ -114,6 +114,7 @@ impl<'s> DatasetLoader<'s> {
             self.disk.data.indexes().set_loaded_graphs(std::mem::take(&mut self.graphs));
         }
         self.disk.saves.dialect.note_producer(report.producer);
+        self.disk.saves.dialect.note_last_producer(report.producer);
         self.disk.data.imports().replace(self.imports);
         let keys = report.keys - self.expired;
         let saves = &self.disk.saves;

@@ -1,8 +1,9 @@
 //! The commands that change arrays.
 
 use super::matches::{Change, reply_length};
+use super::valkey::syntax;
 use super::values::{self, Form, NEEDS_RESP3};
-use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer};
+use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
 use crate::common::prelude::*;
 use json::{Array, Copies, Format, Path, Value, View};
 use protocol::Resp;
@@ -14,12 +15,6 @@ fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> Change<'a> {
 
 fn length(array: &Value) -> usize {
     array.view().as_array().map_or(0, Array::len)
-}
-
-/// Resolves an index that may count from the end. One outside the array means its first or last element.
-fn nearest(index: i64, len: usize) -> usize {
-    let len = len as i64;
-    if index < 0 { index + len } else { index.min(len - 1) }.max(0) as usize
 }
 
 fn arrappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -86,7 +81,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = args.next_opt().and_then(parse_i64).unwrap_or(-1);
     let change = of_arrays(key, path);
     let results = change.run(cx, |array, _, _| {
-        let at = nearest(index, length(array));
+        let at = array.view().as_array().map_or(0, |array| array.nearest(index));
         let element = array.view().as_array().and_then(|array| array.get(at)).map(View::to_value);
         Ok(element.inspect(|_| array.splice(at..at + 1, &[])))
     })?;
@@ -106,40 +101,44 @@ fn arrtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (start, stop) = (integer(args.bytes()?)?, integer(args.bytes()?)?);
     let results = change.run(cx, |array, _, _| {
         let len = length(array);
-        let (first, last) = (nearest(start, len), nearest(stop, len));
-        if len == 0 || start >= len as i64 || first > last {
+        let kept = array.view().as_array().map_or(0..0, |array| array.trimmed(start, stop));
+        if kept.is_empty() {
             *array = Value::EMPTY_ARRAY;
             return Ok(0);
         }
-        for outside in [last + 1..len, 0..first].into_iter().filter(|range| !range.is_empty()) {
+        for outside in [kept.end..len, 0..kept.start].into_iter().filter(|range| !range.is_empty()) {
             array.splice(outside, &[]);
         }
-        Ok(last + 1 - first)
+        Ok(kept.len())
     })?;
     change.announce(cx, &results, "json.arrtrim");
     results.reply(&mut cx.reply, NO_ARRAY, reply_length)
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.arrappend", -3, flags!(WRITE | DENYOOM), arrappend)
-        .keys(WRITES)
-        .since("1.0.0")
-        .summary("Appends values to the JSON arrays at a path.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("key:key path value..."),
-    row::json("json.arrinsert", -5, flags!(WRITE | DENYOOM), arrinsert)
-        .keys(WRITES)
-        .since("1.0.0")
-        .summary("Inserts values into the JSON arrays at a path.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("key:key path index:integer value..."),
-    row::json("json.arrpop", -2, flags!(WRITE), arrpop)
+    row::json("json.arrappend", -3, flags!(WRITE | DENYOOM), |cx, args| {
+        rules::write(cx, args, arrappend, syntax::arrappend)
+    })
+    .keys(WRITES)
+    .since("1.0.0")
+    .summary("Appends values to the JSON arrays at a path.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("key:key path value..."),
+    row::json("json.arrinsert", -5, flags!(WRITE | DENYOOM), |cx, args| {
+        rules::write(cx, args, arrinsert, syntax::arrinsert)
+    })
+    .keys(WRITES)
+    .since("1.0.0")
+    .summary("Inserts values into the JSON arrays at a path.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("key:key path index:integer value..."),
+    row::json("json.arrpop", -2, flags!(WRITE), |cx, args| rules::write(cx, args, arrpop, syntax::arrpop))
         .keys(READS_AND_WRITES)
         .since("1.0.0")
         .summary("Removes and returns an element of the JSON arrays at a path.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [FORMAT=format(STRINGS|EXPAND1|EXPAND)] [place{path [index:integer]}]"),
-    row::json("json.arrtrim", 5, flags!(WRITE), arrtrim)
+    row::json("json.arrtrim", 5, flags!(WRITE), |cx, args| rules::write(cx, args, arrtrim, syntax::arrtrim))
         .keys(WRITES)
         .since("1.0.0")
         .summary("Trims the JSON arrays at a path to a range.")

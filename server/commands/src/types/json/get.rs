@@ -1,7 +1,8 @@
 //! JSON.GET and JSON.MGET.
 
+use super::valkey::read;
 use super::values::{self, Form, NEEDS_RESP3};
-use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path};
+use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path, rules};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use foldhash::HashSet;
@@ -41,7 +42,7 @@ impl<'a> Options<'a> {
     }
 }
 
-fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, options) = (args.key()?, Options::parse(args, cx.reply.resp)?);
     let mut budget = budget::of(cx);
     let Some(document) = document(&mut cx.keys, key)? else {
@@ -134,7 +135,7 @@ fn keys_of_mget(argv: Argv<'_>, found: &mut dyn FnMut(usize, KeyFlags)) {
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.get", -2, flags!(READONLY), get)
+    row::json("json.get", -2, flags!(READONLY), |cx, args| rules::read(cx, args, get, read::get))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the values at paths in a JSON document.")
@@ -143,7 +144,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             "key:key [INDENT=indent] [NEWLINE=newline] [SPACE=space] [NOESCAPE] \
              [FORMAT=format(STRING|EXPAND1|EXPAND)] [path...]",
         ),
-    row::json("json.mget", -3, flags!(READONLY), mget)
+    row::json("json.mget", -3, flags!(READONLY), |cx, args| rules::read(cx, args, mget, read::mget))
         .keys(READS)
         .finder_of_all(keys_of_mget)
         .since("1.0.0")

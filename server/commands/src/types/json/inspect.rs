@@ -1,8 +1,9 @@
 //! The commands that tell something about each match of a path.
 
+use super::valkey::read;
 use super::{
     EXPECTED_STRING, NO_ARRAY, NO_KEY, NO_PATH, READS, ROOT, budget, document, error, integer, operand,
-    parse_path, values,
+    parse_path, rules, values,
 };
 use crate::common::prelude::*;
 use json::{Array, Number, Object, Path, View};
@@ -68,19 +69,23 @@ fn measure(
     inspect(cx, key, path, errors, |reply, value| number(value).map(|number| reply.integer(number)))
 }
 
+pub(super) fn type_name(value: View<'_>) -> &'static str {
+    match value {
+        View::Null => "null",
+        View::Bool(_) => "boolean",
+        View::Number(Number::Float(_)) => "number",
+        View::Number(_) => "integer",
+        View::String(_) => "string",
+        View::Array(_) => "array",
+        View::Object(_) => "object",
+    }
+}
+
 fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (errors, start) =
         (Errors { no_key: [None, None], no_match: None, other_type: None }, cx.reply.out.len());
     inspect(cx, args.key()?, args.next_opt(), errors, |reply, value| {
-        reply.text(match value {
-            View::Null => "null",
-            View::Bool(_) => "boolean",
-            View::Number(Number::Float(_)) => "number",
-            View::Number(_) => "integer",
-            View::String(_) => "string",
-            View::Array(_) => "array",
-            View::Object(_) => "object",
-        });
+        reply.text(type_name(value));
         Some(())
     })?;
     if cx.reply.resp == Resp::V3 {
@@ -175,48 +180,50 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.type", -2, flags!(READONLY), type_of)
+    row::json("json.type", -2, flags!(READONLY), |cx, args| rules::read(cx, args, type_of, read::type_of))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the types of the JSON values at a path.")
         .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
-    row::json("json.resp", -2, flags!(READONLY), resp)
+    row::json("json.resp", -2, flags!(READONLY), |cx, args| rules::read(cx, args, resp, read::resp))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the JSON values at a path as nested arrays.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
-    row::json("json.strlen", -2, flags!(READONLY), strlen)
+    row::json("json.strlen", -2, flags!(READONLY), |cx, args| rules::read(cx, args, strlen, read::strlen))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the lengths of the JSON strings at a path.")
         .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
-    row::json("json.arrlen", -2, flags!(READONLY), arrlen)
+    row::json("json.arrlen", -2, flags!(READONLY), |cx, args| rules::read(cx, args, arrlen, read::arrlen))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the lengths of the JSON arrays at a path.")
         .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
-    row::json("json.objlen", -2, flags!(READONLY), objlen)
+    row::json("json.objlen", -2, flags!(READONLY), |cx, args| rules::read(cx, args, objlen, read::objlen))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the number of members in the JSON objects at a path.")
         .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
-    row::json("json.objkeys", -2, flags!(READONLY), objkeys)
+    row::json("json.objkeys", -2, flags!(READONLY), |cx, args| rules::read(cx, args, objkeys, read::objkeys))
         .keys(READS)
         .since("1.0.0")
         .summary("Returns the member names of the JSON objects at a path.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
-    row::json("json.arrindex", -4, flags!(READONLY), arrindex)
-        .keys(READS)
-        .since("1.0.0")
-        .summary("Returns the index of a value in the JSON arrays at a path.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("key:key path value [range{start:integer [stop:integer]}]"),
+    row::json("json.arrindex", -4, flags!(READONLY), |cx, args| {
+        rules::read(cx, args, arrindex, read::arrindex)
+    })
+    .keys(READS)
+    .since("1.0.0")
+    .summary("Returns the index of a value in the JSON arrays at a path.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
         // Stock has no key here, so clients send the command to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])

@@ -2,6 +2,8 @@
 //!
 //! With a path that begins with `$`, a reply has one entry for each match. With one of the older dialect, it is about one
 //! match, and each command has its own error if there is none.
+//!
+//! The handlers beside the tables have the [`rules`] of Redis, and those in [`valkey`] the others.
 
 mod arrays;
 mod budget;
@@ -9,9 +11,11 @@ mod get;
 mod inspect;
 mod matches;
 mod remove;
+mod rules;
 mod scalars;
 mod set;
 mod type_commands;
+mod valkey;
 mod values;
 
 use crate::common::prelude::*;

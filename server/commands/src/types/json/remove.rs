@@ -1,23 +1,20 @@
 //! JSON.DEL and JSON.CLEAR.
 
-use super::{NO_KEY, ROOT, WRITES, budget, document_mut, error, parse_path};
+use super::valkey::syntax;
+use super::{NO_KEY, ROOT, WRITES, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
-use json::{Location, Number, Value, View};
+use json::{Location, Value, View};
+use protocol::json_rules::Writer;
 use store::lazyfree;
 
-/// Returns the value that JSON.CLEAR leaves, unless it leaves this one.
-fn cleared(value: View<'_>) -> Option<Value> {
-    match value {
-        View::Array(array) if !array.is_empty() => Some(Value::EMPTY_ARRAY),
-        View::Object(object) if !object.is_empty() => Some(Value::EMPTY_OBJECT),
-        View::Number(number) if number.as_f64() != 0.0 => Some(Number::Int(0).into()),
-        _ => None,
-    }
-}
+const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
+    "ERR this JSON.DEL empties a document, and it is unknown whether the server that has logged it has kept or deleted the key",
+);
 
-/// As in stock, a document whose root loses its last child is deleted.
+/// As in Redis 8.8, a document whose root loses its last child is deleted.
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
+    let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), Writer::EarlierRedis | Writer::Unknown);
     let (mut removed, mut is_gone) = (0, false);
     if let Some(mut document) = document_mut(&mut cx.keys, key)? {
         let (root, path) = (document.root_mut(), parse_path(path)?);
@@ -26,8 +23,11 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
+            if is_in_doubt && Location::empty_the_root(&locations, root) {
+                return Err(MAY_BE_KEPT);
+            }
             removed = locations.iter().filter(|location| root.remove(location)).count();
-            is_gone = removed > 0 && cleared(root.view()).is_none();
+            is_gone = removed > 0 && root.view().cleared().is_none();
         }
     }
     if is_gone && let Some(entry) = cx.keys.remove(key) {
@@ -48,8 +48,8 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
         let root = document.root_mut();
         let mut locations = parse_path(path)?.locate(root, budget.with(root)).map_err(error)?;
-        locations.retain(|location| root.at(location).and_then(cleared).is_some());
-        let clear = |value: &mut Value| cleared(value.view()).map(|empty| *value = empty);
+        locations.retain(|location| root.at(location).and_then(View::cleared).is_some());
+        let clear = |value: &mut Value| value.view().cleared().map(|empty| *value = empty);
         locations.iter().filter_map(|location| root.update(location, clear)).count()
     };
     cx.keys.changed_by(count.min(1), key, Classes::MODULE, "json.clear");
@@ -58,19 +58,19 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.del", -2, flags!(WRITE), del)
+    row::json("json.del", -2, flags!(WRITE), |cx, args| rules::write(cx, args, del, syntax::del))
         .keys(WRITES)
         .since("1.0.0")
         .summary("Deletes the JSON values at a path.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
-    row::json("json.forget", -2, flags!(WRITE), del)
+    row::json("json.forget", -2, flags!(WRITE), |cx, args| rules::write(cx, args, del, syntax::del))
         .keys(WRITES)
         .since("1.0.0")
         .summary("Deletes the JSON values at a path, like JSON.DEL.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
-    row::json("json.clear", -2, flags!(WRITE), clear)
+    row::json("json.clear", -2, flags!(WRITE), |cx, args| rules::write(cx, args, clear, syntax::clear))
         .keys(WRITES)
         .since("2.0.0")
         .summary("Empties the JSON containers at a path, and sets the numbers to 0.")

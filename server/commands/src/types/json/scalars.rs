@@ -1,7 +1,8 @@
 //! The commands that change numbers, strings and booleans.
 
 use super::matches::{Change, reply_length};
-use super::{EXPECTED_STRING, READS_AND_WRITES, ROOT, WRITES, error, operand, values};
+use super::valkey::syntax;
+use super::{EXPECTED_STRING, READS_AND_WRITES, ROOT, WRITES, error, operand, rules, values};
 use crate::common::prelude::*;
 use json::{ArithmeticError, Format, Location, Operator, Selection, Value, View};
 use keyspace::types::json::JsonValue;
@@ -87,6 +88,10 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    // Only in Valkey is the path optional.
+    if args.left() != 2 {
+        return Err(ReplyError::arity("json.toggle"));
+    }
     let (key, path) = (args.key()?, args.bytes()?);
     let change = Change::new(key, path, |value| value.as_bool().is_some());
     let results = change.run(cx, |value, _, _| {
@@ -109,34 +114,42 @@ fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.numincrby", 4, flags!(WRITE), numincrby)
-        .keys(READS_AND_WRITES)
-        .since("1.0.0")
-        .summary("Increments the JSON numbers at a path.")
-        .complexity("O(V) for V values that the path visits.")
-        .syntax("key:key path value:double"),
-    row::json("json.nummultby", 4, flags!(WRITE), nummultby)
-        .keys(READS_AND_WRITES)
-        .since("1.0.0")
-        .summary("Multiplies the JSON numbers at a path.")
-        .complexity("O(V) for V values that the path visits.")
-        .syntax("key:key path value:double"),
-    row::json("json.numpowby", 4, flags!(WRITE), numpowby)
-        .keys(READS_AND_WRITES)
-        .since("1.0.0")
-        .summary("Raises the JSON numbers at a path to a power.")
-        .complexity("O(V) for V values that the path visits.")
-        .syntax("key:key path value:double"),
-    row::json("json.strappend", -3, flags!(WRITE | DENYOOM), strappend)
-        .keys(WRITES)
-        .since("1.0.0")
-        .summary("Appends to the JSON strings at a path.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("key:key [path] value"),
-    row::json("json.toggle", 3, flags!(WRITE), toggle)
+    row::json("json.numincrby", 4, flags!(WRITE), |cx, args| {
+        rules::write(cx, args, numincrby, syntax::numincrby)
+    })
+    .keys(READS_AND_WRITES)
+    .since("1.0.0")
+    .summary("Increments the JSON numbers at a path.")
+    .complexity("O(V) for V values that the path visits.")
+    .syntax("key:key path value:double"),
+    row::json("json.nummultby", 4, flags!(WRITE), |cx, args| {
+        rules::write(cx, args, nummultby, syntax::nummultby)
+    })
+    .keys(READS_AND_WRITES)
+    .since("1.0.0")
+    .summary("Multiplies the JSON numbers at a path.")
+    .complexity("O(V) for V values that the path visits.")
+    .syntax("key:key path value:double"),
+    row::json("json.numpowby", 4, flags!(WRITE), |cx, args| {
+        rules::write(cx, args, numpowby, syntax::only_in_redis)
+    })
+    .keys(READS_AND_WRITES)
+    .since("1.0.0")
+    .summary("Raises the JSON numbers at a path to a power.")
+    .complexity("O(V) for V values that the path visits.")
+    .syntax("key:key path value:double"),
+    row::json("json.strappend", -3, flags!(WRITE | DENYOOM), |cx, args| {
+        rules::write(cx, args, strappend, syntax::strappend)
+    })
+    .keys(WRITES)
+    .since("1.0.0")
+    .summary("Appends to the JSON strings at a path.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("key:key [path] value"),
+    row::json("json.toggle", -2, flags!(WRITE), |cx, args| rules::write(cx, args, toggle, syntax::toggle))
         .keys(READS_AND_WRITES)
         .since("2.0.0")
-        .summary("Negates the JSON booleans at a path.")
+        .summary("Negates the JSON booleans at a path. Only the identity valkey needs no path.")
         .complexity("O(V) for V values that the path visits.")
-        .syntax("key:key path"),
+        .syntax("key:key [path]"),
 ];

@@ -1,6 +1,7 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
-use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path};
+use super::valkey::syntax;
+use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
 use crate::common::room::Room;
 use json::{FloatType, SetMode, Target, Value, View};
@@ -143,12 +144,12 @@ fn replaced_bytes(root: &Value, target: &Target) -> usize {
     old.map(View::memory_bytes).sum::<usize>().min(root.memory_bytes())
 }
 
-fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
+pub(super) fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
     cx.keys.insert(key, NewValue::Object(JsonValue::from(root).into_object()), None);
 }
 
 /// Unlike SET, this keeps the expiry of the key.
-fn replace_root(root: &mut Value, new: Value) {
+pub(super) fn replace_root(root: &mut Value, new: Value) {
     let old = std::mem::replace(root, new);
     if old.memory_bytes() >= LAZY_BYTES_MIN {
         lazyfree::drop_object(SharedObject::new(JsonValue::from(old).into_object()));
@@ -200,7 +201,7 @@ fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
-    row::json("json.set", -4, flags!(WRITE | DENYOOM), set)
+    row::json("json.set", -4, flags!(WRITE | DENYOOM), |cx, args| rules::write(cx, args, set, syntax::set))
         .keys(WRITES)
         .since("1.0.0")
         .summary("Sets the JSON values at a path, or creates a document.")
@@ -209,16 +210,20 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             "key:key path value [condition(NX|XX)] [FPHA=type(FP16|BF16|FP32|FP64)] \
              [FORMAT=format(JSON|STRING)]",
         ),
-    row::json("json.mset", -4, flags!(WRITE | DENYOOM), mset)
-        .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW | UPDATE))])
-        .since("2.6.0")
-        .summary("Sets JSON values in several documents.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("triplet{key:key path value}..."),
-    row::json("json.merge", -4, flags!(WRITE | DENYOOM), merge)
-        .keys(WRITES)
-        .since("2.6.0")
-        .summary("Applies a merge patch to the JSON values at a path.")
-        .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
-        .syntax("key:key path value [FORMAT=format(JSON|STRING)]"),
+    row::json("json.mset", -4, flags!(WRITE | DENYOOM), |cx, args| {
+        rules::write(cx, args, mset, syntax::mset)
+    })
+    .keys(&[KeySpec::index(1).range(-1, 3, 0).flags(key!(RW | UPDATE))])
+    .since("2.6.0")
+    .summary("Sets JSON values in several documents.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("triplet{key:key path value}..."),
+    row::json("json.merge", -4, flags!(WRITE | DENYOOM), |cx, args| {
+        rules::write(cx, args, merge, syntax::only_in_redis)
+    })
+    .keys(WRITES)
+    .since("2.6.0")
+    .summary("Applies a merge patch to the JSON values at a path.")
+    .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
+    .syntax("key:key path value [FORMAT=format(JSON|STRING)]"),
 ];

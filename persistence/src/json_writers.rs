@@ -1,0 +1,140 @@
+//! Finds out which server has logged the JSON writes of an AOF that have no [mark](protocol::json_rules).
+//!
+//! Several servers may have appended to one file. A Balas node leaves *boundaries* in it: its seals, and a [`note`] when it continues
+//! after commands of another server. Commands before a boundary keep the rules with which that node has loaded them. For the
+//! *tail* after the last boundary, the evidence is:
+//!
+//! | the base is from | the tail is from |
+//! |---|---|
+//! | Redis or Valkey, and there is no boundary | that server |
+//! | a release of Balas without marks, or the last boundary is its shutdown | Balas |
+//! | Balas in a directory of Redis | Balas |
+//! | anything else | an unknown server, because Balas marks its own writes there |
+
+use crate::aof::{AofReader, Record};
+use crate::rdb::{Dialect, Event, Fork, Reader};
+use protocol::json_rules::{Rules, Writer};
+use std::io::Read;
+
+/// The AUX field of a base, and the last word of the seal of a shutdown, from a release that marks JSON writes.
+pub const SIGN: &str = crate::rdb::JSON_FIELD;
+const NOTE: &str = "#balas-json:";
+/// The beginnings of the seals that name a replication ID.
+pub const RUNNING_SEAL: &str = "#balas-at:";
+pub const FINAL_SEAL: &str = "#balas-repl:";
+
+/// A position in an AOF: the number of a file in the order of loading, and an offset in it.
+pub type Place = (usize, u64);
+
+/// What the base of an AOF tells.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Base {
+    /// The server that has written a tail without a boundary before it.
+    pub writer: Writer,
+    /// Balas must mark its own JSON writes in this AOF.
+    pub needs_marks: bool,
+}
+
+/// A base that consists of commands.
+impl Default for Base {
+    fn default() -> Base {
+        Base { writer: Writer::Unknown, needs_marks: true }
+    }
+}
+
+impl Base {
+    /// Reads the AUX fields at the beginning of an RDB base.
+    pub fn of_rdb(reader: &mut Reader<'_>) -> Base {
+        let mut fields = Vec::new();
+        while let Ok(Event::Aux { name, value }) = reader.next() {
+            fields.push((name, value));
+        }
+        let field = |wanted: &str| {
+            fields.iter().find(|(name, _)| name == wanted.as_bytes()).map(|(_, value)| &value[..])
+        };
+        let is_named =
+            |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
+        let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
+        let is_valkey = producer.fork() == Some(Fork::Valkey);
+        // Stock servers write no replication ID to a base. Balas gives a new directory one of two versions.
+        let is_balas = has_sign
+            || field("aof-base") == Some(b"1") && field("repl-id").is_some()
+            || is_named(producer) && matches!(producer, Dialect::Redis72 | Dialect::Valkey8);
+        let writer = match (is_balas, is_valkey) {
+            (true, true) if has_sign => Writer::Unknown,
+            (true, _) => Writer::Balas,
+            (false, true) => Writer::Valkey,
+            (false, false) => writer_of_redis(producer),
+        };
+        Base { writer, needs_marks: is_valkey || !is_balas }
+    }
+
+    /// Takes the writer from a JSON.SET in a base that a rewrite has made of commands. Each server spells the root in one way.
+    pub fn of_commands(root: &[u8]) -> Base {
+        Base { writer: if root == b"." { Writer::Valkey } else { Writer::Balas }, ..Base::default() }
+    }
+}
+
+/// Returns the writer that a Redis server with this dialect is.
+pub fn writer_of_redis(dialect: Dialect) -> Writer {
+    if dialect.reads(Dialect::Redis88) { Writer::Redis } else { Writer::EarlierRedis }
+}
+
+/// Returns the annotation which says that the commands since the last boundary have these rules.
+pub fn note(rules: Rules) -> String {
+    format!("{NOTE}{}\r\n", if rules == Rules::Valkey { "valkey" } else { "redis" })
+}
+
+/// The boundaries of an AOF.
+#[derive(Default)]
+pub struct Boundaries {
+    /// The rules of the commands before a place. Neighbors have different rules.
+    ends: Vec<(Place, Rules)>,
+    /// The last boundary is the shutdown of a release without marks.
+    is_last_unsigned: bool,
+}
+
+impl Boundaries {
+    /// Adds an annotation at `place`, if it is a boundary.
+    pub fn add(&mut self, place: Place, line: &[u8]) {
+        let text = str::from_utf8(line).unwrap_or_default().trim_end();
+        let is_short_seal = text.len() == 9 && text.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit());
+        let rules = match text.strip_prefix(NOTE) {
+            Some("valkey") => Rules::Valkey,
+            Some(_) => Rules::Redis,
+            None if is_short_seal || text.starts_with(RUNNING_SEAL) || text.starts_with(FINAL_SEAL) => {
+                Rules::Redis
+            }
+            None => return,
+        };
+        self.is_last_unsigned = text.starts_with(FINAL_SEAL) && !text.ends_with(SIGN);
+        self.ends.pop_if(|(_, last)| *last == rules);
+        self.ends.push((place, rules));
+    }
+
+    /// Adds those of a file from `start` on, where `source` begins. Damage ends the search, and is left to the loader.
+    pub fn search(&mut self, source: impl Read, (file, start): Place) {
+        let mut reader = AofReader::new(source, start);
+        loop {
+            let offset = reader.offset();
+            match reader.next() {
+                Ok(Some(Record::Annotation(line))) => self.add((file, offset), line),
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => return,
+            }
+        }
+    }
+
+    /// Returns the rules of a command before the last boundary, and `None` for the tail.
+    pub fn rules_at(&self, place: Place) -> Option<Rules> {
+        self.ends.get(self.ends.partition_point(|(end, _)| *end < place)).map(|(_, rules)| *rules)
+    }
+
+    pub fn writer_of_tail(&self, base: Base) -> Writer {
+        match self.ends.last() {
+            None => base.writer,
+            Some(_) if self.is_last_unsigned || !base.needs_marks => Writer::Balas,
+            Some(_) => Writer::Unknown,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Whose rules a logged JSON write follows. Redis and Valkey both log these commands as they were sent, but can get different
+//! documents from one command.
+//!
+//! Balas records the rules in the letter case of the command's name, its *mark*. Every server ignores the case, and the length
+//! stays the same. So a replica can mark its master's stream without changing an offset, and the mark reaches the AOF, the
+//! backlog, further replicas and the targets of slot migrations.
+
+/// The server whose paths and writes a JSON command has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rules {
+    Redis,
+    Valkey,
+}
+
+/// The server that has logged a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Writer {
+    /// Without a mark, its commands have the rules of Redis.
+    #[default]
+    Balas,
+    /// Redis 8.8 or later.
+    Redis,
+    /// Depending on the version of its module, JSON.DEL deletes or keeps a document that it has emptied.
+    EarlierRedis,
+    Valkey,
+    Unknown,
+}
+
+impl Writer {
+    /// Returns the writer of commands whose rules are certain.
+    pub fn with(rules: Rules) -> Writer {
+        if rules == Rules::Valkey { Writer::Valkey } else { Writer::Balas }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Mark {
+    pub rules: Rules,
+    /// The other rules give the same document, except perhaps for the order of members.
+    pub is_portable: bool,
+}
+
+const PREFIX_LEN: usize = 5;
+const WRITES: [&str; 15] = [
+    "SET",
+    "MSET",
+    "MERGE",
+    "DEL",
+    "FORGET",
+    "CLEAR",
+    "NUMINCRBY",
+    "NUMMULTBY",
+    "NUMPOWBY",
+    "STRAPPEND",
+    "TOGGLE",
+    "ARRAPPEND",
+    "ARRINSERT",
+    "ARRPOP",
+    "ARRTRIM",
+];
+
+/// Whether this is the name of a JSON command that writes.
+#[inline]
+pub fn is_write(name: &[u8]) -> bool {
+    name.split_at_checked(PREFIX_LEN).is_some_and(|(prefix, rest)| {
+        is_prefix(prefix) && WRITES.iter().any(|write| rest.eq_ignore_ascii_case(write.as_bytes()))
+    })
+}
+
+/// Returns where the name begins in an encoded JSON command.
+pub fn name_offset(command: &[u8]) -> Option<usize> {
+    command.windows(PREFIX_LEN).position(is_prefix)
+}
+
+#[inline]
+fn is_prefix(bytes: &[u8]) -> bool {
+    bytes.eq_ignore_ascii_case(b"json.")
+}
+
+/// Whether a server with these rules gets the same data from a logged command as Balas did.
+pub fn is_safe_for(rules: Rules, name: &[u8]) -> bool {
+    !is_write(name)
+        || Mark::of(name).map_or(rules == Rules::Redis, |mark| mark.is_portable || mark.rules == rules)
+}
+
+impl Mark {
+    /// Returns the mark in the name of a command.
+    pub fn of(name: &[u8]) -> Option<Mark> {
+        let both = |rules| [false, true].map(|is_portable| Mark { rules, is_portable });
+        [Rules::Redis, Rules::Valkey].into_iter().flat_map(both).find(|mark| name.starts_with(mark.prefix()))
+    }
+
+    fn prefix(self) -> &'static [u8; PREFIX_LEN] {
+        match (self.rules, self.is_portable) {
+            (Rules::Redis, false) => b"JsoN.",
+            (Rules::Redis, true) => b"JsON.",
+            (Rules::Valkey, false) => b"jsOn.",
+            (Rules::Valkey, true) => b"jSOn.",
+        }
+    }
+
+    /// Requires: `bytes` begins with the name of a JSON command.
+    pub fn put(self, bytes: &mut [u8]) {
+        bytes[..PREFIX_LEN].copy_from_slice(self.prefix());
+    }
+
+    /// Returns the name of a JSON command with this mark.
+    pub fn on(self, name: &[u8]) -> Vec<u8> {
+        [self.prefix(), &name[PREFIX_LEN..]].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marked_name_is_the_same_command() {
+        for (rules, other) in [(Rules::Redis, Rules::Valkey), (Rules::Valkey, Rules::Redis)] {
+            for is_portable in [false, true] {
+                let (mark, plain) = (Mark { rules, is_portable }, b"JSON.SET");
+                let name = mark.on(plain);
+                assert!(name.eq_ignore_ascii_case(plain));
+                assert_eq!(Mark::of(&name), Some(mark));
+                assert_eq!((is_safe_for(rules, &name), is_safe_for(other, &name)), (true, is_portable));
+            }
+        }
+    }
+
+    #[test]
+    fn usual_spellings_have_no_mark() {
+        for name in ["JSON.SET", "json.set", "Json.Set", "json.SET"].map(str::as_bytes) {
+            assert_eq!(Mark::of(name), None);
+            assert!(is_safe_for(Rules::Redis, name) && !is_safe_for(Rules::Valkey, name));
+        }
+        assert!(is_safe_for(Rules::Valkey, b"SET") && is_safe_for(Rules::Valkey, b"JSON.GET"));
+    }
+}

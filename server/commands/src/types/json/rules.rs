@@ -1,0 +1,127 @@
+//! Chooses the [`Rules`] of Redis or Valkey for each JSON command, and logs a write so that its readers get the same document.
+//!
+//! | the command comes from | its rules are those of |
+//! |---|---|
+//! | a client | `server-identity`. What only Redis has keeps its rules |
+//! | the master, the AOF, a slot migration | its [`Mark`], or else the server that has logged it |
+
+use super::valkey::{self, Parser, Verdict};
+use crate::common::prelude::*;
+use crate::exec::handlers::Handler;
+use json::valkey::Agreement;
+use keyspace::types::json::JsonValue;
+use protocol::Argv;
+use protocol::json_rules::{self, Mark, Rules, Writer};
+
+const UNKNOWN_WRITER: ReplyError = ReplyError::fixed(
+    "ERR this JSON write may have different results in Redis and Valkey, and it is unknown which server has logged it",
+);
+const NOT_IN_VALKEY: ReplyError =
+    ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not have it");
+
+fn of_clients(cx: &Cx<'_>) -> Rules {
+    if cx.settings.identity == Identity::Valkey { Rules::Valkey } else { Rules::Redis }
+}
+
+/// Runs a command that reads.
+pub(super) fn read(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    in_redis: Handler,
+    in_valkey: Handler,
+) -> HandlerResult {
+    if of_clients(cx) == Rules::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
+}
+
+/// Returns the mark of a logged command. One from a stock server's connection has none, however it is spelled.
+fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<Mark> {
+    let is_from_file = !cx.session.is_any(SessionFlags::MASTER | SessionFlags::IMPORT);
+    let counts = cx.session.must_obey() && (is_from_file || cx.session.json_writer() == Writer::Balas);
+    counts.then(|| Mark::of(name))?
+}
+
+/// Returns the server that has given a command its form. That is Balas for one from a client.
+pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> Writer {
+    if mark_of(cx, name).is_some() { Writer::Balas } else { cx.session.json_writer() }
+}
+
+/// Runs a command that writes. `parse` reads its arguments as Valkey does.
+pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, parse: Parser) -> HandlerResult {
+    let (argv, is_logged_write) = (args.argv(), cx.session.must_obey());
+    let (given, is_stream) = (mark_of(cx, argv.name()), cx.session.is(SessionFlags::MASTER));
+    let rules = match (given, cx.session.json_writer()) {
+        _ if !is_logged_write => of_clients(cx),
+        (Some(mark), _) => mark.rules,
+        (None, Writer::Valkey) => Rules::Valkey,
+        (None, _) => Rules::Redis,
+    };
+    let (mark, result) =
+        match (rules == Rules::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
+            Some(request) => {
+                let must_compare = cx.keys.is_logged() || is_stream && given.is_none();
+                let result = request.and_then(|request| valkey::write(cx, argv, &request, must_compare));
+                let is_portable = matches!(result, Ok(Agreement::ExceptOrder | Agreement::Full));
+                (Some(Mark { rules, is_portable }), result.map(drop))
+            }
+            None if rules == Rules::Valkey && is_logged_write => return Err(NOT_IN_VALKEY),
+            None => write_as_redis(cx, args, in_redis, parse),
+        };
+    if is_stream && !cx.in_script && json_rules::is_write(argv.name()) {
+        cx.session.note_json_mark(given.filter(|given| given.is_portable).or(mark));
+    }
+    result
+}
+
+/// Returns the mark that the command needs in the log, if any.
+fn write_as_redis(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    handler: Handler,
+    parse: Parser,
+) -> (Option<Mark>, HandlerResult) {
+    let (argv, changes_before) = (args.argv(), cx.keys.changes());
+    let is_passed_on = cx.keys.is_logged() || cx.session.is(SessionFlags::MASTER);
+    let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
+    let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
+    let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
+    // Valkey has not logged a command that it refuses.
+    if is_unknown && verdict == Some(Verdict::Runs(Agreement::None)) {
+        return (None, Err(UNKNOWN_WRITER));
+    }
+    let is_portable = matches!(verdict, Some(Verdict::Runs(Agreement::ExceptOrder | Agreement::Full)));
+    let needs_mark = is_for_valkey
+        || Mark::of(argv.name()).is_some()
+        || cx.settings.json_log_rules.is_some()
+        || cx.server.disk.saves().dialect().needs_json_marks();
+    let (mark, result) = (needs_mark.then_some(Mark { rules: Rules::Redis, is_portable }), handler(cx, args));
+    if let Some(mark) = mark.filter(|_| cx.keys.is_logged() && cx.keys.changes() > changes_before) {
+        if is_for_valkey && !is_portable {
+            let mut keys = Vec::new();
+            let _ = cx.command.spec.each_key(argv, |at, _| keys.push(argv.get(at)));
+            keys.sort_unstable();
+            keys.dedup();
+            keys.into_iter().for_each(|key| log_document(cx, Rules::Redis, key));
+        } else {
+            log_marked(cx, mark, argv);
+        }
+    }
+    (mark, result)
+}
+
+/// Logs the running command with a mark.
+pub(super) fn log_marked(cx: &mut Cx<'_>, mark: Mark, argv: Argv<'_>) {
+    let name = mark.on(cx.name().to_ascii_uppercase().as_bytes());
+    cx.keys.rewrite_with(&[&name], argv.tail(1));
+}
+
+/// Logs the whole state of a key instead of the running command, in a form that means the same in every server.
+pub(super) fn log_document(cx: &mut Cx<'_>, rules: Rules, key: &[u8]) {
+    let Some(text) = cx.keys.held_typed::<JsonValue>(key).map(|document| document.to_text()) else {
+        return cx.keys.rewrite(&[b"DEL", key]);
+    };
+    cx.keys.rewrite(&[&Mark { rules, is_portable: true }.on(b"JSON.SET"), key, b"$", &text]);
+    // In Valkey, JSON.SET has removed the time to live.
+    if let Some(at_ms) = cx.keys.held(key).and_then(Entry::expire_at_ms) {
+        cx.keys.rewrite(&[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+    }
+}

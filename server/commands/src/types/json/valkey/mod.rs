@@ -1,0 +1,33 @@
+//! The JSON commands with the rules and replies of Valkey. The crate `json` has its paths and the plans of its writes.
+
+pub(super) mod read;
+pub(super) mod syntax;
+mod write;
+
+pub(super) use syntax::Parser;
+pub(super) use write::{Verdict, compare, write};
+
+use crate::common::prelude::*;
+use json::valkey::Error;
+
+const WRONG_TYPE: ReplyError = ReplyError::of_state("WRONGTYPE Not a JSON document key");
+const NO_KEY: ReplyError = ReplyError::of_state("NONEXISTENT Document key does not exist");
+const SYNTAX: ReplyError = ReplyError::fixed("SYNTAXERR Command syntax error");
+
+fn error(error: Error) -> ReplyError {
+    let kind = if error.depends_on_document() { ErrorKind::State } else { ErrorKind::Refused };
+    super::error(error).with_kind(kind)
+}
+
+/// Fails if arguments are left.
+fn finish(args: &Args<'_>) -> HandlerResult {
+    if args.is_empty() { Ok(()) } else { Err(arity(args)) }
+}
+
+fn arity(args: &Args<'_>) -> ReplyError {
+    ReplyError::arity(&String::from_utf8_lossy(args.argv().name()).to_ascii_lowercase())
+}
+
+fn integer(text: &[u8]) -> Result<i64, ReplyError> {
+    protocol::number::parse_i64(text).ok_or(ReplyError::fixed("WRONGTYPE Value is not an integer"))
+}

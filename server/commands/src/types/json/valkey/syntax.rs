@@ -1,0 +1,128 @@
+//! Reads the arguments of the commands that write.
+
+use super::super::ROOT;
+use super::{SYNTAX, arity, error, finish, integer};
+use crate::common::prelude::*;
+use json::valkey::{Error, Operation, Write};
+use json::{Number, SetMode, Value, View};
+
+pub(crate) enum Request<'a> {
+    One((&'a [u8], Write<'a>)),
+    /// JSON.MSET.
+    Several(Vec<(&'a [u8], Write<'a>)>),
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn writes(&self) -> impl Iterator<Item = (&'a [u8], &Write<'a>)> {
+        let all = match self {
+            Request::One(one) => std::slice::from_ref(one),
+            Request::Several(all) => all,
+        };
+        all.iter().map(|(key, write)| (*key, write))
+    }
+}
+
+/// `None` for a command or an option that only Redis has.
+type Parsed<'a> = Result<Option<Request<'a>>, ReplyError>;
+pub(crate) type Parser = for<'a> fn(&mut Args<'a>) -> Parsed<'a>;
+
+/// Reads the key, the path if there is one, and what `operation` takes.
+fn one<'a>(
+    args: &mut Args<'a>,
+    operation: impl FnOnce(&mut Args<'a>) -> Result<Operation<'a>, ReplyError>,
+) -> Parsed<'a> {
+    let (key, path) = (args.key()?, args.next_opt().unwrap_or(ROOT));
+    let operation = operation(args)?;
+    finish(args).map(|()| Some(Request::One((key, Write { path, operation }))))
+}
+
+fn number(args: &mut Args<'_>) -> Result<Number, ReplyError> {
+    match Value::parse(args.bytes()?).as_ref().map(Value::view) {
+        Ok(View::Number(number)) => Ok(number),
+        _ => Err(error(Error::OperandNotNumber)),
+    }
+}
+
+pub(crate) fn only_in_redis<'a>(_: &mut Args<'a>) -> Parsed<'a> {
+    Ok(None)
+}
+
+pub(crate) fn set<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    let is_of_redis =
+        |word: &[u8]| word.eq_ignore_ascii_case(b"FPHA") || word.eq_ignore_ascii_case(b"FORMAT");
+    if args.argv().iter().skip(4).any(is_of_redis) {
+        return Ok(None);
+    }
+    one(args, |args| {
+        let text = args.bytes()?;
+        let mode = match args.left() {
+            1 if args.flag("NX") => SetMode::IfMissing,
+            1 if args.flag("XX") => SetMode::IfPresent,
+            1 => return Err(SYNTAX),
+            _ => SetMode::Always,
+        };
+        Ok(Operation::Set(text, mode))
+    })
+}
+
+pub(crate) fn mset<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    if !args.left().is_multiple_of(3) {
+        return Err(arity(args));
+    }
+    let mut writes = Vec::with_capacity(args.left() / 3);
+    while !args.is_empty() {
+        let (key, path, text) = (args.key()?, args.bytes()?, args.bytes()?);
+        writes.push((key, Write { path, operation: Operation::Set(text, SetMode::Always) }));
+    }
+    Ok(Some(Request::Several(writes)))
+}
+
+pub(crate) fn del<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |_| Ok(Operation::Delete))
+}
+
+pub(crate) fn clear<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |_| Ok(Operation::Clear))
+}
+
+pub(crate) fn toggle<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |_| Ok(Operation::Toggle))
+}
+
+pub(crate) fn numincrby<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |args| number(args).map(Operation::Add))
+}
+
+pub(crate) fn nummultby<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |args| number(args).map(Operation::Multiply))
+}
+
+pub(crate) fn strappend<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    if args.left() > 2 {
+        return one(args, |args| args.bytes().map(Operation::AppendText));
+    }
+    let (key, operation) = (args.key()?, Operation::AppendText(args.bytes()?));
+    Ok(Some(Request::One((key, Write { path: ROOT, operation }))))
+}
+
+pub(crate) fn arrappend<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    if args.left() < 3 {
+        return Err(arity(args));
+    }
+    one(args, |args| Ok(Operation::Insert(None, args.rest().collect())))
+}
+
+pub(crate) fn arrinsert<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |args| Ok(Operation::Insert(Some(integer(args.bytes()?)?), args.rest().collect())))
+}
+
+pub(crate) fn arrpop<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    if args.left() > 2 && args.argv().get(2).eq_ignore_ascii_case(b"FORMAT") {
+        return Ok(None);
+    }
+    one(args, |args| args.next_opt().map_or(Ok(-1), integer).map(Operation::Pop))
+}
+
+pub(crate) fn arrtrim<'a>(args: &mut Args<'a>) -> Parsed<'a> {
+    one(args, |args| Ok(Operation::Trim(integer(args.bytes()?)?, integer(args.bytes()?)?)))
+}

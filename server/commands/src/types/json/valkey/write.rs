@@ -1,0 +1,376 @@
+//! Runs the commands that write. One that would mean something else in Redis is logged as its [effects](Effect).
+
+use super::super::{budget, document_mut, rules, set, values};
+use super::syntax::{Parser, Request};
+use super::{NO_KEY, SYNTAX, WRONG_TYPE, error};
+use crate::common::prelude::*;
+use crate::common::room::Room;
+use foldhash::HashMap;
+use json::valkey::{Agreement, Edits, Effect, Error, Limits, Operation, Path, Plan, Write};
+use json::{Budget, Format, MAX_DEPTH, Selection, SetMode, Value, View};
+use keyspace::types::json::JsonValue;
+use keyspace::types::number::general_text;
+use protocol::json_rules::{Mark, Rules};
+use protocol::{Argv, Reply};
+use store::lazyfree;
+
+const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key's path must be root");
+const PORTABLE: Mark = Mark { rules: Rules::Valkey, is_portable: true };
+/// Valkey publishes generic events, and Redis those of modules. Subscribers of both get them.
+const EVENTS: Classes = Classes::GENERIC.union(Classes::MODULE);
+
+/// What a write does to its key.
+enum Change {
+    /// Sets the whole document, and removes its time to live.
+    Replace(Value),
+    Delete,
+    Within(Plan),
+    /// NX or XX prevents the write, or JSON.DEL finds nothing. Valkey does not log that.
+    Nothing,
+}
+
+/// What Valkey does with a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It does not log it.
+    Refuses,
+    Runs(Agreement),
+}
+
+/// Why a write cannot be planned.
+enum Failure {
+    Key(ReplyError),
+    Plan(Error),
+}
+
+impl From<Failure> for ReplyError {
+    fn from(failure: Failure) -> ReplyError {
+        match failure {
+            Failure::Key(reply) => reply,
+            Failure::Plan(reason) => error(reason),
+        }
+    }
+}
+
+fn limits(cx: &Cx<'_>) -> Limits {
+    if cx.session.must_obey() { Limits::OfReplay } else { Limits::OfClients }
+}
+
+/// Plans a write. `root` is the document, if the key exists.
+fn plan(
+    write: &Write<'_>,
+    root: Option<&Value>,
+    limits: Limits,
+    budget: &mut Budget,
+) -> Result<Change, Failure> {
+    match (&write.operation, root, Path::is_root(write.path)) {
+        (Operation::Set(_, SetMode::IfPresent), None, true)
+        | (Operation::Set(_, SetMode::IfMissing), Some(_), true)
+        | (Operation::Delete, None, _) => Ok(Change::Nothing),
+        (Operation::Set(text, _), _, true) => {
+            limits.parse(text, 0).map(Change::Replace).map_err(Failure::Plan)
+        }
+        (Operation::Delete, _, true) => Ok(Change::Delete),
+        (Operation::Set(..), None, _) => Err(Failure::Key(NOT_AT_ROOT)),
+        (_, None, _) => Err(Failure::Key(NO_KEY)),
+        (operation, Some(root), _) => match write.plan(root, limits, budget) {
+            Ok(plan) if plan.is_prevented => Ok(Change::Nothing),
+            Err(Error::InvalidPath) if matches!(operation, Operation::Delete) => Ok(Change::Nothing),
+            planned => planned.map(Change::Within).map_err(Failure::Plan),
+        },
+    }
+}
+
+/// Plans each write of a command for the documents as they are.
+fn plan_all<'k>(
+    cx: &mut Cx<'_>,
+    request: &Request<'k>,
+    budget: &mut budget::OfKeys<'k>,
+) -> Result<Vec<Change>, Failure> {
+    let (limits, is_mset) = (limits(cx), matches!(request, Request::Several(_)));
+    let planned = request.writes().map(|(key, write)| {
+        let document = cx.keys.find_typed::<JsonValue>(key).map_err(|_| Failure::Key(WRONG_TYPE))?;
+        match document.as_deref().map(JsonValue::root) {
+            Some(root) => plan(write, Some(root), limits, budget.with(key, root)),
+            None if is_mset && !Path::is_root(write.path) => {
+                Err(Failure::Key(SYNTAX.with_kind(ErrorKind::State)))
+            }
+            None => plan(write, None, limits, &mut budget.budget),
+        }
+    });
+    planned.collect()
+}
+
+/// Tells whether Redis would get the same documents. Requires: `changes` are those of [`plan_all`], and have not been applied.
+fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agreement {
+    let (mut budget, mut worst) = (budget::OfKeys::new(cx), Agreement::Full);
+    for ((key, write), change) in request.writes().zip(changes) {
+        let own = match (change, cx.keys.held_typed::<JsonValue>(key), &write.operation) {
+            (Change::Within(plan), Some(document), _) => {
+                write.agreement(plan, document.root(), budget.with(key, document.root()))
+            }
+            (Change::Replace(new), _, Operation::Set(text, _)) => {
+                let has_expiry = cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
+                let is_accepted = !text.contains(&0) && new.view().depth() <= MAX_DEPTH;
+                if is_accepted && !has_expiry { Agreement::Full } else { Agreement::None }
+            }
+            (Change::Nothing, Some(_), _) if !Path::is_root(write.path) => Agreement::None,
+            _ => Agreement::Full,
+        };
+        worst = worst.min(own);
+    }
+    let Request::Several(writes) = request else { return worst };
+    let mut by_key = HashMap::<_, Vec<_>>::default();
+    writes
+        .iter()
+        .zip(changes)
+        .for_each(|((key, write), change)| by_key.entry(key).or_default().push((write, change)));
+    let may_interfere = |all: &Vec<(&Write<'_>, &Change)>| {
+        let plans = all.iter().filter_map(|&(write, change)| match change {
+            Change::Within(plan) => Some((write, plan)),
+            _ => None,
+        });
+        let within = plans.clone().count();
+        all.len() > 1 && within > 0 && (within < all.len() || Plan::may_interfere(plans))
+    };
+    if by_key.values().any(may_interfere) { Agreement::None } else { worst }
+}
+
+/// Tells what Valkey would do with a command, without changing anything.
+pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> Verdict {
+    let Ok(Some(request)) = parse(&mut Args::new(argv, 1)) else { return Verdict::Refuses };
+    match plan_all(cx, &request, &mut budget::OfKeys::new(cx)) {
+        Ok(changes) if matches!(changes[..], [Change::Nothing]) => Verdict::Refuses,
+        Ok(changes) => Verdict::Runs(agreement(cx, &request, &changes)),
+        Err(Failure::Plan(Error::TooComplex(_) | Error::Undefined)) => Verdict::Runs(Agreement::None),
+        Err(_) => Verdict::Refuses,
+    }
+}
+
+/// Runs a command. Returns whether Redis would get the same documents, if it `must_compare`, and otherwise [`Agreement::None`].
+pub(crate) fn write(
+    cx: &mut Cx<'_>,
+    argv: Argv<'_>,
+    request: &Request<'_>,
+    must_compare: bool,
+) -> Result<Agreement, ReplyError> {
+    let (mut budget, changes_before) = (budget::OfKeys::new(cx), cx.keys.changes());
+    let mut changes = plan_all(cx, request, &mut budget)?;
+    let agreement = if must_compare { agreement(cx, request, &changes) } else { Agreement::None };
+    let logs_effects = cx.keys.is_logged() && agreement != Agreement::Full;
+    match request {
+        Request::One((key, write)) => {
+            write_one(cx, (key, &write.operation), changes.remove(0), &mut budget.budget, logs_effects)?;
+        }
+        Request::Several(writes) => write_several(cx, writes, changes, &mut budget.budget, logs_effects)?,
+    }
+    if cx.keys.is_logged() && !logs_effects && cx.keys.changes() > changes_before {
+        rules::log_marked(cx, PORTABLE, argv);
+    }
+    Ok(agreement)
+}
+
+/// What a write has done to its key, for the log.
+enum Done {
+    Effects(Vec<Effect>),
+    /// The whole document must be logged.
+    Document,
+}
+
+impl Done {
+    fn and(self, next: Done) -> Done {
+        match (self, next) {
+            (Done::Effects(mut all), Done::Effects(more)) => {
+                all.extend(more);
+                Done::Effects(all)
+            }
+            _ => Done::Document,
+        }
+    }
+
+    fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
+        let Done::Effects(effects) = self else { return rules::log_document(cx, Rules::Valkey, key) };
+        for Effect { name, arguments } in effects {
+            let name = PORTABLE.on(name.as_bytes());
+            cx.keys.rewrite(&Vec::from_iter(
+                [&name[..], key].into_iter().chain(arguments.iter().map(Vec::as_slice)),
+            ));
+        }
+    }
+}
+
+fn apply(
+    edits: Edits,
+    root: &mut Value,
+    (room, budget): (Room<'_>, &mut Budget),
+    logs_effects: bool,
+) -> Result<Done, ReplyError> {
+    let (added_bytes, freed_bytes) = edits.further_bytes(root);
+    let copies = budget::pay_for_copies(budget, room, added_bytes, freed_bytes)?;
+    if logs_effects {
+        return Ok(edits.apply_for_effects(root, copies).map_or(Done::Document, Done::Effects));
+    }
+    edits.apply(root, copies);
+    Ok(Done::Document)
+}
+
+/// Sets the document of a key. Returns whether it has had a time to live that it `loses_expiry`.
+fn store(cx: &mut Cx<'_>, key: &[u8], new: Value, loses_expiry: bool) -> Result<bool, ReplyError> {
+    let has_lost_expiry = loses_expiry && cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
+    if has_lost_expiry {
+        cx.keys.set_expire(key, None);
+    }
+    if let Some(mut document) = document_mut(&mut cx.keys, key)? {
+        set::replace_root(document.root_mut(), new);
+        return Ok(has_lost_expiry);
+    }
+    set::create(cx, key, new);
+    Ok(false)
+}
+
+fn write_one(
+    cx: &mut Cx<'_>,
+    (key, operation): (&[u8], &Operation<'_>),
+    change: Change,
+    budget: &mut Budget,
+    logs_effects: bool,
+) -> HandlerResult {
+    let (mut has_lost_expiry, is_delete) = (false, matches!(operation, Operation::Delete));
+    let done = match change {
+        Change::Nothing if is_delete => {
+            cx.reply.integer(0);
+            None
+        }
+        Change::Nothing => {
+            cx.reply.null();
+            None
+        }
+        Change::Replace(new) => {
+            has_lost_expiry = store(cx, key, new, true)?;
+            cx.reply.ok();
+            Some(Done::Document)
+        }
+        Change::Delete => {
+            cx.keys.remove(key).into_iter().for_each(lazyfree::drop_entry);
+            cx.reply.integer(1);
+            Some(Done::Document)
+        }
+        Change::Within(mut plan) => {
+            let (edits, room) = (std::mem::take(&mut plan.edits), Room::of(cx));
+            let mut done = None;
+            if !edits.is_empty() {
+                let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
+                done = Some(apply(edits, document.root_mut(), (room, budget), logs_effects)?);
+            }
+            reply(&mut cx.reply, operation, &plan);
+            done
+        }
+    };
+    let event = if is_delete { "json.del" } else { cx.name() };
+    cx.keys.changed_by(done.is_some().into(), key, EVENTS, event);
+    if let Some(done) = done.filter(|_| logs_effects) {
+        done.log(cx, key);
+        if has_lost_expiry {
+            cx.keys.rewrite(&[b"PERSIST", key]);
+        }
+    }
+    Ok(())
+}
+
+/// A document of JSON.MSET before it is stored.
+struct Draft<'k> {
+    key: &'k [u8],
+    root: Value,
+    is_replaced: bool,
+    /// The number of writes that have changed it.
+    writes: usize,
+    done: Done,
+}
+
+/// Each write sees the earlier ones, and is skipped if its path has become invalid. They change clones, which share the unchanged
+/// blocks, so that an error leaves all documents as they were.
+fn write_several(
+    cx: &mut Cx<'_>,
+    writes: &[(&[u8], Write<'_>)],
+    changes: Vec<Change>,
+    budget: &mut Budget,
+    logs_effects: bool,
+) -> HandlerResult {
+    let (mut drafts, mut positions) = (Vec::new(), HashMap::default());
+    for ((key, write), change) in writes.iter().zip(changes) {
+        let position = *positions.entry(key).or_insert_with(|| {
+            let root = cx.keys.held_typed::<JsonValue>(key).map(|old| old.root().clone()).unwrap_or_default();
+            drafts.push(Draft { key, root, is_replaced: false, writes: 0, done: Done::Effects(Vec::new()) });
+            drafts.len() - 1
+        });
+        let draft = &mut drafts[position];
+        let change = match change {
+            Change::Within(_) if draft.writes > 0 => match write.plan(&draft.root, limits(cx), budget) {
+                Err(failure @ (Error::TooComplex(_) | Error::DocumentTooDeep)) => return Err(error(failure)),
+                planned => planned.map_or(Change::Nothing, Change::Within),
+            },
+            planned => planned,
+        };
+        let done = match change {
+            Change::Replace(new) => {
+                (draft.root, draft.is_replaced) = (new, true);
+                Done::Document
+            }
+            Change::Within(plan) if !plan.edits.is_empty() => {
+                apply(plan.edits, &mut draft.root, (Room::of(cx), budget), logs_effects)?
+            }
+            _ => continue,
+        };
+        draft.done = std::mem::replace(&mut draft.done, Done::Document).and(done);
+        draft.writes += 1;
+    }
+    for Draft { key, root, is_replaced, writes, done } in drafts.into_iter().filter(|draft| draft.writes > 0)
+    {
+        let has_lost_expiry = store(cx, key, root, is_replaced)?;
+        (0..writes).for_each(|_| cx.keys.changed(key, EVENTS, "json.mset"));
+        if logs_effects {
+            done.log(cx, key);
+            if has_lost_expiry {
+                cx.keys.rewrite(&[b"PERSIST", key]);
+            }
+        }
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+/// A path of the older dialect gets one result: the last one for numbers and strings, and otherwise the first.
+fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &Plan) {
+    let number = |result: &Option<Value>| {
+        result
+            .as_ref()
+            .and_then(Value::as_f64)
+            .map_or_else(|| "null".to_owned(), |number| general_text(number, 17))
+    };
+    let one = |reply: &mut Reply<'_>, result: Option<&Value>| match result.map(Value::view) {
+        None => reply.null(),
+        Some(element) if matches!(operation, Operation::Pop(_)) => {
+            values::text(reply, &Selection::One(element), &Format::default());
+        }
+        Some(View::Bool(new)) if plan.is_legacy => reply.bulk(if new { b"true" } else { b"false" }),
+        Some(View::Bool(new)) => reply.integer(new.into()),
+        Some(length) => reply.integer(length.as_f64().unwrap_or_default() as i64),
+    };
+    let mut found = plan.results.iter().filter(|result| result.is_some());
+    match operation {
+        Operation::Set(..) => reply.ok(),
+        Operation::Delete | Operation::Clear => reply.integer(plan.count as i64),
+        Operation::Add(_) | Operation::Multiply(_) if plan.is_legacy => {
+            reply.bulk(number(found.next_back().unwrap_or(&None)).as_bytes());
+        }
+        Operation::Add(_) | Operation::Multiply(_) => {
+            reply.bulk(format!("[{}]", Vec::from_iter(plan.results.iter().map(number)).join(",")).as_bytes());
+        }
+        Operation::AppendText(_) if plan.is_legacy => one(reply, found.flatten().next_back()),
+        _ if plan.is_legacy => one(reply, found.flatten().next()),
+        _ => {
+            reply.array(plan.results.len());
+            plan.results.iter().for_each(|result| one(reply, result.as_ref()));
+        }
+    }
+}

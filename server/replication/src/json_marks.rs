@@ -1,0 +1,114 @@
+//! Keeps JSON writes from readers of the log that would get [other documents](protocol::json_rules) from them.
+//!
+//! A master logs a write in a form that all its readers understand. A replica cannot, because it passes on its master's stream. It
+//! marks the stream, and disconnects the replicas that have the other rules. `dialects.rs` does that for stock
+//! servers, and this file for releases of Balas that know no marks.
+
+use crate::Replication;
+use os::log;
+use persistence::Fork;
+use persistence::json_writers::writer_of_redis;
+use protocol::json_rules::{self, Mark, Rules, Writer};
+use protocol::{ArgVec, Argv};
+use session::{Conn, ReplicaHandshake};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+/// The capability of a replica that reads marks.
+pub const READS_JSON_MARKS: &str = "balas-json-marks";
+
+#[derive(Default)]
+pub(crate) struct JsonReaders {
+    /// The number of each [`ValkeyReader`].
+    of_valkey: Arc<AtomicUsize>,
+    /// The offset of the last write that only the rules of Valkey repeat, plus 1. 0 if there is none.
+    valkey_only_end: AtomicU64,
+}
+
+/// Stands for a reader of the log that may be Valkey, and is no replica.
+pub struct ValkeyReader(Arc<AtomicUsize>);
+
+impl Drop for ValkeyReader {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+impl JsonReaders {
+    /// Whether the log has a write from `offset` on that only the rules of Valkey repeat.
+    pub(crate) fn has_valkey_only_from(&self, offset: u64) -> bool {
+        offset < self.valkey_only_end.load(Relaxed)
+    }
+
+    pub(crate) fn forget_history(&self) {
+        self.valkey_only_end.store(0, Relaxed);
+    }
+}
+
+/// Whether a replica is Balas, but gives all JSON writes the rules of Redis.
+pub(crate) fn ignores_marks(said: &ReplicaHandshake) -> bool {
+    said.is_balas && !said.reads_json_marks && said.listening_port != 0
+}
+
+impl Replication {
+    /// Whether JSON writes must be logged in a form that Valkey repeats.
+    #[inline]
+    pub fn has_valkey_reader(&self) -> bool {
+        self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(Fork::Valkey)
+    }
+
+    pub fn add_valkey_reader(&self) -> ValkeyReader {
+        self.dialects.json.of_valkey.fetch_add(1, Relaxed);
+        ValkeyReader(self.dialects.json.of_valkey.clone())
+    }
+
+    /// Returns the writer of the stream of a stock master, or of a stock source of slots.
+    pub fn stock_writer(&self, is_valkey: bool) -> Writer {
+        match (self.settings().json_log_rules, is_valkey) {
+            (Some(Rules::Valkey), _) | (None, true) => Writer::Valkey,
+            (Some(Rules::Redis), _) => Writer::Redis,
+            (None, false) => writer_of_redis(self.disk.saves().dialect().last_producer()),
+        }
+    }
+
+    /// Puts the marks of the JSON writes that have just run into the held part of their transaction. Returns the name and the bytes of
+    /// the last command, if it is such a write itself, and gets a mark.
+    ///
+    /// Requires: the transaction is complete, and not in the log yet.
+    #[cold]
+    pub(crate) fn mark_json(
+        &self,
+        conn: &mut Conn,
+        argv: Argv<'_>,
+        bytes: &[u8],
+    ) -> Option<(ArgVec, Vec<u8>)> {
+        let marks = conn.session_mut().take_json_marks();
+        if marks.contains(&Some(Mark { rules: Rules::Valkey, is_portable: false })) {
+            self.stop_replicas_that_ignore_marks();
+        }
+        if !json_rules::is_write(argv.name()) {
+            conn.master_link()?.0.mark_held(&marks);
+            return None;
+        }
+        let (mark, mut bytes) = ((*marks.first()?)?, bytes.to_vec());
+        let name = json_rules::name_offset(&bytes)?;
+        mark.put(&mut bytes[name..]);
+        Some(([&mark.on(argv.name())[..]].into_iter().collect(), bytes))
+    }
+
+    fn stop_replicas_that_ignore_marks(&self) {
+        self.dialects.json.valkey_only_end.store(self.data.log().end() + 1, Relaxed);
+        let replicas = self.replicas.lock();
+        for feed in self.feeds.load().iter() {
+            if let Some(replica) = replicas.get(&feed.client()).filter(|replica| replica.ignores_json_marks)
+                && feed.close_if_begun()
+            {
+                log::warning(&format!(
+                    "Replica {} needs a full sync: its release of Balas cannot repeat a JSON write of Valkey. Upgrade it.",
+                    replica.address()
+                ));
+            }
+        }
+    }
+}
