@@ -10,6 +10,7 @@
 //!
 //! One command in twelve then gets an argument too many, too few, or with a wrong value.
 
+pub mod json;
 mod modules;
 mod newer;
 pub mod scripts;

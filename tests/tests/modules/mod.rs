@@ -1,10 +1,12 @@
 //! The types that are modules in stock servers. The stock servers of the tests lack them, so expected values are recorded
-//! ones of Redis 8.8.
+//! ones of Redis 8.8 and Valkey 9.1.
 
 mod bloom;
 mod json;
+mod json_logs;
 mod peers;
 mod presence;
+mod valkey_json;
 mod values;
 
 use balas_tests::resp::Client;
