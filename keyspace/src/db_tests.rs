@@ -10,7 +10,7 @@ const ALL: RangeInclusive<Slot> = Slot::FIRST..=Slot::LAST;
 
 fn text(entry: &Entry) -> Vec<u8> {
     match entry.value() {
-        ValueRef::Bytes(bytes) => bytes.to_vec(),
+        ValueRef::String(string) => string.to_bytes().into_owned(),
         other => panic!("not a short string: {other:?}"),
     }
 }

@@ -21,7 +21,7 @@ use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{Address, CACHE_LINE, prefetch};
 use crate::table::Item;
-use crate::types::string::{PatchedString, StringValue, extend_with_zeros};
+use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
 use crate::types::{allocated, grow_for, usable};
 use block::{Block, Stored, WORD_BYTES};
 
@@ -112,12 +112,22 @@ fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
 #[derive(Debug)]
 pub enum ValueRef<'a> {
     Int(i64),
-    Bytes(&'a [u8]),
+    /// Any other string.
+    String(StringRef<'a>),
+    /// Never a string.
     Object(Ref<'a, Object>),
 }
 
-impl ValueRef<'_> {
-    /// Returns the object, if it is not a short string.
+impl<'a> ValueRef<'a> {
+    #[inline]
+    pub fn of(object: &'a Object) -> ValueRef<'a> {
+        match object {
+            Object::String(string) => ValueRef::String(string.into()),
+            _ => ValueRef::Object(Ref::outside(object)),
+        }
+    }
+
+    /// Returns the object, if the value is not a string.
     pub fn object(&self) -> Option<&Object> {
         match self {
             ValueRef::Object(object) => Some(object),
@@ -173,11 +183,11 @@ impl Entry {
     #[inline]
     pub fn value(&self) -> ValueRef<'_> {
         match self.0.parts().value {
-            Stored::Object(object) => ValueRef::Object(Ref::outside(object.as_ref().expect("not taken out"))),
+            Stored::Object(object) => ValueRef::of(object.as_ref().expect("not taken out")),
             Stored::Int(n) => ValueRef::Int(n),
             Stored::String { bytes, tag } => match Packing::of(tag & PACKING) {
                 Some(packing) => ValueRef::Object(Ref::copied(unpack(packing, bytes, 0))),
-                None => ValueRef::Bytes(bytes),
+                None => ValueRef::String(bytes.into()),
             },
         }
     }
@@ -300,13 +310,13 @@ impl Entry {
     pub fn string_mut<R>(&mut self, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
         let mut text = match self.value() {
             ValueRef::Int(n) => n.to_string().into_bytes(),
-            ValueRef::Bytes(bytes) => bytes.to_vec(),
-            ValueRef::Object(object) if object.type_of() == Type::String => {
+            ValueRef::String(_) if self.object_arc().is_some() => {
                 return self
                     .object_mut()
                     .and_then(StringValue::from_object_mut)
                     .map(|string| edit(string.whole_mut()));
             }
+            ValueRef::String(string) => string.to_bytes().into_owned(),
             ValueRef::Object(_) => return None,
         };
         let result = edit(&mut text);

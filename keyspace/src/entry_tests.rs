@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 fn text(entry: &Entry) -> Vec<u8> {
     match entry.value() {
         ValueRef::Int(n) => n.to_string().into_bytes(),
-        ValueRef::Bytes(bytes) => bytes.to_vec(),
-        ValueRef::Object(object) => object.as_string().unwrap().into_owned(),
+        ValueRef::String(string) => string.to_bytes().into_owned(),
+        ValueRef::Object(object) => panic!("not a string: {object:?}"),
     }
 }
 

@@ -27,4 +27,5 @@ pub use db::{Db, Keyspace, SlotGuard};
 pub use entry::{Entry, NewValue, Ref, RefMut, StringEncoding, ValueRef};
 pub use object::{Object, SharedObject, Type, ValueType};
 pub use partitions::Partitions;
+pub use types::string::StringRef;
 pub use types::{intset, listpack, object};

@@ -1,7 +1,7 @@
 //! Encodes a key as the commands of an atomic slot migration, which Balas and Valkey 9 can apply. No command takes long.
 
 use keyspace::table::Item;
-use keyspace::{Entry, Object, ValueRef};
+use keyspace::{Entry, ValueRef};
 use protocol::reply::command_len;
 
 use crate::aof::commands::command;
@@ -17,9 +17,13 @@ pub fn entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) 
     let mut mset: Vec<&[u8]> = Vec::with_capacity(1 + 2 * entries.size_hint().1.unwrap_or(0));
     mset.push(b"MSET");
     for one in entries {
-        match (one.value(), one.expire_at_ms()) {
-            (ValueRef::Bytes(bytes), None) => mset.extend([one.key(), bytes]),
-            _ => entry(out, one),
+        let shared = match one.value() {
+            ValueRef::String(string) if !one.has_expiry() && one.object_arc().is_none() => string.as_plain(),
+            _ => None,
+        };
+        match shared {
+            Some(bytes) => mset.extend([one.key(), bytes]),
+            None => entry(out, one),
         }
     }
     if mset.len() > 1 {
@@ -36,10 +40,9 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
         Some(at_ms) => command(out, &[b"SET", key, bytes, b"PXAT", at_ms.as_bytes()]),
         None => command(out, &[b"SET", key, bytes]),
     };
-    match (&value, value.object()) {
-        (ValueRef::Int(n), _) => set(n.to_string().as_bytes()),
-        (ValueRef::Bytes(bytes), _) => set(bytes),
-        (_, Some(Object::String(string))) => set(&string.to_bytes()),
+    match &value {
+        ValueRef::Int(n) => set(n.to_string().as_bytes()),
+        ValueRef::String(string) => set(&string.to_bytes()),
         _ if depends_on_reader(&value) => {
             command(out, &[b"DEL", key]);
             rebuild::entry(out, entry);
@@ -64,8 +67,8 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
 
 /// Like [`entries`], for a large value whose slot is no longer locked.
 pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
-    let bytes = match value.object() {
-        Some(object @ Object::String(string)) if object.len() > STRING_PIECE_BYTES => string.to_bytes(),
+    let bytes = match value {
+        ValueRef::String(string) if string.len() > STRING_PIECE_BYTES => string.to_bytes(),
         _ => return rebuild::parts_in_pieces(out, key, expire_at_ms, value),
     };
     // The last piece is sent first, so that the string is allocated once.

@@ -92,7 +92,7 @@ fn raw_part(
 pub fn parts_in_pieces(out: &mut Pieces<'_, '_>, key: &[u8], expire_at_ms: Option<i64>, value: ValueRef<'_>) {
     match value {
         ValueRef::Int(n) => string::rebuild(out, key, n.to_string().as_bytes()),
-        ValueRef::Bytes(bytes) => string::rebuild(out, key, bytes),
+        ValueRef::String(value) => string::rebuild(out, key, &value.to_bytes()),
         ValueRef::Object(object) => with_value!(&*object, value => value.rebuild(out, key)),
     }
     if let Some(at_ms) = expire_at_ms {

@@ -43,8 +43,7 @@ fn low_limits() -> Limits {
 fn encoding(value: ValueRef<'_>) -> &'static str {
     match value {
         ValueRef::Int(_) => "int",
-        // Whether a string is in its entry also depends on the key and the expiry.
-        ValueRef::Bytes(_) => "raw",
+        ValueRef::String(_) => "raw",
         ValueRef::Object(object) => object.encoding_name(),
     }
 }

@@ -45,7 +45,7 @@ impl SlotSaver for Collector {
 fn value_of(entry: &Entry) -> (Vec<u8>, Option<i64>) {
     let text = match entry.value() {
         ValueRef::Int(n) => n.to_string().into_bytes(),
-        ValueRef::Bytes(bytes) => bytes.to_vec(),
+        ValueRef::String(string) => string.to_bytes().into_owned(),
         ValueRef::Object(object) => format!("{object:?}").into_bytes(),
     };
     (text, entry.expire_at_ms())

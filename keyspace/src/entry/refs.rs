@@ -28,14 +28,6 @@ impl<'a, T> Ref<'a, T> {
 }
 
 impl<'a> Ref<'a, Object> {
-    /// Returns the bytes of a string in one piece, for as long as the entry is borrowed.
-    pub fn as_bytes(&self) -> Option<&'a [u8]> {
-        match self.0 {
-            Place::Outside(object) => object.as_contiguous(),
-            Place::Copied(_) => None,
-        }
-    }
-
     /// Returns the collection, if the object has this type.
     #[inline]
     pub fn typed<T: TypedValue>(self) -> Option<Ref<'a, T>> {

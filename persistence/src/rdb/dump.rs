@@ -33,8 +33,8 @@ pub fn dump_as(value: ValueRef<'_>, dialect: Dialect, compress: bool) -> Vec<u8>
     let encoder = Encoder::new(EncodeOptions { dialect, compress, ..EncodeOptions::default() });
     let size_hint = match &value {
         ValueRef::Int(_) => 0,
-        ValueRef::Bytes(bytes) => bytes.len(),
-        ValueRef::Object(object) => object.as_bytes().map_or_else(|| object.memory_bytes(), <[u8]>::len),
+        ValueRef::String(string) => string.len(),
+        ValueRef::Object(object) => object.memory_bytes(),
     };
     let mut payload = Vec::with_capacity(size_hint.max(SMALL_BYTES) + 32);
     payload.push(encoder.kind_of(&value));

@@ -144,7 +144,7 @@ impl Encoder {
     fn value_in_pieces(&self, out: &mut Pieces<'_, '_>, value: ValueRef<'_>) {
         match value {
             ValueRef::Int(value) => put_int_string(out, value),
-            ValueRef::Bytes(bytes) => self.string(out, bytes),
+            ValueRef::String(string) => self.long_string(out, &string.to_bytes()),
             ValueRef::Object(object) => with_value!(&*object, value => value.encode(self, out)),
         }
     }

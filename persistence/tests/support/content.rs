@@ -103,7 +103,7 @@ impl fmt::Display for Stream {
 pub(crate) fn content(value: ValueRef<'_>) -> Content {
     match value {
         ValueRef::Int(value) => Content::Str(value.to_string().into_bytes()),
-        ValueRef::Bytes(bytes) => Content::Str(bytes.to_vec()),
+        ValueRef::String(string) => Content::Str(string.to_bytes().into_owned()),
         ValueRef::Object(object) => match &*object {
             Object::String(string) => Content::Str(string.to_bytes().into_owned()),
             Object::List(list) => Content::List(list.texts().collect()),

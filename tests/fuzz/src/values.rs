@@ -10,7 +10,7 @@ use keyspace::types::list::{End, ListValue, Place};
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{NewId, StreamId, StreamValue, Trim, TrimTo};
 use keyspace::types::zset::ZSetValue;
-use keyspace::{Object, Ref, ValueRef};
+use keyspace::{Object, ValueRef};
 use persistence::rdb::{Value, dump, restore};
 
 /// The default limits of small encodings, or limits so low that many values exceed them.
@@ -118,8 +118,8 @@ fn round_trip(value: &Value, limits: &Limits) {
 fn value_ref(value: &Value) -> ValueRef<'_> {
     match value {
         Value::Int(value) => ValueRef::Int(*value),
-        Value::Str(text) => ValueRef::Bytes(text),
-        Value::Object(object) => ValueRef::Object(Ref::outside(object)),
+        Value::Str(text) => ValueRef::String(text[..].into()),
+        Value::Object(object) => ValueRef::of(object),
     }
 }
 

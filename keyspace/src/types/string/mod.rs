@@ -1,14 +1,15 @@
 //! Strings that are too long for their entry, and the memory of strings that commands change in place.
 
 mod patched;
+mod view;
 
 pub use patched::PatchedString;
+pub use view::StringRef;
 
-use super::object::{Object, TypedValue, ValueType};
+use super::object::{Object, ValueType};
 use super::{counted, grow_for, growing};
 use crate::mover::Mover;
 use std::borrow::Cow;
-use std::ops::Range;
 
 #[derive(Clone, Debug)]
 pub enum StringValue {
@@ -27,10 +28,7 @@ impl Default for StringValue {
 impl StringValue {
     #[inline]
     pub fn to_bytes(&self) -> Cow<'_, [u8]> {
-        match self {
-            StringValue::Whole(bytes) => Cow::Borrowed(bytes),
-            StringValue::Patched(string) => string.to_bytes(),
-        }
+        StringRef::from(self).to_bytes()
     }
 
     /// Returns the bytes for a change. Copies a patched string to one block first.
@@ -53,10 +51,7 @@ impl ValueType for StringValue {
     }
 
     fn len(&self) -> usize {
-        match self {
-            StringValue::Whole(bytes) => bytes.len(),
-            StringValue::Patched(string) => string.len(),
-        }
+        StringRef::from(self).len()
     }
 
     fn memory_bytes(&self) -> usize {
@@ -93,21 +88,6 @@ impl Object {
         Object::String(StringValue::Whole(bytes))
     }
 
-    /// Returns the bytes of a string, and `None` for other types.
-    #[inline]
-    pub fn as_string(&self) -> Option<Cow<'_, [u8]>> {
-        StringValue::from_object(self).map(StringValue::to_bytes)
-    }
-
-    /// Returns a part of a string, and `None` for other types. `range` gets the length of the string.
-    #[inline]
-    pub fn string_part(&self, range: impl FnOnce(usize) -> Range<usize>) -> Option<Cow<'_, [u8]>> {
-        Some(match StringValue::from_object(self)? {
-            StringValue::Whole(bytes) => Cow::Borrowed(&bytes[range(bytes.len())]),
-            StringValue::Patched(string) => string.bytes(range(string.len())),
-        })
-    }
-
     /// Returns the bytes of a string if they are one block of memory, so that others can share them.
     #[inline]
     pub fn as_contiguous(&self) -> Option<&[u8]> {
@@ -117,7 +97,7 @@ impl Object {
         }
     }
 
-    /// Whether this is a string that [`Object::as_string`] must copy until
+    /// Whether this is a string that [`StringRef::to_bytes`] must copy until
     /// [`Entry::settle_string`](crate::Entry::settle_string) has made it one block again.
     #[inline]
     pub fn is_unsettled(&self) -> bool {

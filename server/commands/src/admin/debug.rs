@@ -255,8 +255,7 @@ fn sdslen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let entry = entry(cx, args.bytes()?)?;
     let key_len = entry.key().len();
     let value_len = match entry.value() {
-        ValueRef::Bytes(bytes) => bytes.len(),
-        ValueRef::Object(object) if object.type_of() == Type::String => object.len(),
+        ValueRef::String(string) => string.len(),
         _ => return Err(ReplyError::fixed("ERR Not an sds encoded string.")),
     };
     let text = format!(

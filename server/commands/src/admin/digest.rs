@@ -11,7 +11,7 @@ impl Digest {
     pub(crate) fn mix_value(&mut self, entry: &Entry) {
         self.mix(&with_type!(entry.type_of(), T => T::DIGEST_NUMBER).to_be_bytes());
         match entry.value() {
-            ValueRef::Bytes(bytes) => self.mix(bytes),
+            ValueRef::String(string) => self.mix(&string.to_bytes()),
             ValueRef::Int(n) => self.mix(itoa::Buffer::new().format(n).as_bytes()),
             ValueRef::Object(object) => with_value!(&*object, value => value.digest(self)),
         }

@@ -15,7 +15,6 @@ use keyspace::types::list::{End, ListValue};
 use keyspace::types::number::parse_double_weight;
 use os::identity;
 use protocol::Argv;
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
@@ -183,9 +182,8 @@ impl<'a> Pattern<'a> {
         let mut buffer = itoa::Buffer::new();
         let now_ms = cx.keys.hides_before_ms();
         let value: Option<Vec<u8>> = match (cx.keys.get(&key).map(Entry::value), field) {
-            (Some(ValueRef::Bytes(bytes)), None) => Some(bytes.to_vec()),
+            (Some(ValueRef::String(string)), None) => Some(string.to_bytes().into_owned()),
             (Some(ValueRef::Int(n)), None) => Some(buffer.format(n).as_bytes().to_vec()),
-            (Some(ValueRef::Object(object)), None) => object.as_string().map(Cow::into_owned),
             (Some(ValueRef::Object(object)), Some(field)) => {
                 let hash = object.typed::<HashValue>();
                 hash.and_then(|hash| {

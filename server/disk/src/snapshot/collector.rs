@@ -8,7 +8,7 @@ use super::writer::{KeyEncoder, SnapshotWriter};
 use keyspace::table::Item;
 use keyspace::types::counted;
 use keyspace::types::string::PatchedString;
-use keyspace::{Change, Entry, FlushedSlot, Keyspace, Object, Ref, SharedObject, SlotSaver, Type, ValueRef};
+use keyspace::{Change, Entry, FlushedSlot, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
 use os::memory;
 use os::work_memory::{Charge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
@@ -274,7 +274,7 @@ impl Collector {
             pause();
         };
         let mut pieces = Pieces::new(&mut rest, &mut write_piece);
-        let value = ValueRef::Object(Ref::outside(&large.object));
+        let value = ValueRef::of(&large.object);
         self.encoder.parts(&mut pieces, &large.key, large.expire_at_ms, large.access, value);
         result?;
         writer.entries(&rest)?;
@@ -387,8 +387,7 @@ fn given_up() -> io::Error {
 /// Returns the length of a string, and 0 for other types.
 fn string_len(entry: &Entry) -> usize {
     match entry.value() {
-        ValueRef::Bytes(bytes) => bytes.len(),
-        ValueRef::Object(object) if object.type_of() == Type::String => object.len(),
+        ValueRef::String(string) => string.len(),
         _ => 0,
     }
 }

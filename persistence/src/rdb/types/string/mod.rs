@@ -1,4 +1,4 @@
-//! Strings. The short ones are no objects, so the encoder takes them from their entries.
+//! Strings. The encoder takes those of entries from their `StringRef`.
 
 mod bitmap;
 

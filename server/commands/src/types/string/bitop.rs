@@ -38,10 +38,9 @@ const OPERATIONS: [(&str, Combine); 8] = [
 /// Returns the bytes of a string; none if the key does not exist.
 fn bytes_of<'v>(value: Option<&'v ValueRef<'_>>) -> Cow<'v, [u8]> {
     match value {
-        None => Cow::default(),
-        Some(ValueRef::Bytes(bytes)) => Cow::Borrowed(bytes),
+        None | Some(ValueRef::Object(_)) => Cow::default(),
+        Some(ValueRef::String(string)) => string.to_bytes(),
         Some(ValueRef::Int(n)) => Cow::Owned(n.to_string().into_bytes()),
-        Some(ValueRef::Object(object)) => object.as_string().unwrap_or_default(),
     }
 }
 

@@ -3,23 +3,21 @@
 use crate::common::prelude::*;
 use keyspace::EntryMut;
 use keyspace::types::hyperloglog::{self as hll, Encoding, Registers};
+use std::borrow::Cow;
 
 const NOT_A_HYPERLOGLOG: ReplyError =
     ReplyError::of_state("WRONGTYPE Key is not a valid HyperLogLog string value.");
 const CORRUPT: ReplyError = ReplyError::of_state("INVALIDOBJ Corrupted HLL object detected");
 
 /// Returns the bytes and the encoding of a HyperLogLog, which is a string with a certain header.
-fn bytes<'v>(value: ValueRef<'v>) -> Result<(&'v [u8], Encoding), ReplyError> {
+fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, Encoding), ReplyError> {
     let bytes = match value {
-        ValueRef::Bytes(bytes) => bytes,
+        ValueRef::String(string) => string.to_bytes(),
         ValueRef::Int(_) => return Err(NOT_A_HYPERLOGLOG),
-        ValueRef::Object(object) => match (object.as_bytes(), object.type_of()) {
-            (Some(bytes), _) => bytes,
-            (None, Type::String) => return Err(NOT_A_HYPERLOGLOG),
-            (None, _) => return Err(ReplyError::WRONG_TYPE),
-        },
+        ValueRef::Object(_) => return Err(ReplyError::WRONG_TYPE),
     };
-    hll::encoding(bytes).map(|encoding| (bytes, encoding)).ok_or(NOT_A_HYPERLOGLOG)
+    let encoding = hll::encoding(&bytes).ok_or(NOT_A_HYPERLOGLOG)?;
+    Ok((bytes, encoding))
 }
 
 /// Changes the bytes of a HyperLogLog.
@@ -88,10 +86,10 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let (hll, _) = bytes(found.value())?;
-    let cardinality = match hll::kept_cardinality(hll) {
+    let cardinality = match hll::kept_cardinality(&hll) {
         Some(kept) => kept,
         None => {
-            let counted = hll::cardinality(hll).map_err(|_| CORRUPT)?;
+            let counted = hll::cardinality(&hll).map_err(|_| CORRUPT)?;
             store_cardinality(cx, key, counted)?;
             counted
         }
@@ -118,7 +116,7 @@ fn merge_all(cx: &mut Cx<'_>, args: &mut Args<'_>, registers: &mut Registers) ->
         if let Some(found) = cx.keys.get(key) {
             let (hll, encoding) = bytes(found.value())?;
             any_dense |= encoding == Encoding::Dense;
-            registers.merge(hll).map_err(|_| CORRUPT)?;
+            registers.merge(&hll).map_err(|_| CORRUPT)?;
         }
     }
     Ok(any_dense)
@@ -163,17 +161,17 @@ fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // As in Redis, PFDEBUG converts the string to the encoding `raw`.
     let held = change(entry, |hll| hll.clone())?;
     cx.keys.unchanged();
-    let (hll, encoding) = bytes(ValueRef::Bytes(&held))?;
+    let (hll, encoding) = bytes(ValueRef::String(held[..].into()))?;
     match &word.to_ascii_lowercase()[..] {
         b"getreg" => {
             let mut registers = Registers::new();
-            registers.merge(hll).map_err(|_| CORRUPT)?;
+            registers.merge(&hll).map_err(|_| CORRUPT)?;
             make_dense(cx, key)?;
             cx.reply.array(registers.iter().len());
             registers.iter().for_each(|rank| cx.reply.integer(i64::from(rank)));
         }
         b"decode" => {
-            let runs = hll::runs(hll).ok_or(ReplyError::of_state("ERR HLL encoding is not sparse"))?;
+            let runs = hll::runs(&hll).ok_or(ReplyError::of_state("ERR HLL encoding is not sparse"))?;
             let words: Vec<String> = runs.map(describe).collect();
             cx.reply.text(&words.join(" "));
         }

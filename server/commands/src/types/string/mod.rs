@@ -13,8 +13,9 @@ mod type_commands;
 
 use crate::common::expiry::{Expiry, ExpiryOption, ExpiryUnit, expire_now, is_past};
 use crate::common::prelude::*;
-use keyspace::SharedObject;
-use keyspace::types::string::{PatchedString, StringValue};
+use keyspace::entry::INLINE_MAX;
+use keyspace::types::string::PatchedString;
+use keyspace::{SharedObject, StringRef};
 use options::{log_set, set_key_flags, set_with_options};
 use protocol::Reply;
 use session::{Session, SharedString};
@@ -37,22 +38,22 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
         return Ok(false);
     };
     match entry.value() {
-        ValueRef::Bytes(bytes) => reply.bulk(bytes),
-        ValueRef::Int(n) => reply.bulk_integer(n),
-        ValueRef::Object(object) => {
-            if sends_directly && let Some(string) = large_part(entry, cx.session, |len| 0..len) {
-                send_directly(reply, cx.session, string);
-                return Ok(true);
-            }
-            match &*object {
-                Object::String(StringValue::Whole(bytes)) => reply.bulk(bytes),
-                Object::String(StringValue::Patched(string)) => {
+        ValueRef::String(string) => match string.as_plain() {
+            Some(bytes) if bytes.len() <= INLINE_MAX => reply.bulk(bytes),
+            Some(bytes) => match large_part(entry, cx.session, |len| 0..len).filter(|_| sends_directly) {
+                Some(string) => send_directly(reply, cx.session, string),
+                None => reply.bulk(bytes),
+            },
+            None => match string.as_patched() {
+                Some(string) => {
                     reply_in_pieces(reply, cx.session, string, sends_directly);
                     settle(cx, key);
                 }
-                _ => return Err(ReplyError::WRONG_TYPE),
-            }
-        }
+                None => reply_copy(reply, string),
+            },
+        },
+        ValueRef::Int(n) => reply.bulk_integer(n),
+        ValueRef::Object(_) => return Err(ReplyError::WRONG_TYPE),
     }
     Ok(true)
 }
@@ -80,6 +81,13 @@ fn large_part_of(
 pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string: SharedString) {
     reply.bulk_head(string.range.len());
     session.send_string(reply.out.len(), string);
+    reply.raw(b"\r\n");
+}
+
+#[inline(never)]
+fn reply_copy(reply: &mut Reply<'_>, string: StringRef<'_>) {
+    reply.bulk_head(string.len());
+    reply.room_for(string.len()).into_iter().for_each(|out| string.write_to(out));
     reply.raw(b"\r\n");
 }
 
@@ -117,9 +125,9 @@ pub(super) fn with_bytes<R>(
 ) -> Result<R, ReplyError> {
     match value {
         None => Ok(f(b"")),
-        Some(ValueRef::Bytes(bytes)) => Ok(f(bytes)),
+        Some(ValueRef::String(string)) => Ok(f(&string.to_bytes())),
         Some(ValueRef::Int(n)) => Ok(f(itoa::Buffer::new().format(n).as_bytes())),
-        Some(ValueRef::Object(object)) => Ok(f(&object.as_string().ok_or(ReplyError::WRONG_TYPE)?)),
+        Some(ValueRef::Object(_)) => Err(ReplyError::WRONG_TYPE),
     }
 }
 
@@ -129,9 +137,9 @@ pub(super) fn with_range<R>(
     range: impl FnOnce(usize) -> Range<usize>,
     f: impl FnOnce(&[u8]) -> R,
 ) -> Result<R, ReplyError> {
-    match value.as_ref().and_then(ValueRef::object) {
-        Some(object) => Ok(f(&object.string_part(range).ok_or(ReplyError::WRONG_TYPE)?)),
-        None => with_bytes(value, |bytes| f(&bytes[range(bytes.len())])),
+    match value {
+        Some(ValueRef::String(string)) => Ok(f(&string.range(range(string.len())))),
+        _ => with_bytes(value, |bytes| f(&bytes[range(bytes.len())])),
     }
 }
 
@@ -141,16 +149,18 @@ fn with_pieces<R>(
     range: Range<usize>,
     f: impl FnOnce(&mut dyn Iterator<Item = &[u8]>) -> R,
 ) -> Result<R, ReplyError> {
-    match value.as_ref().and_then(ValueRef::object) {
-        Some(Object::String(StringValue::Patched(string))) => Ok(f(&mut string.pieces(range))),
-        _ => with_bytes(value, |bytes| f(&mut std::iter::once(&bytes[range]))),
+    if let Some(ValueRef::String(string)) = value
+        && let Some(string) = string.as_patched()
+    {
+        return Ok(f(&mut string.pieces(range)));
     }
+    with_bytes(value, |bytes| f(&mut std::iter::once(&bytes[range])))
 }
 
 /// Returns the length of a string, or 0 if the key does not exist.
 pub(super) fn len_of(value: Option<ValueRef<'_>>) -> Result<usize, ReplyError> {
-    match value.as_ref().and_then(ValueRef::object) {
-        Some(object) if object.type_of() == Type::String => Ok(object.len()),
+    match value {
+        Some(ValueRef::String(string)) => Ok(string.len()),
         _ => with_bytes(value, <[u8]>::len),
     }
 }

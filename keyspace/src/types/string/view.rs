@@ -1,0 +1,95 @@
+//! `StringRef`: the one way to read a string, however it is stored.
+
+use super::{PatchedString, StringValue};
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::Range;
+
+/// A reference to a string that is not stored as an integer. All methods return the bytes that a client has written.
+#[derive(Clone, Copy)]
+pub struct StringRef<'a>(Form<'a>);
+
+#[derive(Clone, Copy)]
+enum Form<'a> {
+    Plain(&'a [u8]),
+    Patched(&'a PatchedString),
+}
+
+impl<'a> StringRef<'a> {
+    #[inline]
+    pub fn len(self) -> usize {
+        match self.0 {
+            Form::Plain(bytes) => bytes.len(),
+            Form::Patched(string) => string.len(),
+        }
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the bytes if this needs no copy.
+    #[inline]
+    pub fn as_plain(self) -> Option<&'a [u8]> {
+        match self.0 {
+            Form::Plain(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns the string if it is in pieces, which can be read without a copy.
+    #[inline]
+    pub fn as_patched(self) -> Option<&'a PatchedString> {
+        match self.0 {
+            Form::Patched(string) => Some(string),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub fn to_bytes(self) -> Cow<'a, [u8]> {
+        self.range(0..self.len())
+    }
+
+    /// Requires: `range` is within the string.
+    #[inline]
+    pub fn range(self, range: Range<usize>) -> Cow<'a, [u8]> {
+        match self.0 {
+            Form::Plain(bytes) => Cow::Borrowed(&bytes[range]),
+            Form::Patched(string) => string.bytes(range),
+        }
+    }
+
+    /// Appends the bytes to `out`.
+    pub fn write_to(self, out: &mut Vec<u8>) {
+        match self.0 {
+            Form::Plain(bytes) => out.extend_from_slice(bytes),
+            Form::Patched(string) => {
+                string.pieces(0..string.len()).for_each(|piece| out.extend_from_slice(piece))
+            }
+        }
+    }
+}
+
+impl<'a> From<&'a [u8]> for StringRef<'a> {
+    #[inline]
+    fn from(bytes: &'a [u8]) -> Self {
+        StringRef(Form::Plain(bytes))
+    }
+}
+
+impl<'a> From<&'a StringValue> for StringRef<'a> {
+    #[inline]
+    fn from(string: &'a StringValue) -> Self {
+        StringRef(match string {
+            StringValue::Whole(bytes) => Form::Plain(bytes),
+            StringValue::Patched(string) => Form::Patched(string),
+        })
+    }
+}
+
+impl fmt::Debug for StringRef<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_bytes().fmt(f)
+    }
+}
