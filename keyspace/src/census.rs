@@ -77,7 +77,7 @@ impl Census {
     }
 
     /// Finds a key by the number of keys before it. Returns its slot, and how many of these keys are in that slot.
-    fn place_of_key(&self, before: usize) -> Option<(Slot, usize)> {
+    pub(crate) fn place_of_key(&self, before: usize) -> Option<(Slot, usize)> {
         let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
         let at = locate(&each[first..], |count| count.load(Relaxed).into(), &mut left)?;

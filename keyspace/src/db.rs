@@ -20,6 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
 use crate::census::{Census, FirstExpiries, Hidden, Visible};
+use crate::compression::Compression;
 use crate::db::cells::Cells;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;
@@ -39,6 +40,7 @@ pub struct Keyspace {
     partitions: Partitions,
     pub(crate) snapshots: Arc<Snapshots>,
     hidden: Arc<Hidden>,
+    compression: Compression,
 }
 
 /// One numbered database.
@@ -109,7 +111,20 @@ impl Keyspace {
             hidden: hidden.clone(),
             snapshots: snapshots.clone(),
         };
-        Keyspace { dbs: (0..databases).map(db).collect(), partitions, snapshots, hidden }
+        let dbs = (0..databases).map(db).collect();
+        Keyspace { dbs, partitions, snapshots, hidden, compression: Compression::default() }
+    }
+
+    #[inline]
+    pub fn compression(&self) -> &Compression {
+        &self.compression
+    }
+
+    /// Must be called after databases were emptied. The dictionary consists of parts of values.
+    pub fn forget_dictionary_if_empty(&self) {
+        if self.is_empty() {
+            self.compression.reset();
+        }
     }
 
     #[inline]
@@ -187,6 +202,7 @@ impl Keyspace {
     /// Requires: exclusive access.
     pub fn swap_all(&self, other: &Keyspace) {
         assert_eq!(self.partitions, other.partitions);
+        self.compression.swap(&other.compression);
         for (ours, theirs) in self.dbs.iter().zip(&other.dbs) {
             for slot in used_slots([ours, theirs]) {
                 ours.lock_write(slot).swap_entries(&mut theirs.lock_write(slot));

@@ -4,6 +4,7 @@
 //! place, if it is one block of this size; an integer, for a string that is the decimal text of an `i64`; and a
 //! `SharedObject`, for everything else. A new value is written in place if the size of the block stays the same.
 //! A string is also an object if that takes less memory. `entry/block.rs` shows the layout.
+//! For a [compressed](crate::compression) string, the compressed length counts.
 
 mod block;
 mod refs;
@@ -17,13 +18,14 @@ use std::ops::Range;
 
 use protocol::number::parse_i64;
 
+use crate::compression::{Compressed, CompressedString, LENGTHS};
 use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{Address, CACHE_LINE, prefetch};
 use crate::table::Item;
 use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
 use crate::types::{allocated, grow_for, usable};
-use block::{Block, Stored, WORD_BYTES};
+use block::{Block, COMPRESSED, Stored, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
 pub const EMBSTR_MAX: usize = 44;
@@ -32,8 +34,9 @@ const SETTLED_PER_CHANGE: usize = 32;
 /// The same for [`Entry::settle_string`].
 const SETTLED_PER_STEP: usize = 256;
 
-/// The bits of a tag with the [`Packing`] of a small collection. They are 0 for a string.
-const PACKING: u8 = Packing::MAX;
+/// The bits of a tag with the [`Packing`] of a small collection. They are 0 or [`COMPRESSED`] for a string.
+const PACKING: u8 = 7;
+const _: () = assert!(Packing::MAX < COMPRESSED);
 /// The tag of a string that was modified in place. Its encoding is `raw`, even if it is short.
 const RAW: u8 = 8;
 /// In the tag of a small collection: it has no elements.
@@ -55,6 +58,8 @@ pub enum NewValue<'a> {
     Object(Object),
     /// An object to which others refer, too.
     Shared(SharedObject),
+    /// Only [`Compression::store`](crate::compression::Compression::store) creates one.
+    Compressed(Compressed<'a>),
 }
 
 impl<'a> NewValue<'a> {
@@ -92,9 +97,41 @@ impl<'a> NewValue<'a> {
                 Stored::Object(SharedObject::new(object))
             }
             NewValue::Shared(object) => Stored::Object(object),
+            NewValue::Compressed(string) => store_compressed(string, key_len, expires),
         };
         write(stored)
     }
+}
+
+#[inline(never)]
+fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> Stored<'_, SharedObject> {
+    if string.0.len() > INLINE_MAX || is_smaller_as_object(string.0.len(), key_len, expires) {
+        let string = StringValue::Compressed(CompressedString::new(string));
+        return Stored::Object(SharedObject::new(Object::String(string)));
+    }
+    string.retain();
+    Stored::String { bytes: string.0, tag: COMPRESSED }
+}
+
+/// Returns the memory of an entry with a string that is stored in `len` bytes.
+pub(crate) fn string_memory_bytes(len: usize, key_len: usize, expires: bool) -> usize {
+    let head = head_bytes(key_len, expires);
+    if len > INLINE_MAX || is_smaller_as_object(len, key_len, expires) {
+        with_object_bytes(head, len)
+    } else {
+        allocated(head + len)
+    }
+}
+
+#[inline]
+fn head_bytes(key_len: usize, expires: bool) -> usize {
+    WORD_BYTES * (1 + usize::from(expires)) + key_len
+}
+
+#[inline]
+fn with_object_bytes(head: usize, len: usize) -> usize {
+    const OBJECT_BYTES: usize = allocated(WORD_BYTES + size_of::<Object>());
+    allocated(head + WORD_BYTES) + OBJECT_BYTES + allocated(len)
 }
 
 /// Whether a string takes less memory outside of its entry. For example, 1000 bytes fit a block of 1024, but need one of 1280
@@ -103,9 +140,8 @@ impl<'a> NewValue<'a> {
 fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
     /// Up to this length, an object saves too little for its two further allocations.
     const SHORT: usize = 448;
-    const OBJECT_BYTES: usize = allocated(WORD_BYTES + size_of::<Object>());
-    let head = WORD_BYTES * (1 + usize::from(expires)) + key_len;
-    len > SHORT && allocated(head + WORD_BYTES) + OBJECT_BYTES + allocated(len) < allocated(head + len)
+    let head = head_bytes(key_len, expires);
+    len > SHORT && with_object_bytes(head, len) < allocated(head + len)
 }
 
 /// A reference to a stored value.
@@ -185,10 +221,30 @@ impl Entry {
         match self.0.parts().value {
             Stored::Object(object) => ValueRef::of(object.as_ref().expect("not taken out")),
             Stored::Int(n) => ValueRef::Int(n),
+            Stored::String { bytes, tag } if tag & PACKING == 0 => ValueRef::String(bytes.into()),
             Stored::String { bytes, tag } => match Packing::of(tag & PACKING) {
                 Some(packing) => ValueRef::Object(Ref::copied(unpack(packing, bytes, 0))),
-                None => ValueRef::String(bytes.into()),
+                None => ValueRef::String(Compressed(bytes).into()),
             },
+        }
+    }
+
+    /// Returns the string, if it has one of the [`LENGTHS`]. Copies no collection.
+    pub(crate) fn compressible(&self) -> Option<StringRef<'_>> {
+        match self.packed().is_none().then(|| self.value())? {
+            ValueRef::String(string) if LENGTHS.contains(&string.len()) => Some(string),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub fn is_compressed(&self) -> bool {
+        match self.0.parts().value {
+            Stored::String { tag, .. } => tag == COMPRESSED,
+            _ => matches!(
+                self.object_arc().map(|object| &**object),
+                Some(Object::String(StringValue::Compressed(_)))
+            ),
         }
     }
 
@@ -310,7 +366,7 @@ impl Entry {
     pub fn string_mut<R>(&mut self, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
         let mut text = match self.value() {
             ValueRef::Int(n) => n.to_string().into_bytes(),
-            ValueRef::String(_) if self.object_arc().is_some() => {
+            ValueRef::String(_) if self.object_arc().is_some() && !self.is_compressed() => {
                 return self
                     .object_mut()
                     .and_then(StringValue::from_object_mut)
@@ -391,7 +447,12 @@ impl Entry {
     pub(crate) fn with(&self, key: &[u8], expire_at_ms: Option<i64>) -> Entry {
         let parts = self.0.parts();
         let value = match parts.value {
-            Stored::String { bytes, tag } => Stored::String { bytes, tag },
+            Stored::String { bytes, tag } => {
+                if tag == COMPRESSED {
+                    Compressed(bytes).retain();
+                }
+                Stored::String { bytes, tag }
+            }
             Stored::Int(n) => Stored::Int(n),
             Stored::Object(object) => Stored::Object(object.clone().expect("not taken out")),
         };
@@ -407,6 +468,14 @@ impl Entry {
     /// Returns the memory of the entry, including its object.
     pub fn memory_bytes(&self) -> usize {
         self.0.size() + self.object_arc().map_or(0, |object| object_bytes(object))
+    }
+
+    /// Like [`Entry::memory_bytes`], for a node that does not compress.
+    pub fn plain_memory_bytes(&self) -> usize {
+        match self.compressible().filter(|string| string.as_compressed().is_some()) {
+            Some(string) => string_memory_bytes(string.len(), self.key().len(), self.has_expiry()),
+            None => self.memory_bytes(),
+        }
     }
 
     /// Like [`Entry::memory_bytes`], but exact, and without the parts that the value [shares](Object::unshared_bytes).

@@ -17,6 +17,7 @@ pub mod side;
 pub mod types;
 pub mod entry;
 pub mod db;
+pub mod compression;
 pub mod defrag;
 pub mod evict;
 pub mod expire;

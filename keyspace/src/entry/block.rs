@@ -23,6 +23,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{self, NonNull};
 use std::slice;
 
+use crate::compression::Compressed;
 use crate::object::SharedObject;
 use crate::types::allocated;
 use crate::types::bytes::INLINE_MAX;
@@ -44,6 +45,8 @@ const WIDE: u8 = 4;
 const OBJECT: u8 = 8;
 /// The other flags are the tag of a string.
 const TAG_SHIFT: u32 = 4;
+/// The tag of a compressed string. Who stores one has [retained](Compressed::retain) it, and the block releases it.
+pub(super) const COMPRESSED: u8 = 7;
 
 pub(super) struct Block(NonNull<u8>);
 
@@ -130,6 +133,7 @@ impl Block {
             *self = Block::new(self.parts().key, value, expire_at_ms, access);
             return;
         }
+        self.release_string();
         let replaced = self.take_object();
         // SAFETY: the new shape is that of these contents, with the same layout and the key at the same place.
         unsafe { self.write(new, value, expire_at_ms, access) };
@@ -210,6 +214,20 @@ impl Block {
         self.parts_mut().object?.take()
     }
 
+    /// Must be called once, before the value is overwritten or freed.
+    #[inline(always)]
+    fn release_string(&self) {
+        #[inline(never)]
+        fn release(block: &Block) {
+            if let Stored::String { bytes, .. } = block.parts().value {
+                Compressed(bytes).release();
+            }
+        }
+        if self.shape().flags >> TAG_SHIFT == COMPRESSED {
+            release(self);
+        }
+    }
+
     /// Returns the size of the block, without its object.
     #[inline]
     pub(super) fn size(&self) -> usize {
@@ -245,6 +263,7 @@ impl Block {
 
 impl Drop for Block {
     fn drop(&mut self) {
+        self.release_string();
         drop(self.take_object());
         // SAFETY: the memory came from `alloc` with this layout, and is not used again.
         unsafe { dealloc(self.at(0), self.shape().layout()) }

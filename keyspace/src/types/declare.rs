@@ -28,8 +28,8 @@ macro_rules! value_types {
         $($($(const _: () = assert!(matches!($number, 1..=Packing::MAX));)+)?)+
 
         impl Packing {
-            /// The greatest number for which an entry has room. 0 stands for a string.
-            pub(crate) const MAX: u8 = 7;
+            /// The greatest number for which an entry has room. 0 stands for a plain string, and 7 for a compressed one.
+            pub(crate) const MAX: u8 = 6;
 
             #[inline]
             pub(crate) const fn of(number: u8) -> Option<Packing> {

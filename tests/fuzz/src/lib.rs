@@ -7,6 +7,7 @@ pub mod aof;
 pub mod bloom;
 pub mod document;
 pub mod bus;
+pub mod compression;
 pub mod config;
 pub mod http;
 pub mod lua;

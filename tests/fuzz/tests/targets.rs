@@ -1,6 +1,8 @@
 //! The fuzz targets start from valid files, so their checks must hold for these.
 
-use balas_fuzz::{aggregate, aof, bloom, bus, config, document, http, lua, rdb, resp, search, x509};
+use balas_fuzz::{
+    aggregate, aof, bloom, bus, compression, config, document, http, lua, rdb, resp, search, x509,
+};
 use balas_tests::mutate::{Mutator, corpus_folder};
 
 #[test]
@@ -94,4 +96,12 @@ fn the_seeds_of_aggregate_are_valid() {
     let seeds = seeds("aggregate");
     seeds.iter().for_each(|seed| drop(aggregate::reply(seed).unwrap()));
     check_damaged(&seeds, aggregate::check);
+}
+
+#[test]
+fn another_decoder_reads_compressed_strings() {
+    let texts = [seeds("json"), seeds("http"), seeds("search"), seeds("rdb")].map(|seeds| seeds.concat());
+    let seeds = texts.map(|text| Vec::from_iter(text.iter().copied().cycle().take(4000)));
+    assert!(seeds.iter().all(|seed| compression::checked_strings(seed) > 0));
+    check_damaged(&seeds, compression::check);
 }

@@ -8,6 +8,7 @@ pub use view::StringRef;
 
 use super::object::{Object, ValueType};
 use super::{counted, grow_for, growing};
+use crate::compression::CompressedString;
 use crate::mover::Mover;
 use std::borrow::Cow;
 
@@ -17,6 +18,7 @@ pub enum StringValue {
     Whole(Vec<u8>),
     /// A string that has changed while others refer to its old bytes.
     Patched(Box<PatchedString>),
+    Compressed(CompressedString),
 }
 
 impl Default for StringValue {
@@ -31,12 +33,12 @@ impl StringValue {
         StringRef::from(self).to_bytes()
     }
 
-    /// Returns the bytes for a change. Copies a patched string to one block first.
+    /// Returns the bytes for a change. Copies a patched or compressed string to one block first.
     pub(crate) fn whole_mut(&mut self) -> &mut Vec<u8> {
         match self {
             StringValue::Whole(bytes) => bytes,
-            StringValue::Patched(string) => {
-                *self = StringValue::Whole(string.to_bytes().into_owned());
+            _ => {
+                *self = StringValue::Whole(self.to_bytes().into_owned());
                 self.whole_mut()
             }
         }
@@ -58,6 +60,7 @@ impl ValueType for StringValue {
         match self {
             StringValue::Whole(bytes) => bytes.capacity(),
             StringValue::Patched(string) => string.memory_bytes(),
+            StringValue::Compressed(string) => string.get().0.len(),
         }
     }
 
@@ -65,6 +68,7 @@ impl ValueType for StringValue {
         match self {
             StringValue::Whole(bytes) => counted(bytes.capacity()),
             StringValue::Patched(string) => string.unshared_bytes(),
+            StringValue::Compressed(string) => counted(string.get().0.len()),
         }
     }
 
@@ -77,6 +81,7 @@ impl ValueType for StringValue {
             StringValue::Whole(bytes) => mover.vec(bytes),
             // It exists only until a snapshot or a reply is written.
             StringValue::Patched(_) => {}
+            StringValue::Compressed(string) => string.defragment(mover),
         }
     }
 }

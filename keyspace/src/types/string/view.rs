@@ -1,6 +1,7 @@
 //! `StringRef`: the one way to read a string, however it is stored.
 
 use super::{PatchedString, StringValue};
+use crate::compression::Compressed;
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
@@ -13,6 +14,7 @@ pub struct StringRef<'a>(Form<'a>);
 enum Form<'a> {
     Plain(&'a [u8]),
     Patched(&'a PatchedString),
+    Compressed(Compressed<'a>),
 }
 
 impl<'a> StringRef<'a> {
@@ -21,6 +23,18 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Form::Plain(bytes) => bytes.len(),
             Form::Patched(string) => string.len(),
+            Form::Compressed(string) => string.plain_len(),
+        }
+    }
+
+    pub(crate) fn stored_len(self) -> usize {
+        self.as_compressed().map_or(self.len(), |string| string.0.len())
+    }
+
+    pub(crate) fn as_compressed(self) -> Option<Compressed<'a>> {
+        match self.0 {
+            Form::Compressed(string) => Some(string),
+            _ => None,
         }
     }
 
@@ -57,6 +71,12 @@ impl<'a> StringRef<'a> {
         match self.0 {
             Form::Plain(bytes) => Cow::Borrowed(&bytes[range]),
             Form::Patched(string) => string.bytes(range),
+            Form::Compressed(string) => {
+                let mut bytes = string.to_vec();
+                bytes.truncate(range.end);
+                bytes.drain(..range.start);
+                Cow::Owned(bytes)
+            }
         }
     }
 
@@ -64,6 +84,7 @@ impl<'a> StringRef<'a> {
     pub fn write_to(self, out: &mut Vec<u8>) {
         match self.0 {
             Form::Plain(bytes) => out.extend_from_slice(bytes),
+            Form::Compressed(string) => string.write_to(out),
             Form::Patched(string) => {
                 string.pieces(0..string.len()).for_each(|piece| out.extend_from_slice(piece))
             }
@@ -78,12 +99,20 @@ impl<'a> From<&'a [u8]> for StringRef<'a> {
     }
 }
 
+impl<'a> From<Compressed<'a>> for StringRef<'a> {
+    #[inline]
+    fn from(string: Compressed<'a>) -> Self {
+        StringRef(Form::Compressed(string))
+    }
+}
+
 impl<'a> From<&'a StringValue> for StringRef<'a> {
     #[inline]
     fn from(string: &'a StringValue) -> Self {
         StringRef(match string {
             StringValue::Whole(bytes) => Form::Plain(bytes),
             StringValue::Patched(string) => Form::Patched(string),
+            StringValue::Compressed(string) => Form::Compressed(string.get()),
         })
     }
 }

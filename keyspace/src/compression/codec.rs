@@ -1,0 +1,108 @@
+//! `Codec`: compresses strings with one dictionary.
+
+use super::dictionary::{Compressed, Dictionary, HEADER_BYTES};
+use super::{LENGTHS, Shape};
+use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+/// The size of the encoder's hash tables. With smaller ones, it would not find all of a full dictionary.
+const TABLE_ENTRIES: usize = 16 * 1024;
+
+#[derive(Default)]
+pub(super) struct Codec {
+    pub dictionary: Dictionary,
+    /// A bit for each [class of lengths](length_class) in which nothing was compressible in the last sample.
+    skipped: AtomicU32,
+    /// Each has a copy of the dictionary, so they belong to the codec and not to threads. There are as many as were ever in
+    /// use at the same time.
+    idle: Mutex<Vec<Encoder>>,
+}
+
+struct Encoder {
+    lz4: DictCompressorN<TABLE_ENTRIES>,
+    buffer: Vec<u8>,
+}
+
+/// Returns the power of two below a length.
+pub(super) fn length_class(len: usize) -> usize {
+    len.ilog2() as usize
+}
+
+impl Codec {
+    pub(super) fn new(dictionary: Dictionary) -> Codec {
+        Codec { dictionary, ..Codec::default() }
+    }
+
+    #[inline]
+    pub(super) fn skips(&self, len: usize) -> bool {
+        self.skipped.load(Relaxed) & 1 << length_class(len) != 0
+    }
+
+    /// Returns whether a class is no longer skipped.
+    pub(super) fn set_skipped(&self, classes: u32) -> bool {
+        self.skipped.swap(classes, Relaxed) & !classes != 0
+    }
+
+    pub(super) fn free_encoders(&self) {
+        *self.idle.lock() = Vec::new();
+    }
+
+    /// Calls `store` with the compressed form of `text`, or with `None` if that would not save an eighth of the entry's memory.
+    pub(super) fn compress<R>(
+        &self,
+        shape: Shape,
+        text: &[u8],
+        store: impl FnOnce(Option<Compressed<'_>>) -> R,
+    ) -> R {
+        if !LENGTHS.contains(&text.len()) {
+            return store(None);
+        }
+        let idle = self.idle.lock().pop();
+        let mut encoder = idle.unwrap_or_else(|| Encoder {
+            lz4: DictCompressorN::new(self.dictionary.content()),
+            buffer: Vec::new(),
+        });
+        let result = store(encoder.encode(&self.dictionary, shape, text));
+        self.idle.lock().push(encoder);
+        result
+    }
+
+    /// Returns the memory that a key with this string would take.
+    pub(super) fn memory_bytes(&self, shape: Shape, text: &[u8]) -> usize {
+        self.compress(shape, text, |stored| shape.memory_bytes(stored.map_or(text, |stored| stored.0).len()))
+    }
+}
+
+impl Encoder {
+    fn encode(&mut self, dictionary: &Dictionary, shape: Shape, text: &[u8]) -> Option<Compressed<'_>> {
+        let room_bytes = HEADER_BYTES + get_maximum_output_size(text.len());
+        if self.buffer.len() < room_bytes + text.len() {
+            self.buffer = vec![0; (room_bytes + text.len()).next_multiple_of(4096)];
+        }
+        let (stored, decoded) = self.buffer[..room_bytes + text.len()].split_at_mut(room_bytes);
+        let len = HEADER_BYTES + self.lz4.compress_into(text, &mut stored[HEADER_BYTES..]).ok()?;
+        let plain_bytes = shape.memory_bytes(text.len());
+        if shape.memory_bytes(len) > plain_bytes - plain_bytes / 8 {
+            return None;
+        }
+        // The plain bytes are dropped afterwards. So a bug in the encoder must cost memory, and not data.
+        let decoded_len =
+            decompress_into_with_dict(&stored[HEADER_BYTES..len], decoded, dictionary.content());
+        let is_right = decoded_len.is_ok_and(|len| len == text.len()) && decoded == text;
+        debug_assert!(is_right, "the encoder has changed a string");
+        stored[..HEADER_BYTES].copy_from_slice(&dictionary.header(text.len()));
+        is_right.then_some(Compressed(&stored[..len]))
+    }
+}
+
+/// Compresses `texts` with `dictionary`, one after the other, and calls `check` with each text, its LZ4 block, and what a
+/// reader gets. Leaves out those that stay plain. For tests with another decoder.
+pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(&[u8], &[u8], &[u8])) {
+    let Some(codec) = Dictionary::new(dictionary.to_vec()).map(Codec::new) else { return };
+    for text in texts {
+        codec.compress(Shape { key_len: 0, expires: false }, text, |stored| {
+            stored.into_iter().for_each(|stored| check(text, &stored.0[HEADER_BYTES..], &stored.to_vec()))
+        });
+    }
+}

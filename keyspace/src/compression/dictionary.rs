@@ -1,0 +1,234 @@
+//! The dictionaries of the process, and the compressed strings that refer to them by number.
+//!
+//! ```text
+//!  ┌────────────┬──────────────────┬───────────┐
+//!  │ dictionary │ plain length - 1 │ LZ4 block │
+//!  │ 1          │ 2                │           │
+//!  └────────────┴──────────────────┴───────────┘
+//! ```
+//!
+//! A key can outlive its keyspace: in a snapshot, in the queue of values to free, or in the copy of a debugger. So the
+//! dictionaries belong to the process, and count their users.
+//!
+//! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
+
+use crate::mover::Mover;
+use arc_swap::ArcSwapOption;
+use crossbeam_utils::CachePadded;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+
+pub(super) const HEADER_BYTES: usize = 3;
+/// The number of the dictionary without content, which always exists.
+const EMPTY: u8 = 0;
+
+static PLACES: [Place; 64] = [const { Place::new() }; 64];
+
+struct Place {
+    content: ArcSwapOption<Vec<u8>>,
+    /// Writers change these, so they are in another cache line than what readers need.
+    counts: CachePadded<Counts>,
+}
+
+struct Counts {
+    /// One for each string, and [`HANDLE`] while the [`Dictionary`] exists.
+    users: AtomicU64,
+    plain_bytes: AtomicU64,
+    stored_bytes: AtomicU64,
+}
+
+const HANDLE: u64 = 1 << 63;
+
+impl Place {
+    const fn new() -> Place {
+        let counts = Counts {
+            users: AtomicU64::new(0),
+            plain_bytes: AtomicU64::new(0),
+            stored_bytes: AtomicU64::new(0),
+        };
+        Place { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
+    }
+
+    fn leave(&self, users: u64) {
+        if self.counts.users.fetch_sub(users, AcqRel) == users {
+            self.content.store(None);
+        }
+    }
+}
+
+/// A dictionary with which new strings can be compressed. The default has no content.
+#[derive(Default)]
+pub(super) struct Dictionary {
+    number: u8,
+    content: Arc<Vec<u8>>,
+}
+
+impl Dictionary {
+    /// Returns `None` if all numbers are in use.
+    pub(super) fn new(content: Vec<u8>) -> Option<Dictionary> {
+        if content.is_empty() {
+            return Some(Dictionary::default());
+        }
+        let content = Arc::new(content);
+        let takes = |place: &Place| {
+            place.content.compare_and_swap(&None::<Arc<Vec<u8>>>, Some(content.clone())).is_none()
+        };
+        let number = 1 + PLACES[1..].iter().position(takes)?;
+        PLACES[number].counts.users.fetch_add(HANDLE, Relaxed);
+        Some(Dictionary { number: number as u8, content })
+    }
+
+    pub(super) fn content(&self) -> &[u8] {
+        &self.content
+    }
+
+    pub(super) fn header(&self, plain_len: usize) -> [u8; HEADER_BYTES] {
+        let [low, high] = u16::try_from(plain_len - 1).expect("a longer string stays plain").to_le_bytes();
+        [self.number, low, high]
+    }
+
+    pub(super) fn has_compressed(&self, string: Compressed<'_>) -> bool {
+        string.0[0] == self.number
+    }
+
+    /// Whether it has content, with which no stored string is compressed.
+    pub(super) fn is_unused(&self) -> bool {
+        self.number != EMPTY && PLACES[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
+    }
+}
+
+impl Drop for Dictionary {
+    fn drop(&mut self) {
+        if self.number != EMPTY {
+            PLACES[usize::from(self.number)].leave(HANDLE);
+        }
+    }
+}
+
+/// A compressed string. Its dictionary exists while it is borrowed. Other crates can neither create nor read one.
+#[derive(Clone, Copy)]
+pub struct Compressed<'a>(pub(crate) &'a [u8]);
+
+impl Compressed<'_> {
+    #[inline]
+    pub(crate) fn plain_len(self) -> usize {
+        usize::from(u16::from_le_bytes([self.0[1], self.0[2]])) + 1
+    }
+
+    fn place(self) -> &'static Place {
+        &PLACES[usize::from(self.0[0])]
+    }
+
+    /// Appends the plain bytes to `out`.
+    pub(crate) fn write_to(self, out: &mut Vec<u8>) {
+        let (start, content) = (out.len(), self.place().content.load());
+        out.resize(start + self.plain_len(), 0);
+        let dictionary = content.as_deref().map_or(&[][..], Vec::as_slice);
+        let decoded =
+            lz4rip::decompress_into_with_dict(&self.0[HEADER_BYTES..], &mut out[start..], dictionary);
+        assert!(decoded.is_ok_and(|len| len == self.plain_len()), "a compressed string is damaged");
+    }
+
+    pub(crate) fn to_vec(self) -> Vec<u8> {
+        let mut plain = Vec::with_capacity(self.plain_len());
+        self.write_to(&mut plain);
+        plain
+    }
+
+    /// Must be called for each copy that is stored.
+    pub(crate) fn retain(self) {
+        let counts = &self.place().counts;
+        counts.users.fetch_add(1, Relaxed);
+        counts.plain_bytes.fetch_add(self.plain_len() as u64, Relaxed);
+        counts.stored_bytes.fetch_add(self.0.len() as u64, Relaxed);
+    }
+
+    /// Must be called before a stored copy is freed or overwritten.
+    #[inline(never)]
+    pub(crate) fn release(self) {
+        let place = self.place();
+        place.counts.plain_bytes.fetch_sub(self.plain_len() as u64, Relaxed);
+        place.counts.stored_bytes.fetch_sub(self.0.len() as u64, Relaxed);
+        place.leave(1);
+    }
+}
+
+impl fmt::Debug for Compressed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes, compressed", self.plain_len())
+    }
+}
+
+/// A compressed string that is too long for its entry.
+pub struct CompressedString(Box<[u8]>);
+
+impl CompressedString {
+    pub(crate) fn new(string: Compressed<'_>) -> CompressedString {
+        string.retain();
+        CompressedString(string.0.into())
+    }
+
+    #[inline]
+    pub(crate) fn get(&self) -> Compressed<'_> {
+        Compressed(&self.0)
+    }
+
+    pub(crate) fn defragment(&mut self, mover: &mut Mover) {
+        if mover.must_move(&self.0[0], self.0.len()) {
+            self.0 = self.0.clone();
+        }
+    }
+}
+
+impl Clone for CompressedString {
+    fn clone(&self) -> Self {
+        CompressedString::new(self.get())
+    }
+}
+
+impl Drop for CompressedString {
+    fn drop(&mut self) {
+        self.get().release();
+    }
+}
+
+impl fmt::Debug for CompressedString {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.get().fmt(f)
+    }
+}
+
+/// The sums over all compressed strings of the process.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Totals {
+    pub strings: u64,
+    pub plain_bytes: u64,
+    pub stored_bytes: u64,
+    pub dictionaries: u64,
+}
+
+impl Totals {
+    pub fn now() -> Totals {
+        PLACES.iter().fold(Totals::default(), |sum, Place { content, counts }| Totals {
+            strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
+            plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
+            stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),
+            dictionaries: sum.dictionaries + u64::from(content.load().is_some()),
+        })
+    }
+
+    pub fn saved_bytes(self) -> u64 {
+        self.plain_bytes.saturating_sub(self.stored_bytes)
+    }
+}
+
+#[cfg(test)]
+impl Dictionary {
+    /// Returns a function that says whether the content is still in memory.
+    pub(super) fn watch(&self) -> impl Fn() -> bool + use<> {
+        let content = Arc::downgrade(&self.content);
+        move || content.strong_count() > 0
+    }
+}

@@ -1,0 +1,221 @@
+use super::*;
+use crate::defrag::Progress;
+use crate::entry::ValueRef;
+use fastrand::Rng;
+use protocol::Slot;
+
+/// Returns a record of about 400 bytes. Records of one `kind` share their field names, and no others do.
+fn record(kind: u64, number: u64) -> Vec<u8> {
+    let (mut names, mut values) = (Rng::with_seed(kind), Rng::with_seed(number ^ 1 << 40));
+    let mut field = || {
+        let name = String::from_iter((0..24).map(|_| names.lowercase()));
+        format!("\"{name}\":{},", values.u32(..10_000))
+    };
+    (0..12).flat_map(|_| field().into_bytes()).collect()
+}
+
+fn noise(len: usize, number: u64) -> Vec<u8> {
+    let mut bytes = vec![0; len];
+    Rng::with_seed(number).fill(&mut bytes);
+    bytes
+}
+
+fn keyspace() -> Keyspace {
+    let keyspace = Keyspace::new(2);
+    keyspace.compression().set_on(true);
+    keyspace
+}
+
+fn set(keyspace: &Keyspace, db: usize, key: &str, text: &[u8]) {
+    let key = key.as_bytes();
+    keyspace.compression().store(key, NewValue::Str(text), false, |value| {
+        keyspace.dbs()[db].lock_write(Slot::of(key)).upsert(key, value, None);
+    });
+}
+
+fn fill(keyspace: &Keyspace, db: usize, text: impl Fn(u64) -> Vec<u8>) {
+    (0..300).for_each(|number| set(keyspace, db, &format!("key:{number}"), &text(number)));
+}
+
+fn copy(keyspace: &Keyspace, db: usize, key: &str) -> Entry {
+    let key = key.as_bytes();
+    keyspace.dbs()[db].lock(Slot::of(key)).get(key).unwrap().copied(key)
+}
+
+fn text_of(entry: &Entry) -> Vec<u8> {
+    let ValueRef::String(string) = entry.value() else { panic!("not a string: {entry:?}") };
+    string.to_bytes().into_owned()
+}
+
+fn assert_filled(keyspace: &Keyspace, db: usize, text: impl Fn(u64) -> Vec<u8>) {
+    (0..300)
+        .for_each(|number| assert_eq!(text_of(&copy(keyspace, db, &format!("key:{number}"))), text(number)));
+}
+
+fn memory_bytes(keyspace: &Keyspace) -> usize {
+    let of_db = |db: &crate::Db| {
+        let slots = keyspace.used_slots(&[db.index()]).collect::<Vec<_>>();
+        slots.iter().map(|slot| db.lock(*slot).iter().map(Entry::memory_bytes).sum::<usize>()).sum::<usize>()
+    };
+    keyspace.dbs().iter().map(of_db).sum()
+}
+
+fn review(keyspace: &Keyspace, preference: Preference) -> Verdict {
+    keyspace.compression().review(keyspace, preference, &mut Rng::with_seed(1), &mut |_| ())
+}
+
+fn convert(keyspace: &Keyspace) {
+    let mut pass = Conversion::default();
+    while pass.step(keyspace) != Progress::Complete {}
+}
+
+fn trained() -> Keyspace {
+    let keyspace = keyspace();
+    fill(&keyspace, 0, |number| record(1, number));
+    assert_eq!(review(&keyspace, Preference::Current), Verdict::Replaced);
+    convert(&keyspace);
+    keyspace
+}
+
+#[test]
+fn a_dictionary_shrinks_strings_that_do_not_repeat_themselves() {
+    let keyspace = keyspace();
+    fill(&keyspace, 0, |number| record(1, number));
+    let plain_bytes = memory_bytes(&keyspace);
+    assert!(!copy(&keyspace, 0, "key:0").is_compressed());
+    let keyspace = trained();
+    assert!(memory_bytes(&keyspace) < plain_bytes / 2, "{} of {plain_bytes}", memory_bytes(&keyspace));
+    assert_filled(&keyspace, 0, |number| record(1, number));
+    assert_eq!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+}
+
+#[test]
+fn other_data_gets_another_dictionary_and_the_old_one_goes_with_its_last_string() {
+    let keyspace = trained();
+    let exists = keyspace.compression().codec.load().dictionary.watch();
+    let kept = copy(&keyspace, 0, "key:7");
+    fill(&keyspace, 1, |number| record(2, number));
+    assert_eq!(review(&keyspace, Preference::Current), Verdict::Replaced);
+    assert_filled(&keyspace, 0, |number| record(1, number));
+    convert(&keyspace);
+    assert!((0..2).all(|db| copy(&keyspace, db, "key:7").is_compressed()));
+    assert_filled(&keyspace, 0, |number| record(1, number));
+    assert_filled(&keyspace, 1, |number| record(2, number));
+    assert!(exists() && text_of(&kept) == record(1, 7));
+    drop(kept);
+    assert!(!exists());
+}
+
+#[test]
+fn every_way_to_end_a_string_releases_its_dictionary() {
+    // The second one stays too long for its entry.
+    for text in [record(1, 7), [record(1, 7).repeat(8), noise(2000, 1)].concat()] {
+        let keyspace = trained();
+        let exists = keyspace.compression().codec.load().dictionary.watch();
+        set(&keyspace, 0, "key", &text);
+        let mut entries = Vec::from_iter((0..6).map(|_| copy(&keyspace, 0, "key")));
+        assert!(entries[0].is_compressed());
+        assert_eq!(entries[0].object_arc().is_some(), text.len() > 2000);
+        drop(keyspace.dbs()[0].take_all());
+        keyspace.forget_dictionary_if_empty();
+
+        let same_size = vec![b'x'; entries[0].compressible().unwrap().stored_len()];
+        entries[0].set_value(NewValue::Str(&same_size));
+        entries[1].append(b"more");
+        entries[2].edit_string(1..2, |bytes| bytes[0] = b'!');
+        entries[3].set_value(NewValue::Int(1));
+        assert_eq!(text_of(&entries[1]), [&text[..], b"more"].concat());
+        assert_eq!(text_of(&entries[2]), [&text[..1], b"!", &text[2..]].concat());
+        drop(entries.pop().unwrap().into_object());
+        entries[4].set_expire(Some(5));
+        let renamed = entries.pop().unwrap().renamed(b"another key");
+        assert!(exists() && text_of(&renamed) == text);
+        drop(renamed);
+        assert!(!exists());
+    }
+}
+
+#[test]
+fn only_strings_of_some_lengths_are_compressed() {
+    let keyspace = keyspace();
+    let (min, max) = (*LENGTHS.start(), *LENGTHS.end());
+    // The encoder searches a short string only for parts of the dictionary.
+    let dictionary = dictionary::Dictionary::new(vec![b'a'; min]).unwrap();
+    keyspace.compression().codec.store(Arc::new(Codec::new(dictionary)));
+    for (len, is_compressed) in [(min - 1, false), (min, true), (max, true), (max + 1, false)] {
+        set(&keyspace, 0, "key", &vec![b'a'; len]);
+        let entry = copy(&keyspace, 0, "key");
+        assert_eq!((entry.is_compressed(), text_of(&entry)), (is_compressed, vec![b'a'; len]));
+        assert_eq!(entry.string_encoding(), Some(crate::StringEncoding::Raw));
+        assert_eq!(entry.type_of(), crate::Type::String);
+        assert!(!entry.is_empty_collection());
+    }
+}
+
+#[test]
+fn a_conversion_keeps_expiry_and_access_bits() {
+    let mut entry = Entry::new(b"key", NewValue::Raw(&record(1, 1)), Some(77));
+    entry.set_access(1234);
+    trained().compression().convert(&mut entry);
+    assert_eq!((entry.is_compressed(), entry.expire_at_ms(), entry.access()), (true, Some(77), 1234));
+}
+
+#[test]
+fn incompressible_lengths_are_skipped_until_a_sample_shows_a_gain() {
+    let keyspace = keyspace();
+    fill(&keyspace, 0, |number| noise(400, number));
+    assert_eq!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+    fill(&keyspace, 1, |_| vec![b'a'; 400]);
+    set(&keyspace, 1, "longer", &[b'a'; 4000]);
+    assert!(!copy(&keyspace, 1, "key:0").is_compressed() && copy(&keyspace, 1, "longer").is_compressed());
+    assert_ne!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+    convert(&keyspace);
+    assert!(!copy(&keyspace, 0, "key:0").is_compressed() && copy(&keyspace, 1, "key:0").is_compressed());
+}
+
+#[test]
+fn a_dictionary_has_no_secret_of_a_few_keys() {
+    let secret = |number: u64| noise(16, number / 4);
+    let texts =
+        Vec::from_iter((0..400).map(|number| [record(1, number), secret(number), record(2, 0)].concat()));
+    let dictionary = train::train(&Vec::from_iter(texts.iter().map(Vec::as_slice)), &mut |_| ());
+    let has = |part: &[u8]| dictionary.windows(part.len()).any(|window| window == part);
+    assert!(has(&record(1, 0)[..26]));
+    assert!((0..400).step_by(4).all(|number| !secret(number).windows(8).any(has)));
+}
+
+#[test]
+fn a_dictionary_of_flushed_keys_is_not_taken() {
+    let keyspace = keyspace();
+    fill(&keyspace, 0, |number| record(1, number));
+    let mut flush = |work_bytes| {
+        if work_bytes > 100_000 && !keyspace.is_empty() {
+            keyspace.dbs()[0].take_all();
+            keyspace.forget_dictionary_if_empty();
+        }
+    };
+    let verdict =
+        keyspace.compression().review(&keyspace, Preference::New, &mut Rng::with_seed(1), &mut flush);
+    assert!(keyspace.is_empty() && verdict == Verdict::Unchanged);
+    assert!(keyspace.compression().codec.load().dictionary.content().is_empty());
+}
+
+#[test]
+fn an_old_dictionary_is_replaced_by_one_that_is_as_good() {
+    let keyspace = trained();
+    let exists = keyspace.compression().codec.load().dictionary.watch();
+    assert_eq!(review(&keyspace, Preference::New), Verdict::Replaced);
+    convert(&keyspace);
+    assert!(!exists());
+}
+
+#[test]
+fn the_estimate_is_what_a_keyspace_needs() {
+    let mut estimator = Estimator::new(1);
+    for number in 0..300 {
+        let key = format!("key:{number}");
+        estimator.add(key.as_bytes(), false, &ValueRef::String(record(1, number)[..].into()));
+    }
+    let (estimated, real) = (estimator.finish().compressed_bytes as usize, memory_bytes(&trained()));
+    assert!(estimated.abs_diff(real) < real / 10, "{estimated} for {real}");
+}
