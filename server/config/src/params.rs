@@ -656,6 +656,10 @@ table! {
     /// memory limits it. The snapshot is given up if writes have waited too long, and on a replica at once.
     Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX).only_in_balas() =>
         snapshot_buffer_limit_bytes: u64;
+    /// [Compresses strings](../tasks/compression.md) of 100 bytes to 64 KB in memory. Turning it off leaves the stored
+    /// strings as they are.
+    Param::bool("value-compression", false).on_change(&[SwitchCompression]).only_in_balas() =>
+        value_compression: bool;
     /// A link of the cluster bus is closed if more than this waits to be sent. With 0, the free memory limits it, and
     /// so does `maxmemory` if that is set. A `maxmemory` below 256 MB counts as 256 MB here.
     Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX).differs() =>

@@ -16,6 +16,7 @@ pub enum Reaction {
     RaiseOpenFiles,
     /// Starts the eviction if more memory is used than allowed.
     CheckMemory,
+    SwitchCompression,
     OpenAuditLog,
     SetIdentity,
     /// Sets the level and the format of the log, and what it hides.

@@ -121,6 +121,7 @@ impl Dataset {
         self.restore.replace(None);
         self.record_dataset(sole, Change::Emptying);
         lazyfree::drop_old_tables(self.keyspace.dbs().iter().flat_map(Db::take_all).collect());
+        self.keyspace.forget_dictionary_if_empty();
     }
 
     /// Records that the keys have been loaded from a snapshot.

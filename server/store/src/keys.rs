@@ -297,11 +297,26 @@ impl<'a> Keys<'a> {
     /// Stores a value with an optional expiry at `key`, and replaces any other.
     #[inline]
     pub fn insert(&mut self, key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) {
+        if self.data.keyspace.compression().is_on() {
+            return self.insert_compressed(key, value, expire_at_ms);
+        }
+        self.insert_as_it_is(key, value, expire_at_ms)
+    }
+
+    #[inline(never)]
+    fn insert_compressed(&mut self, key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) {
+        let compression = self.data.keyspace.compression();
+        compression
+            .store(key, value, expire_at_ms.is_some(), |value| self.insert_as_it_is(key, value, expire_at_ms))
+    }
+
+    #[inline]
+    fn insert_as_it_is(&mut self, key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) {
         if !self.effects.large.is_empty()
             && let NewValue::Str(text) = value
             && let Some(object) = self.effects.large.object(text)
         {
-            return self.insert(key, NewValue::Shared(object), expire_at_ms);
+            return self.insert_as_it_is(key, NewValue::Shared(object), expire_at_ms);
         }
         if expire_at_ms.is_some() {
             self.note_own_expiry(self.db, key);
@@ -350,7 +365,8 @@ impl<'a> Keys<'a> {
     }
 
     /// Stores an entry with its access bits, and replaces any other with the same key.
-    pub fn insert_entry(&mut self, db: usize, entry: Entry) {
+    pub fn insert_entry(&mut self, db: usize, mut entry: Entry) {
+        self.data.keyspace.compression().convert(&mut entry);
         let key: Box<[u8]> = entry.key().into();
         if entry.expire_at_ms().is_some() || entry.first_field_expiry_ms().is_some() {
             self.note_own_expiry(db, &key);

@@ -25,6 +25,7 @@ mod at_limit;
 mod headroom;
 pub mod memory_policy;
 mod defrag;
+mod compression;
 mod limits;
 mod indexes;
 mod effects;
@@ -43,6 +44,7 @@ mod watch;
 pub use at_limit::{AtLimit, exceeds, import_overshoot_bytes};
 pub use busy::SlowRun;
 pub use commits::{Commits, EVERYTHING, Fate};
+pub use compression::Helper;
 pub use effects::{Effects, Publication};
 pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;
@@ -87,6 +89,7 @@ pub struct Dataset {
     eviction: evict::Eviction,
     limits: MemoryLimits,
     defrag: defrag::Defrag,
+    compression: compression::CompressionWork,
     expiry_backlog: expiry_help::ExpiryBacklog,
     own_expiries: own_expiry::OwnExpiries,
     imports: SlotImports,
@@ -117,6 +120,7 @@ impl Dataset {
     reader!(eviction: &evict::Eviction);
     reader!(limits: &MemoryLimits);
     reader!(defrag: &defrag::Defrag);
+    reader!(compression: &compression::CompressionWork);
     reader!(own_expiries: &own_expiry::OwnExpiries);
     reader!(imports: &SlotImports);
     reader!(restore: &Restore);
@@ -135,8 +139,10 @@ impl Dataset {
             false if !settings.hash_seed.is_empty() => Partitions::standalone(16, 1),
             false => Partitions::standalone(settings.databases, settings.io_threads.max),
         };
+        let keyspace = Keyspace::with_partitions(settings.databases, partitions);
+        keyspace.compression().set_on(settings.value_compression);
         Dataset {
-            keyspace: Keyspace::with_partitions(settings.databases, partitions),
+            keyspace,
             log,
             history: History::new(replid),
             commits: Default::default(),
@@ -147,6 +153,7 @@ impl Dataset {
             eviction: evict::Eviction::new(os::random::seed()),
             limits: Default::default(),
             defrag: Default::default(),
+            compression: Default::default(),
             expiry_backlog: Default::default(),
             own_expiries: Default::default(),
             imports: Default::default(),

@@ -456,6 +456,7 @@ fn empty(cx: &mut Cx<'_>) {
     for db in 0..cx.settings.databases {
         store::lazyfree::drop_tables(cx.keys.take_all(cx.proof(), db));
     }
+    cx.server.data.keyspace().forget_dictionary_if_empty();
     cx.server.scripts.libraries.replace(&cx.proof().into(), Default::default());
 }
 

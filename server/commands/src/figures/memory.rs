@@ -3,6 +3,7 @@
 use super::Source;
 use super::values::{Decimal, HumanBytes, Percent};
 use config::container::{self, Container};
+use keyspace::compression::Totals;
 use node::Server;
 use os::memory;
 use os::work_memory::{LUA, SNAPSHOT};
@@ -17,7 +18,7 @@ figures! {
     pub struct Memory(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let (usage, scripts) = (Usage::now(server), &server.scripts);
-        let libraries = scripts.libraries.current();
+        let (libraries, compressed) = (scripts.libraries.current(), Totals::now());
     } {
         /// The memory that is allocated. This is what maxmemory limits.
         used_memory: u64 = usage.used => gauge("redis_memory_used_bytes");
@@ -122,6 +123,22 @@ figures! {
         lazyfree_pending_objects: usize = lazyfree::pending_objects() => gauge("redis_lazyfree_pending_objects");
         /// Values that were freed in the background.
         lazyfreed_objects: u64 = lazyfree::freed_objects() => gauge("redis_lazyfreed_objects");
+        /// 1 if value-compression is on.
+        compression_enabled: bool = settings.value_compression => gauge("balas_compression_enabled");
+        /// Strings that are stored compressed.
+        compression_strings: u64 = compressed.strings => gauge("balas_compression_strings");
+        /// The length of the compressed strings, as clients see them.
+        compression_plain_bytes: u64 = compressed.plain_bytes => gauge("balas_compression_plain_bytes");
+        /// The length in which the compressed strings are stored.
+        compression_stored_bytes: u64 = compressed.stored_bytes => gauge("balas_compression_stored_bytes");
+        /// The further memory that the dataset would need without compression.
+        compression_saved_bytes: u64 = compressed.saved_bytes() => gauge("balas_compression_saved_bytes");
+        /// The dictionaries for compression that are in memory.
+        compression_dictionaries: u64 = compressed.dictionaries => gauge("balas_compression_dictionaries");
+        /// The dictionaries that were taken into use since the start.
+        compression_trainings: u64 = server.data.compression().trainings() => counter("balas_compression_trainings_total");
+        /// 1 while the stored strings are converted to the current dictionary.
+        compression_converting: bool = server.data.compression().is_converting() => gauge("balas_compression_converting");
     }
 }
 

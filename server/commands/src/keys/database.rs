@@ -30,6 +30,7 @@ fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> H
             store::lazyfree::drop_tables(tables);
         }
     }
+    cx.server.data.keyspace().forget_dictionary_if_empty();
     cx.reply.ok();
     Ok(())
 }

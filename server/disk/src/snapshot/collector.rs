@@ -31,6 +31,7 @@ const LARGE_BLOCKS: usize = 16;
 const SMALL_BYTES: usize = 96;
 /// The keys of several slots can share an entry of the queue up to this size.
 const CHUNK_BYTES: usize = 16 * 1024;
+const COPIES_PER_WRITE: usize = 8;
 /// The buffers between the queue and the file or the sockets.
 const WRITE_BUFFER_BYTES: usize = 320 * 1024;
 
@@ -73,26 +74,27 @@ struct SmallValues {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
-    /// Copies of deleted keys. Unlike encoded keys, they fill the gaps that deletions leave in the allocator's pages.
-    deleted: Vec<Entry>,
-    deleted_bytes: usize,
+    /// Copies of deleted keys. Unlike encoded keys, they fill the gaps that deletions leave in the allocator's pages. Also those
+    /// of compressed strings, which are larger when they are encoded.
+    copies: Vec<Entry>,
+    copied_bytes: usize,
     charge: Charge,
 }
 
 impl SmallValues {
     fn new(db: usize) -> SmallValues {
         let charge = SNAPSHOT.charge(0);
-        SmallValues { db, keys: 0, encoded: Vec::new(), deleted: Vec::new(), deleted_bytes: 0, charge }
+        SmallValues { db, keys: 0, encoded: Vec::new(), copies: Vec::new(), copied_bytes: 0, charge }
     }
 
     fn bytes(&self) -> usize {
-        self.encoded.len() + self.deleted_bytes
+        self.encoded.len() + self.copied_bytes
     }
 
     fn update_charge(&mut self) {
         let blocks =
-            [size_of::<Self>(), self.encoded.capacity(), self.deleted.capacity() * size_of::<Entry>()];
-        self.charge.set(blocks.map(counted).iter().sum::<usize>() + self.deleted_bytes + size_of::<Chunk>());
+            [size_of::<Self>(), self.encoded.capacity(), self.copies.capacity() * size_of::<Entry>()];
+        self.charge.set(blocks.map(counted).iter().sum::<usize>() + self.copied_bytes + size_of::<Chunk>());
     }
 }
 
@@ -230,7 +232,15 @@ impl Collector {
             }
             match chunk {
                 Chunk::Small(mut small) => {
-                    self.encoder.entries(&mut small.encoded, small.deleted.iter());
+                    // A compressed string can grow a hundredfold.
+                    for some in std::mem::take(&mut small.copies).chunks(COPIES_PER_WRITE) {
+                        self.encoder.entries(&mut small.encoded, some.iter());
+                        small.update_charge();
+                        if small.encoded.len() > CHUNK_BYTES {
+                            writer.entries(&small.encoded)?;
+                            small.encoded.clear();
+                        }
+                    }
                     writer.entries(&small.encoded)?;
                 }
                 Chunk::Large(large) => self.write_large(keyspace, writer, large, &mut pause)?,
@@ -299,8 +309,8 @@ impl Queue {
             if last.db == small.db && last.bytes() + small.bytes() <= CHUNK_BYTES {
                 last.keys += small.keys;
                 last.encoded.append(&mut small.encoded);
-                last.deleted.append(&mut small.deleted);
-                last.deleted_bytes += small.deleted_bytes;
+                last.copies.append(&mut small.copies);
+                last.copied_bytes += small.copied_bytes;
                 return last.update_charge();
             }
             // `shrink_to_fit` would keep a block that is half full.
@@ -329,9 +339,9 @@ impl SlotSaver for Collector {
                 Some(object) if is_large(object) => {
                     large.push(Arc::new(LargeValue::new(db, slot, is_dropped, entry, object)));
                 }
-                None if change == Some(Change::Removal) => {
-                    small.deleted.push(entry.copied(entry.key()));
-                    small.deleted_bytes += entry.memory_bytes();
+                object if entry.is_compressed() || object.is_none() && change == Some(Change::Removal) => {
+                    small.copies.push(entry.copied(entry.key()));
+                    small.copied_bytes += entry.memory_bytes();
                 }
                 _ => {
                     string_bytes += string_len(entry);

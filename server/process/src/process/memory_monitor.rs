@@ -24,12 +24,18 @@ const IDLE_READING_INTERVAL: Duration = Duration::from_secs(1);
 const MEASURING_REST_FACTOR: u32 = 10;
 
 /// Runs until the process ends.
-pub(super) fn run(server: &Server) {
+pub(super) fn run(server: &Arc<Server>) {
     let mut monitor = MemoryMonitor::new(server);
     let mut policy = Policy::new(&monitor.sample(&server.settings()));
     let (mut check_at, mut work_at) = (clock::monotonic(), clock::monotonic());
+    let mut compresses = false;
     loop {
         let settings = server.settings();
+        if !compresses && server.data.keyspace().compression().is_on() {
+            let server = server.clone();
+            // If this fails, it is tried again.
+            compresses = super::spawn("compression", move || server.data.run_compression()).is_ok();
+        }
         if clock::monotonic() >= check_at || monitor.pass == PassState::Complete {
             let interval = monitor.check(&mut policy, &settings);
             check_at = clock::monotonic() + interval;

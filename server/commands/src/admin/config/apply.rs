@@ -110,6 +110,7 @@ fn perform(
         }
         Reaction::RaiseOpenFiles => raise_open_files(old, new)?,
         Reaction::CheckMemory => check_memory(&server.config, &server.data, new.maxmemory_bytes),
+        Reaction::SwitchCompression => server.data.set_compression(new.value_compression),
         Reaction::OpenAuditLog => server
             .audit
             .open(proof, &new.audit_log_file)

@@ -2,11 +2,14 @@
 
 use super::len_of;
 use crate::common::prelude::*;
+use keyspace::StringRef;
 use multiversion::multiversion;
 use std::borrow::Cow;
 
 /// The number of bytes that are combined at once, so that the result stays in the processor's cache.
-const PIECE: usize = 1024;
+const CACHED_PIECE: usize = 1024;
+/// The same if a source is not plain, so that a compressed one is decoded only once.
+const DECODED_PIECE: usize = *keyspace::compression::LENGTHS.end();
 
 #[derive(Clone, Copy, PartialEq)]
 enum Combine {
@@ -35,47 +38,67 @@ const OPERATIONS: [(&str, Combine); 8] = [
     ("ONE", Combine::One),
 ];
 
-/// Returns the bytes of a string; none if the key does not exist.
-fn bytes_of<'v>(value: Option<&'v ValueRef<'_>>) -> Cow<'v, [u8]> {
-    match value {
-        None | Some(ValueRef::Object(_)) => Cow::default(),
-        Some(ValueRef::String(string)) => string.to_bytes(),
-        Some(ValueRef::Int(n)) => Cow::Owned(n.to_string().into_bytes()),
+/// The string of a source key. It is read piece by piece, so compressed ones are not all decoded at once.
+enum Source<'v> {
+    String(StringRef<'v>),
+    Integer(String),
+}
+
+impl<'v> Source<'v> {
+    /// A key that does not exist has no bytes.
+    fn of(value: Option<ValueRef<'v>>) -> Source<'v> {
+        match value {
+            None | Some(ValueRef::Object(_)) => Source::String(StringRef::from(&[][..])),
+            Some(ValueRef::String(string)) => Source::String(string),
+            Some(ValueRef::Int(n)) => Source::Integer(n.to_string()),
+        }
+    }
+
+    fn is_plain(&self) -> bool {
+        !matches!(self, Source::String(string) if string.as_plain().is_none())
+    }
+
+    /// Returns the bytes from `start` to `end`, as far as they exist.
+    fn piece(&self, start: usize, end: usize) -> Cow<'_, [u8]> {
+        let string = match self {
+            Source::String(string) => *string,
+            Source::Integer(text) => text.as_bytes().into(),
+        };
+        if start < string.len() { string.range(start..end.min(string.len())) } else { Cow::default() }
     }
 }
 
 impl Combine {
     /// Combines strings of up to `len` bytes.
-    fn all(self, sources: &[Cow<'_, [u8]>], len: usize) -> Vec<u8> {
+    fn all<const PIECE: usize>(self, sources: &[Source<'_>], len: usize) -> Vec<u8> {
         let mut result = Vec::with_capacity(len);
         for start in (0..len).step_by(PIECE) {
             let end = len.min(start + PIECE);
-            let mut pieces =
-                sources.iter().map(|source| &source[start.min(source.len())..end.min(source.len())]);
-            result.extend_from_slice(pieces.next().unwrap_or_default());
+            let mut pieces = sources.iter().map(|source| source.piece(start, end));
+            result.extend_from_slice(&pieces.next().unwrap_or_default());
             result.resize(end, 0);
-            self.apply(&mut result[start..], pieces);
+            self.apply::<PIECE>(&mut result[start..], pieces);
         }
         result
     }
 
     /// Combines a piece of the first source, which is in `result`, with those of the `others`.
-    fn apply<'s>(self, result: &mut [u8], others: impl Iterator<Item = &'s [u8]>) {
+    fn apply<'s, const PIECE: usize>(self, result: &mut [u8], others: impl Iterator<Item = Cow<'s, [u8]>>) {
         match self {
             Combine::And => others.for_each(|piece| {
-                merge(result, piece, |a, b| a & b);
+                merge(result, &piece, |a, b| a & b);
                 result[piece.len()..].fill(0);
             }),
-            Combine::Or => others.for_each(|piece| merge(result, piece, |a, b| a | b)),
-            Combine::Xor => others.for_each(|piece| merge(result, piece, |a, b| a ^ b)),
+            Combine::Or => others.for_each(|piece| merge(result, &piece, |a, b| a | b)),
+            Combine::Xor => others.for_each(|piece| merge(result, &piece, |a, b| a ^ b)),
             Combine::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
-            Combine::Diff => others.for_each(|piece| merge(result, piece, |a, b| a & !b)),
-            Combine::Diff1 => merge(result, &union(others), |first, any| any & !first),
-            Combine::AndOr => merge(result, &union(others), |first, any| first & any),
+            Combine::Diff => others.for_each(|piece| merge(result, &piece, |a, b| a & !b)),
+            Combine::Diff1 => merge(result, &union::<PIECE>(others), |first, any| any & !first),
+            Combine::AndOr => merge(result, &union::<PIECE>(others), |first, any| first & any),
             Combine::One => {
                 let mut repeated = [0; PIECE];
                 for piece in others {
-                    for ((seen, repeated), byte) in result.iter_mut().zip(&mut repeated).zip(piece) {
+                    for ((seen, repeated), byte) in result.iter_mut().zip(&mut repeated).zip(&*piece) {
                         *repeated |= *seen & byte;
                         *seen |= byte;
                     }
@@ -97,9 +120,9 @@ fn merge<F: Fn(u8, u8) -> u8>(result: &mut [u8], source: &[u8], combine: F) {
     result.iter_mut().zip(source).for_each(|(a, b)| *a = combine(*a, *b));
 }
 
-fn union<'s>(pieces: impl Iterator<Item = &'s [u8]>) -> [u8; PIECE] {
+fn union<'s, const PIECE: usize>(pieces: impl Iterator<Item = Cow<'s, [u8]>>) -> [u8; PIECE] {
     let mut union = [0; PIECE];
-    pieces.for_each(|piece| merge(&mut union, piece, |a, b| a | b));
+    pieces.for_each(|piece| merge(&mut union, &piece, |a, b| a | b));
     union
 }
 
@@ -149,11 +172,13 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
         len = len.max(len_of(value)?);
     }
     let held = |key, found: bool| if found { cx.keys.held(key).map(Entry::value) } else { None };
-    let values: Vec<_> = args.argv().tail(3).iter().zip(found).map(|(key, found)| held(key, found)).collect();
-    let sources: Vec<_> = values.iter().map(|value| bytes_of(value.as_ref())).collect();
-    let mut result = combine.all(&sources, len);
+    let keys = args.argv().tail(3);
+    let sources: Vec<_> = keys.iter().zip(found).map(|(key, found)| Source::of(held(key, found))).collect();
+    let mut result = match sources.iter().all(Source::is_plain) {
+        true => combine.all::<CACHED_PIECE>(&sources, len),
+        false => combine.all::<DECODED_PIECE>(&sources, len),
+    };
     drop(sources);
-    drop(values);
     if !(is_portable && combine.is_classic()) {
         log_result(cx, target, &result);
     }

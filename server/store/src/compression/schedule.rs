@@ -1,0 +1,126 @@
+//! Decides when the dictionary is reviewed.
+
+use keyspace::compression::Preference;
+
+/// Fewer new keys cause no review of their own.
+const MIN_NEW_KEYS: usize = 64;
+/// Above half of the limit, a review is due when memory has grown by one part in so many. Below, when it has doubled.
+const TIGHT_GROWTH_DIVISOR: u64 = 16;
+/// The rest after a review and after a conversion, as multiples of the time that they took.
+const REVIEW_REST_FACTOR: i64 = 200;
+const CONVERSION_REST_FACTOR: i64 = 20;
+const MIN_REST_MS: i64 = 1000;
+const MAX_REVIEW_REST_MS: i64 = 10_000;
+/// With fewer changes than one for so many keys, the rest is as many times longer.
+const FEW_CHANGES_DIVISOR: u64 = 8;
+/// After this time, a dictionary is replaced, so that it loses the parts of deleted values.
+const MAX_AGE_MS: i64 = 24 * 3600 * 1000;
+
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Figures {
+    pub now_ms: i64,
+    pub used_bytes: u64,
+    /// The smallest of `maxmemory` and the memory of the container or machine.
+    pub limit_bytes: u64,
+    pub keys: usize,
+    pub changes: u64,
+}
+
+impl Figures {
+    pub(super) fn is_tight(&self) -> bool {
+        self.used_bytes > self.limit_bytes / 2
+    }
+}
+
+pub(super) struct Schedule {
+    /// When the last review, or its conversion, has ended.
+    last: Figures,
+    rest_ms: i64,
+    renew_at_ms: i64,
+}
+
+impl Schedule {
+    /// Keys that exist already count as new.
+    pub(super) fn new(figures: Figures) -> Schedule {
+        let last = Figures { keys: 0, ..figures };
+        Schedule { last, rest_ms: MIN_REST_MS, renew_at_ms: figures.now_ms + MAX_AGE_MS }
+    }
+
+    /// Whether the dataset has grown so much that the last sample no longer stands for it.
+    pub(super) fn is_outgrown(&self, now: &Figures) -> bool {
+        let divisor = if now.is_tight() { TIGHT_GROWTH_DIVISOR } else { 1 };
+        now.keys >= self.last.keys + self.last.keys.max(MIN_NEW_KEYS)
+            || now.used_bytes > self.last.used_bytes + self.last.used_bytes / divisor
+    }
+
+    pub(super) fn has_changed(&self, now: &Figures) -> bool {
+        self.changes(now) > 0
+    }
+
+    /// A loader adds keys without counting changes.
+    fn changes(&self, now: &Figures) -> u64 {
+        now.changes.abs_diff(self.last.changes).max(now.keys.abs_diff(self.last.keys) as u64)
+    }
+
+    /// Returns the kind of review that is due.
+    pub(super) fn due(&self, now: &Figures) -> Option<Preference> {
+        if now.now_ms >= self.renew_at_ms {
+            return Some(Preference::New);
+        }
+        let are_few = self.changes(now) < now.keys as u64 / FEW_CHANGES_DIVISOR;
+        let rest_ms = self.rest_ms * if are_few { FEW_CHANGES_DIVISOR as i64 } else { 1 };
+        let has_rested = self.has_changed(now) && now.now_ms >= self.last.now_ms + rest_ms;
+        (has_rested || self.is_outgrown(now)).then_some(Preference::Current)
+    }
+
+    /// `is_renewed`: the review has replaced the dictionary, or has tried to because of its age.
+    pub(super) fn note_review(&mut self, figures: Figures, took_ms: i64, is_renewed: bool) {
+        self.last = figures;
+        self.rest_ms = (took_ms * REVIEW_REST_FACTOR).clamp(MIN_REST_MS, MAX_REVIEW_REST_MS);
+        if is_renewed {
+            self.renew_at_ms = figures.now_ms + MAX_AGE_MS;
+        }
+    }
+
+    /// Keys that were written meanwhile were not in the sample, so they still count as changes.
+    pub(super) fn note_conversion(&mut self, figures: Figures, took_ms: i64) {
+        self.last.now_ms = figures.now_ms;
+        self.last.used_bytes = self.last.used_bytes.min(figures.used_bytes);
+        self.rest_ms += took_ms * CONVERSION_REST_FACTOR;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REVIEWED: Figures =
+        Figures { now_ms: 0, used_bytes: 1600, limit_bytes: 10_000, keys: 800, changes: 0 };
+
+    fn due(now: Figures) -> Option<Preference> {
+        let mut schedule = Schedule::new(Figures::default());
+        schedule.note_review(REVIEWED, 30, false);
+        schedule.due(&now)
+    }
+
+    #[test]
+    fn less_growth_causes_a_review_near_the_limit() {
+        let is_due = |used_bytes, limit_bytes| due(Figures { used_bytes, limit_bytes, ..REVIEWED }).is_some();
+        assert_eq!([is_due(3200, 10_000), is_due(3201, 10_000)], [false, true]);
+        assert_eq!([is_due(1700, 2000), is_due(1701, 2000)], [false, true]);
+        assert_eq!([1599, 1600].map(|keys| due(Figures { keys, ..REVIEWED }).is_some()), [false, true]);
+    }
+
+    #[test]
+    fn a_full_cache_is_reviewed_after_a_rest() {
+        let is_due = |now_ms, changes| due(Figures { now_ms, changes, ..REVIEWED }).is_some();
+        assert_eq!([is_due(5999, 100), is_due(6000, 100)], [false, true]);
+        assert_eq!([is_due(47_999, 99), is_due(48_000, 1)], [false, true]);
+    }
+
+    #[test]
+    fn without_changes_only_the_age_counts() {
+        let at = |now_ms| due(Figures { now_ms, ..REVIEWED });
+        assert_eq!([at(MAX_AGE_MS - 1), at(MAX_AGE_MS)], [None, Some(Preference::New)]);
+    }
+}
