@@ -51,10 +51,11 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         Ok(())
     }
 
-    /// Returns when all entries are in the keyspace.
-    pub(super) fn finish(mut self) -> Result<(), EntryError> {
+    /// Returns when all entries are in the keyspace. More can be added afterwards.
+    pub(super) fn finish(&mut self) -> Result<(), EntryError> {
+        self.may_start_helper = true;
         self.end_helper()?;
-        self.batch.map_or(Ok(()), |batch| insert(batch, self.replaces))
+        self.batch.take().map_or(Ok(()), |batch| insert(batch, self.replaces))
     }
 
     fn send(&mut self, batch: Batch<'k>) -> Result<(), EntryError> {

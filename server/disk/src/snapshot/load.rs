@@ -107,6 +107,7 @@ impl<'s> DatasetLoader<'s> {
             // The keys before an error stay, as in Redis.
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
+        self.disk.data.finish_compressing_loaded(self.keyspace);
         if let Functions::Current(sole) = self.functions {
             self.disk.data.indexes().add_loaded(std::mem::take(&mut self.indexes));
             self.disk.data.restore().replace(self.restore_note.take());
@@ -168,7 +169,12 @@ impl Sink for Loading<'_, '_, '_, '_> {
         entry.value.drop_expired_state(loader.now_ms);
         let mut made = entry.value.into_entry(&entry.key, entry.expire_at_ms);
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));
+        self.keyspace.compression().convert(&mut made);
         self.inserter.add(db, made)?;
+        if loader.disk.data.is_compression_due(self.keyspace) {
+            self.inserter.finish()?;
+            loader.disk.data.compress_loaded(self.keyspace);
+        }
         loader.delay();
         Ok(())
     }
@@ -313,6 +319,7 @@ impl Disk {
     pub fn load_staged(&self, source: impl Read) -> Result<(Staged, Loaded, Vec<u8>), LoadError> {
         let databases = self.config.settings().databases;
         let keyspace = Keyspace::with_partitions(databases, self.data.keyspace().partitions());
+        keyspace.compression().set_on(self.data.keyspace().compression().is_on());
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =

@@ -58,6 +58,7 @@ pub(super) fn load_files(
     } else {
         loader.load_dump()?
     };
+    server.data.finish_compressing_loaded(server.data.keyspace());
     if let Some(cluster) = &server.cluster {
         cluster.account_for_keys();
         warn_of_foreign_keys(server, &cluster.view(|machine| machine.routing()));
