@@ -8,12 +8,16 @@
 
 use crate::Task;
 use crate::job::{Failure, State, log_job};
-use crate::link::{BYTES, CATALOG, Link, Message, TICK_MS, VOLATILE_BYTES};
+use crate::link::{
+    BYTES, CATALOG, Link, Message, STORED_BYTES, STORED_VOLATILE_BYTES, TICK_MS, VOLATILE_BYTES,
+};
 use crate::readers::Backoff;
 use crate::room::Size;
 use crate::writes::{PIECE_BYTES, Writes};
 use cluster_bus::Stage;
 use disk::SlotSnapshots;
+use keyspace::Entry;
+use keyspace::compression::Totals;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use persistence::aof::commands;
@@ -86,13 +90,21 @@ impl Task<'_> {
     }
 
     fn establish(&self) -> Result<Export<'_>, Failure> {
-        let size: Size = self.sizes(self.job.slots.iter()).take_while(|_| self.job.failure().is_none()).sum();
+        let measure = |memory_bytes| -> Size {
+            self.sizes_by(self.job.slots.iter(), memory_bytes)
+                .take_while(|_| self.job.failure().is_none())
+                .sum()
+        };
+        let stored = measure(Entry::memory_bytes);
+        let size = if Totals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
         let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
         let indexes = self.data.indexes();
         let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };
         link.introduce(&[
             &format!("{BYTES}{}", size.bytes),
             &format!("{VOLATILE_BYTES}{}", size.volatile_bytes),
+            &format!("{STORED_BYTES}{}", stored.bytes),
+            &format!("{STORED_VOLATILE_BYTES}{}", stored.volatile_bytes),
             &format!("{CATALOG}{catalog_version}"),
         ])?;
         link.send(Message::Ack)?;

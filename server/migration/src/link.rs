@@ -28,6 +28,9 @@ pub(crate) const USAGE: &str = "balas-usage";
 /// With a number behind them, these tell the [`Size`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
+/// The same sizes for a target that compresses strings.
+pub(crate) const STORED_BYTES: &str = "balas-stored-bytes=";
+pub(crate) const STORED_VOLATILE_BYTES: &str = "balas-stored-volatile-bytes=";
 /// The prefix of the last version in the source's catalog of search indexes.
 pub(crate) const CATALOG: &str = "balas-catalog=";
 
@@ -84,7 +87,9 @@ impl Introduction {
             let number =
                 |name: &str| argv.iter().find_map(|word| parse_u64(word.strip_prefix(name.as_bytes())?));
             self.catalog_version = number(CATALOG).unwrap_or(self.catalog_version);
-            if let (Some(bytes), Some(volatile_bytes)) = (number(BYTES), number(VOLATILE_BYTES)) {
+            let stored = number(STORED_BYTES).zip(number(STORED_VOLATILE_BYTES));
+            let stored = stored.filter(|_| task.data.keyspace().compression().is_on());
+            if let Some((bytes, volatile_bytes)) = stored.or(number(BYTES).zip(number(VOLATILE_BYTES))) {
                 self.size = Size { bytes, volatile_bytes };
             }
             return Ok(None);

@@ -4,11 +4,12 @@
 use crate::Task;
 use crate::job::Failure;
 use crate::walk::walk;
+use keyspace::Entry;
 use os::clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
-use store::{AtLimit, import_overshoot_bytes};
+use store::{AtLimit, Helper, import_overshoot_bytes};
 
 /// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
 /// allocate the slots of a database, and the deletion of its keys fills the backlog.
@@ -36,9 +37,17 @@ impl std::iter::Sum for Size {
 impl Task<'_> {
     /// Measures the keys of slots, a few at a time.
     pub(crate) fn sizes(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = Size> {
-        walk(self.data, slots, |_, entries| {
+        self.sizes_by(slots, Entry::memory_bytes)
+    }
+
+    pub(crate) fn sizes_by(
+        &self,
+        slots: impl Iterator<Item = Slot>,
+        memory_bytes: fn(&Entry) -> usize,
+    ) -> impl Iterator<Item = Size> {
+        walk(self.data, slots, move |_, entries| {
             let sizes = entries.map(|entry| {
-                let bytes = entry.memory_bytes() as u64 + TABLE_BYTES_PER_KEY;
+                let bytes = memory_bytes(entry) as u64 + TABLE_BYTES_PER_KEY;
                 Size { bytes, volatile_bytes: entry.expire_at_ms().map_or(0, |_| bytes) }
             });
             sizes.sum::<Size>()
@@ -98,6 +107,13 @@ impl Task<'_> {
             found_bytes += if is_volatile { size.volatile_bytes } else { size.bytes };
         }
         Ok(())
+    }
+
+    /// Helps with pending compression near the limit, so that nothing fails or is evicted for strings that will shrink.
+    pub(crate) fn compress_some(&self) {
+        /// What the commands of one read may add.
+        const NEXT_BYTES: u64 = 256 << 10;
+        self.data.compress_for_room(SPARE_BYTES + NEXT_BYTES, Helper::Bulk);
     }
 
     /// Evicts keys as a command does before it runs. Returns whether the import must wait for further evictions.

@@ -34,6 +34,9 @@ struct Memory {
     dataset_bytes: u64,
     /// The part of it that belongs to keys with an expiry time. 1 is all.
     volatile_share: f64,
+    compresses: bool,
+    /// What the dataset would need without compression, as a multiple of its memory.
+    plain_factor: f64,
 }
 
 impl Memory {
@@ -60,6 +63,8 @@ impl Memory {
             free_bytes: limits.min().map_or(u64::MAX, |limit| limit.saturating_sub(used)),
             dataset_bytes,
             volatile_share,
+            compresses: number("compression_enabled") == 1,
+            plain_factor: 1.0 + number("compression_saved_bytes") as f64 / dataset_bytes.max(1) as f64,
         })
     }
 
@@ -149,9 +154,13 @@ fn shortage(
     let mut shortage = Shortage { memory, slots: BTreeMap::new(), lasting_bytes: 0 };
     for &(source, _, slots) in flows.iter().filter(|(_, to, _)| *to == target) {
         let source = &mut cluster.members[source];
-        let bytes = load::memory_of_slots(source, slots, interrupt, |_| {})?;
+        let mut bytes = load::memory_of_slots(source, slots, interrupt, |_| {})?;
         let policy = &shortage.memory.policy;
-        let lasting_bytes = sum(&bytes) - Memory::of(source, Some(policy))?.evictable(sum(&bytes), policy);
+        let of_source = Memory::of(source, Some(policy))?;
+        if !shortage.memory.compresses {
+            bytes.iter_mut().for_each(|bytes| *bytes = (*bytes as f64 * of_source.plain_factor) as u64);
+        }
+        let lasting_bytes = sum(&bytes) - of_source.evictable(sum(&bytes), policy);
         shortage.lasting_bytes = shortage.lasting_bytes.saturating_add(lasting_bytes);
         shortage.slots.extend(slots.iter().copied().zip(bytes));
     }
