@@ -3,6 +3,9 @@
 use std::io::Read;
 use std::ops::Range;
 
+use keyspace::Type;
+use keyspace::compression::{Estimator, LENGTHS};
+
 use super::decode::{Form, Value};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
@@ -80,6 +83,17 @@ impl RawKey<'_> {
             (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
             _ => Ok(Some(Footprint { bytes: self.bytes, unpacked_elements: 0 })),
         }
+    }
+
+    /// Gives a string to an estimate of `value-compression`. Ignores other types.
+    pub fn add_to(&self, estimator: &mut Estimator) -> Result<(), RdbError> {
+        if let (Body::Small(value), Some(Type::String)) = (self.body, self.form.value_type())
+            && self.bytes >= *LENGTHS.start() as u64
+            && let Some(entry) = self.form.entry(&self.key, value, &self.supplement)?
+        {
+            estimator.add(&self.key, self.expire_at_ms.is_some(), &entry.value());
+        }
+        Ok(())
     }
 
     pub fn large(&self) -> Option<Large> {

@@ -2,10 +2,9 @@
 
 use super::changes::Changes;
 use super::checkpoint::Checkpoint;
-use super::index_size;
 use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
-use super::{Job, Mode};
+use super::{Job, Mode, compression, index_size};
 use crate::contents::SlotUse;
 use client::Info;
 use common::print_error;
@@ -62,6 +61,7 @@ pub(super) fn check(
 ) -> Result<Room, Error> {
     let indexes =
         if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
+    let savings = if is_unchecked { Default::default() } else { compression::savings(target, job)? };
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
     let mut room = Room { is_unchecked, stream_bytes_max: BUFFERED_BYTES_MAX, ..Room::default() };
     for master in &mut target.masters {
@@ -76,7 +76,8 @@ pub(super) fn check(
             .iter()
             .map(|slot| needed_bytes(slot, master, is_rounded))
             .chain(master.slots.numbers().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
-            .fold(0, u64::saturating_add);
+            .fold(0, u64::saturating_add)
+            .saturating_sub(master.slots.numbers().filter_map(|slot| savings.get(&slot)).sum());
         let used = master.info.counted_bytes();
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {

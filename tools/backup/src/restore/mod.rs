@@ -8,6 +8,7 @@ mod checkpoint;
 mod checks;
 mod clear;
 mod compare;
+mod compression;
 mod disks;
 mod index_size;
 mod indexes;
