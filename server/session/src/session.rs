@@ -77,6 +77,8 @@ bitflags::bitflags! {
         const IMPORT_SOURCE = 1 << 29;
         /// RESTORE-STATE CLAIM: the commands of this client evict no keys.
         const RESTORES = 1 << 23;
+        /// CLIENT CAPA balas-peek, for `balas memory`: GETRANGE is neither a use of its key, nor a hit or a miss.
+        const PEEKS = 1 << 31;
     }
 }
 
@@ -91,6 +93,7 @@ pub enum ClientMode {
     FollowsRedirects = SessionFlags::FOLLOWS_REDIRECTS.bits(),
     ImportSource = SessionFlags::IMPORT_SOURCE.bits(),
     Restores = SessionFlags::RESTORES.bits(),
+    Peeks = SessionFlags::PEEKS.bits(),
     DebugsOnCopy = SessionFlags::DEBUGS_ON_COPY.bits(),
     BetweenNodes = SessionFlags::BETWEEN_NODES.bits(),
     ChangedCluster = SessionFlags::CHANGED_CLUSTER.bits(),
@@ -251,6 +254,7 @@ impl Session {
             | SessionFlags::CHANGED_CLUSTER
             | SessionFlags::DEBUGS_ON_COPY
             | SessionFlags::FOLLOWS_REDIRECTS
+            | SessionFlags::PEEKS
             | SessionFlags::IMPORT_SOURCE;
         (self.multi, self.resp) = (None, Resp::V2);
         self.name.clear();

@@ -27,6 +27,7 @@
  * @typedef {object} Facts The figures of a node that have no chart.
  * @property {number | null} uptime_s
  * @property {string | null} maxmemory_policy
+ * @property {number | null} compression_saved_bytes
  * @property {number | null} blocked_clients
  * @property {number | null} last_save_age_s
  * @property {number | null} expirations_per_s

@@ -64,6 +64,7 @@ function facts({ id, address, role, version, figures }) {
     definition("Memory", bytes(figures.memory_bytes)),
     definition("maxmemory", figures.memory_bytes === null ? "–" : limit),
     definition("maxmemory-policy", figures.maxmemory_policy ?? "–"),
+    ...(figures.compression_saved_bytes === null ? [] : [definition("Saved by compression", bytes(figures.compression_saved_bytes))]),
     definition("Evictions/s", rate(figures.evictions_per_s)),
     definition("Keys", count(figures.keys)),
     definition("Expired keys/s", rate(figures.expirations_per_s)),

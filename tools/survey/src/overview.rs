@@ -173,6 +173,8 @@ pub struct Figures {
     /// `None` without a limit.
     pub maxmemory_bytes: Option<u64>,
     pub maxmemory_policy: Option<String>,
+    /// `None` if the node neither compresses strings nor has compressed ones.
+    pub compression_saved_bytes: Option<u64>,
     pub keys: Option<u64>,
     pub clients: Option<u64>,
     pub blocked_clients: Option<u64>,

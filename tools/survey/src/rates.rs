@@ -213,6 +213,9 @@ impl History {
             uptime_s: info.number("uptime_in_seconds"),
             memory_bytes,
             maxmemory_bytes: info.number("maxmemory").filter(|limit| *limit > 0),
+            compression_saved_bytes: info
+                .number("compression_saved_bytes")
+                .filter(|bytes| *bytes > 0 || info.number("compression_enabled") == Some(1)),
             maxmemory_policy: memory_bytes.map(|_| printable(info.text("maxmemory_policy"))),
             keys: memory_bytes.map(|_| info.keys()),
             blocked_clients: info.number("blocked_clients"),

@@ -100,8 +100,12 @@ fn client_no_touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// CLIENT CAPA. Unknown capabilities are ignored, because they are those of later versions.
 fn client_capa(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    if args.rest().any(|name| name.eq_ignore_ascii_case(b"redirect")) {
-        cx.session.switch(ClientMode::FollowsRedirects, true);
+    for name in args.rest() {
+        if name.eq_ignore_ascii_case(b"redirect") {
+            cx.session.switch(ClientMode::FollowsRedirects, true);
+        } else if name.eq_ignore_ascii_case(b"balas-peek") {
+            cx.session.switch(ClientMode::Peeks, true);
+        }
     }
     cx.reply.ok();
     Ok(())

@@ -47,6 +47,12 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             Some(Shortage::RefusesWrites) => {
                 text += "\n    Warning: more than maxmemory is in use, so writes will fail."
             }
+            Some(Shortage::NeedsPlainSize(needed)) => {
+                let needed = bytes(needed);
+                text += &format!(
+                    "\n    Warning: after a restart or a full sync, the keys need {needed}, more than maxmemory."
+                );
+            }
             None => {}
         }
         if let Some(warning) = stops::warning(node, name, &String::from_utf8_lossy(value))? {
@@ -74,6 +80,8 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
 enum Shortage {
     Evicts(Loss),
     RefusesWrites,
+    /// Only later, when compressed strings are loaded again. This also concerns a replica.
+    NeedsPlainSize(u64),
 }
 
 fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>, Error> {
@@ -81,6 +89,12 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<Shortage>
     let (limit, policy) = match name {
         "maxmemory" => (limit_bytes(value, &info)?, info.text("maxmemory_policy")),
         "maxmemory-policy" => (info.number("maxmemory"), value),
+        "value-compression" if value.eq_ignore_ascii_case("no") => {
+            let saved = info.number("compression_saved_bytes").filter(|saved| *saved > 0);
+            let needed = saved.map(|saved| saved.saturating_add(info.counted_bytes()));
+            let limit = info.number("maxmemory").filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+            return Ok(needed.filter(|needed| *needed > limit).map(Shortage::NeedsPlainSize));
+        }
         _ => return Ok(None),
     };
     if node.role != Role::Master

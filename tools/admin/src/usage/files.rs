@@ -5,8 +5,9 @@ use backup::args::WAIT_S;
 use backup::{Location, Record, check_value};
 use client::printable;
 use common::progress;
+use keyspace::compression::Estimator;
 use survey::Error;
-use survey::usage::{Key, Report, Tally};
+use survey::usage::{Compression, Key, Report, Tally};
 
 /// What an expiry time adds to an entry.
 const EXPIRY_BYTES: u64 = 8;
@@ -15,7 +16,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
-    let mut tally = Tally::new(&args.separators);
+    let (mut tally, mut estimator) = (Tally::new(&args.separators), Estimator::new(0));
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {
         let source = &printable(file.path.display().to_string());
@@ -23,6 +24,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
             if let Record::Key(key) = record
                 && let Some(memory) = check_value(file, &key)?
             {
+                key.raw.add_to(&mut estimator)?;
                 let has_expiry = key.raw.expire_at_ms.is_some();
                 tally.add(&Key {
                     name: &key.raw.key,
@@ -38,5 +40,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
         })?;
     }
     let method = "Every key was counted, also if it has expired since. The sizes are about those that Balas would need.";
-    Ok(Report { notes: vec![archive.description(), method.to_owned()], ..tally.finish(Some(0)) })
+    let compression =
+        Compression { saved_bytes: 0, possible_saving_bytes: Some(estimator.finish().saved_bytes()) };
+    Ok(Report { notes: vec![archive.description(), method.to_owned()], compression, ..tally.finish(Some(0)) })
 }

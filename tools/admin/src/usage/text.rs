@@ -4,7 +4,7 @@ use common::print_line;
 use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
-use survey::usage::{Amount, Part, Prefix, Report};
+use survey::usage::{Amount, Compression, Part, Prefix, Report};
 
 /// The most prefixes of one parent.
 const PREFIXES_MAX: usize = 15;
@@ -32,6 +32,7 @@ pub(super) fn print(report: &Report) {
             print_parts("database", &report.databases, report);
         }
         print_largest(report);
+        print_compression(report);
     }
     report.notes.iter().for_each(|note| print_line!("{note}"));
     if !report.is_exact {
@@ -95,6 +96,25 @@ fn print_largest(report: &Report) {
         ]);
     }
     print_line!("{table}");
+}
+
+fn print_compression(report: &Report) {
+    let Compression { saved_bytes, possible_saving_bytes } = report.compression;
+    if saved_bytes > 0 {
+        print_line!(
+            "value-compression saves {}. The sizes above are those after compression.",
+            bytes(saved_bytes)
+        );
+    }
+    match possible_saving_bytes {
+        Some(0) if saved_bytes == 0 => print_line!("value-compression finds nothing to save."),
+        Some(saving @ 1..) => print_line!(
+            "With value-compression, Balas would save about {}, or {} of the memory of the keys.",
+            bytes(saving),
+            percent(saving.min(report.total.bytes), report.total.bytes)
+        ),
+        _ => {}
+    }
 }
 
 fn shortened(name: &str) -> String {

@@ -11,6 +11,7 @@ mod outages;
 pub mod restarts;
 pub mod node;
 pub(super) mod setup;
+mod compression;
 pub mod refusals;
 pub mod sentinel;
 

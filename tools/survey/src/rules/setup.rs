@@ -13,6 +13,7 @@ pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
     } else {
         found.extend(layout.shards.iter().flat_map(|shard| compare(shard.nodes.iter(), targets, OF_SERVERS)));
     }
+    found.extend(super::compression::findings(layout, targets));
     found.into_iter().map(|(text, nodes)| Severity::Warning.problem(text).on(nodes)).collect()
 }
 

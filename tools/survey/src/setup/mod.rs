@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The directives that clients notice after a failover or a migration. All servers have the same defaults for them.
 #[rustfmt::skip]
 const SHARED_DIRECTIVES: &[&str] = &[
-    "maxmemory", "maxmemory-policy", "maxmemory-clients", "appendonly", "appendfsync", "save",
+    "maxmemory", "maxmemory-policy", "maxmemory-clients", "appendonly", "appendfsync", "save", "value-compression",
     "replication-mode", "min-sync-replicas", "min-replicas-to-write", "min-replicas-max-lag",
     "replica-read-only", "replica-serve-stale-data",
     "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down", "cluster-databases",

@@ -1,7 +1,7 @@
 //! Measures one node of each shard, and says how exact the result is.
 
 use super::reader::{Rate, Reader};
-use super::report::{Balance, Report};
+use super::report::{Balance, Compression, Report};
 use super::tally::Tally;
 use crate::error::Error;
 use crate::table::bytes;
@@ -30,11 +30,18 @@ pub struct Options {
     pub separators: String,
     /// `None` means all.
     pub database: Option<u64>,
+    /// Reads some strings, to estimate what `value-compression` would save.
+    pub reads_strings: bool,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { samples: Some(DEFAULT_SAMPLES), separators: DEFAULT_SEPARATORS.into(), database: None }
+        Options {
+            samples: Some(DEFAULT_SAMPLES),
+            separators: DEFAULT_SEPARATORS.into(),
+            database: None,
+            reads_strings: false,
+        }
     }
 }
 
@@ -52,27 +59,32 @@ pub fn measure(
     let mut waiting = nodes.iter().filter_map(|node| node.target.as_ref());
     let (mut tally, mut readers, mut done_keys) = (Tally::new(&options.separators), Vec::new(), 0);
     let (mut balance, mut certain_bytes) = (Balance::default(), Some(0));
+    let mut finished = Vec::new();
+    tally.strings = options.reads_strings.then(Default::default);
     loop {
         while readers.len() < NODES_AT_ONCE
             && let Some(address) = waiting.next()
         {
             match Reader::open(address, auth, rate, options.database) {
-                Ok(reader) => readers.push(reader),
+                Ok(reader) => readers.push((address, reader)),
                 Err(error) => errors.push(error.at(address).to_string()),
             }
         }
         if readers.is_empty() {
             break;
         }
-        let sent: Vec<_> = readers.iter_mut().map(|reader| reader.send(&mut tally)).collect();
-        for (mut reader, sent) in std::mem::take(&mut readers).into_iter().zip(sent) {
+        let sent: Vec<_> = readers.iter_mut().map(|(_, reader)| reader.send(&mut tally)).collect();
+        for ((address, mut reader), sent) in std::mem::take(&mut readers).into_iter().zip(sent) {
             certain_bytes = certain_bytes.zip(reader.certain_bytes).map(|(all, own)| own.max(all));
             match sent.and_then(|has_sent| has_sent.then(|| reader.receive(&mut tally)).transpose()) {
                 Ok(Some(keys)) => {
                     done_keys += keys;
-                    readers.push(reader);
+                    readers.push((address, reader));
                 }
-                Ok(None) => add_node(&mut balance, &reader.info),
+                Ok(None) => {
+                    add_node(&mut balance, &reader.info);
+                    finished.push((address, reader.info));
+                }
                 Err(error) => errors.push(format!("{}: {error}", reader.source)),
             }
         }
@@ -81,8 +93,14 @@ pub fn measure(
     if tally.moved_keys > 0.0 {
         errors.push(format!("about {} keys have moved to other nodes meanwhile", tally.moved_keys));
     }
-    let hits = tally.hits;
-    let mut report = Report { errors, ..tally.finish(certain_bytes) };
+    let mut hits = tally.hits;
+    let saving = tally.strings.take().map(|strings| strings.saving(&finished, auth, &mut hits)).transpose();
+    let saved = finished.iter().filter_map(|(_, info)| info.number("compression_saved_bytes"));
+    let compression = Compression {
+        saved_bytes: saved.fold(0, u64::saturating_add),
+        possible_saving_bytes: saving.as_ref().ok().copied().flatten(),
+    };
+    let mut report = Report { errors, compression, ..tally.finish(certain_bytes) };
     if report.measured_keys == 0 && !report.errors.is_empty() {
         return Err(Error::Unhealthy(report.errors.join("; ")));
     }
@@ -91,6 +109,9 @@ pub fn measure(
         balance.used_bytes.saturating_sub(balance.overhead_bytes).saturating_sub(report.total.bytes);
     report.balance = has_all_keys.then_some(balance);
     report.notes = notes(&report, hits);
+    report
+        .notes
+        .extend(saving.err().map(|error| format!("The gain of value-compression is unknown: {error}")));
     let replicas = nodes.iter().filter(|node| node.role == Role::Replica);
     report
         .notes
@@ -170,7 +191,7 @@ fn notes(report: &Report, hits: u64) -> Vec<String> {
         ));
     }
     if hits > 0 {
-        notes.push(format!("This has added {hits} to keyspace_hits on Redis, Valkey or Balas 0.1.0."));
+        notes.push(format!("This has added {hits} to keyspace_hits on Redis, Valkey or an earlier Balas."));
     }
     notes
 }

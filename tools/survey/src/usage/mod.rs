@@ -12,11 +12,12 @@ mod report;
 mod sums;
 mod names;
 mod prefixes;
+mod compression;
 mod tally;
 mod reader;
 mod live;
 
 pub use live::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS, Options, measure};
-pub use report::{Amount, Part, Prefix, Report};
+pub use report::{Amount, Compression, Part, Prefix, Report};
 pub use sums::Key;
 pub use tally::Tally;

@@ -20,10 +20,20 @@ pub struct Report {
     pub hidden_keys: u64,
     /// `None` for files, and if some keys were left out.
     pub balance: Option<Balance>,
+    pub compression: Compression,
     /// Sentences about how exact the result is.
     pub notes: Vec<String>,
     /// Why the keys of some nodes are missing.
     pub errors: Vec<String>,
+}
+
+/// The memory that `value-compression` saves.
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct Compression {
+    /// On the measured nodes, as their INFO says.
+    pub saved_bytes: u64,
+    /// What Balas would save for the keys of files, and of nodes that do not compress. `None` if it was not estimated.
+    pub possible_saving_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, Default, Serialize)]

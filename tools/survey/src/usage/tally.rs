@@ -1,5 +1,6 @@
 //! Adds keys up, from nodes or from files.
 
+use super::compression::Strings;
 use super::names::segments;
 use super::prefixes::Tree;
 use super::report::{LargeKey, Report};
@@ -24,6 +25,8 @@ pub struct Tally {
     pub moved_keys: f64,
     /// What the measurement has added to `keyspace_hits`.
     pub hits: u64,
+    /// Only if strings are read afterwards.
+    pub(super) strings: Option<Strings>,
 }
 
 impl Tally {
@@ -41,6 +44,7 @@ impl Tally {
         self.tree.add(segments(name, &self.separators), type_number as u64, &sums);
         self.by_database.add(key.database, &sums);
         self.measured_keys += 1;
+        self.strings.iter_mut().for_each(|strings| strings.add(key));
         let rank = self.largest.partition_point(|large| large.bytes >= key.bytes);
         if rank < LARGEST_KEYS {
             let large = LargeKey {

@@ -2,7 +2,7 @@
 
 use super::{large_part, len_of, send_directly, with_range};
 use crate::common::prelude::*;
-use session::has_memory_limit;
+use session::{SessionFlags, has_memory_limit};
 use std::ops::Range;
 
 /// Refuses a string that would be longer than `proto-max-bulk-len`.
@@ -65,7 +65,8 @@ fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
     // Sending directly keeps the whole string in memory, so the client's limits would count the wrong size.
     let sends_directly = cx.takes_strings() && !has_memory_limit(cx.session, cx.settings);
-    let (entry, reply) = (cx.keys.get(key), &mut cx.reply);
+    let entry = if cx.session.is(SessionFlags::PEEKS) { cx.keys.peek(key) } else { cx.keys.get(key) };
+    let reply = &mut cx.reply;
     let range = |len| range_of(len, start, end);
     if sends_directly && let Some(string) = entry.and_then(|entry| large_part(entry, cx.session, range)) {
         send_directly(reply, cx.session, string);
