@@ -4,6 +4,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness.compression import compression_directives
 from harness.server import Server
 
 # Where the defaults of the servers differ, or would start background work that the scenario does not name.
@@ -19,4 +20,5 @@ class Program:
 
     def start(self, cleanup: ExitStack, *directives: str) -> Server:
         modules = [f'loadmodule "{module}"' for module in self.modules]
-        return Server.temporary(cleanup, self.path, [*modules, *COMMON_DIRECTIVES, *directives])
+        common = [*COMMON_DIRECTIVES, *compression_directives(self.path)]
+        return Server.temporary(cleanup, self.path, [*modules, *common, *directives])

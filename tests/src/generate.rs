@@ -429,6 +429,7 @@ pub struct Generator {
     has_sort_store: bool,
     /// Whether there are commands that corrupt HyperLogLogs.
     has_corruption: bool,
+    has_long_strings: bool,
     /// Replies of DUMP, for RESTORE.
     payloads: Vec<Vec<u8>>,
 }
@@ -445,6 +446,7 @@ impl Generator {
             newest_ms: 1_000,
             has_sort_store: true,
             has_corruption: true,
+            has_long_strings: false,
             payloads: Vec::new(),
         }
     }
@@ -459,6 +461,12 @@ impl Generator {
     /// changed others, and are not propagated, because they have failed.
     pub fn without_corruption(mut self) -> Generator {
         self.has_corruption = false;
+        self
+    }
+
+    /// Adds strings that are long enough for `value-compression`. Some need a dictionary, and some repeat themselves.
+    pub fn with_long_strings(mut self) -> Generator {
+        self.has_long_strings = true;
         self
     }
 
@@ -748,6 +756,11 @@ impl Generator {
     }
 
     fn string(&mut self) -> String {
+        if self.has_long_strings && self.rng.bool() {
+            let mut shared = fastrand::Rng::with_seed(self.rng.u64(..2));
+            let text = String::from_iter((0..self.rng.usize(90..400)).map(|_| shared.alphanumeric()));
+            return format!("{}{}", text.repeat(self.pick(&[1, 1, 9])), self.rng.u32(..));
+        }
         match self.rng.u32(..6) {
             0 => self.rng.i64(-100..20_000).to_string(),
             1 => self.pick(&["1.5", "-0.1", "9223372036854775807", "00", "3e5", " 1"]).into(),

@@ -8,6 +8,7 @@ from pathlib import Path
 from faults.deployment import SENTINELS, Deployment, Persistence
 from faults.disk import Disk
 from faults.journal import Journal
+from harness.compression import compression_directives
 from harness.process import Process
 
 # Longer than the default of `shutdown-timeout`.
@@ -37,7 +38,8 @@ class Host:
         config = self.disk.directory / CONFIG_FILE
         resets_config = self._deployment.resets_sentinel_config if is_sentinel else self._deployment.resets_config
         if resets_config or not config.exists():
-            self.disk.write(config, "\n".join([*self._deployment.config(self.name), ""]))
+            further = () if is_sentinel else compression_directives(self.program)
+            self.disk.write(config, "\n".join([*self._deployment.config(self.name), *further, ""]))
         role = ["--sentinel"] if is_sentinel else []
         command = ["env", *self.disk.environment, str(self.program), str(config), *role, *options]
         self._process = Process(command, self.disk.directory, self.log, network=self.name)

@@ -66,6 +66,9 @@ struct Options {
     /// Run the plans of `--promise synchronous` with `replication-mode async`, which must fail
     #[arg(long, requires = "promise")]
     asynchronous: bool,
+    /// Turn `value-compression` on, and write strings that are long enough for it
+    #[arg(long)]
+    compression: bool,
     /// Print the plan, and what the servers log
     #[arg(long)]
     logs: bool,
@@ -87,6 +90,9 @@ impl Options {
         if self.asynchronous {
             plan.make_asynchronous();
         }
+        if self.compression {
+            plan.turn_compression_on();
+        }
         if self.count_losses {
             plan.count_losses();
         }
@@ -106,7 +112,8 @@ impl Options {
             _ => "",
         };
         let mode = if self.asynchronous { " --asynchronous" } else { "" };
-        format!("simulate{promise}{mode}{losses}{real}")
+        let compression = if self.compression { " --compression" } else { "" };
+        format!("simulate{promise}{mode}{compression}{losses}{real}")
     }
 
     /// The folder for the files of all runs. Simulated disks are in memory: this is faster, and the number of an inode is

@@ -268,6 +268,14 @@ impl Plan {
         self.servers.iter_mut().for_each(|server| server.extend([("replication-mode", "async")]));
     }
 
+    pub(crate) fn turn_compression_on(&mut self) {
+        self.servers.iter_mut().for_each(|server| server.extend([("value-compression", "yes")]));
+    }
+
+    pub(crate) fn compresses(&self) -> bool {
+        self.servers[0].contains_key("value-compression")
+    }
+
     pub(crate) fn is_synchronous(&self) -> bool {
         self.servers[0].get("replication-mode") == Some(&"sync")
     }

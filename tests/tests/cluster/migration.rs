@@ -7,7 +7,7 @@ use balas_tests::wait::{SOON, now, wait_until};
 use std::io::Write;
 use std::net::TcpListener;
 
-pub(super) fn start_moving(source: &Server, target: &Server) {
+pub(crate) fn start_moving(source: &Server, target: &Server) {
     source.ok(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", "99", "NODE", &target.id()]);
 }
 
@@ -19,7 +19,7 @@ pub(super) fn newest(node: &Server, field: &str) -> String {
 }
 
 #[track_caller]
-pub(super) fn assert_ends(node: &Server, state: &str) {
+pub(crate) fn assert_ends(node: &Server, state: &str) {
     wait_until("the migration has ended", SOON, || {
         ["success", "failed", "cancelled"].contains(&&*newest(node, "state"))
     });

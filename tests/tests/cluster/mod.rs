@@ -4,7 +4,7 @@ mod commands;
 mod full_cache;
 mod leases;
 mod links;
-mod migration;
+pub(crate) mod migration;
 mod queues;
 mod restarts;
 mod slots;

@@ -1,5 +1,6 @@
 //! The memory that a server uses, reports and returns.
 
+mod compression;
 mod container;
 mod defragmentation;
 mod eviction;

@@ -21,6 +21,9 @@ const COMPARE_TWINS: &str = "local first = redis.call('EXISTS', ARGV[1]) \
 /// Sends commands of all types with random arguments, right and wrong.
 pub(super) fn run_random_commands(actor: &mut Actor) -> io::Result<()> {
     let mut generator = Generator::new(actor.rng.u64(..)).without_corruption();
+    if actor.run.plan.compresses() {
+        generator = generator.with_long_strings();
+    }
     let mut client = actor.run.connect_to_master()?;
     while actor.next_step() && !actor.one_in(50) {
         let commands: Vec<_> = (0..actor.rng.u32(1..8)).map(|_| generator.step_with_modules().argv).collect();
