@@ -14,8 +14,14 @@ use std::process::Command;
 const ON: &str = "value-compression yes";
 const DEBUG: &str = "enable-debug-command yes";
 const LIMIT_BYTES: i64 = 10 << 20;
-const LIMITED: [&str; 5] =
-    [ON, DEBUG, "maxmemory 10mb", "repl-backlog-size 64kb", "repl-diskless-sync-delay 0"];
+const LIMITED: [&str; 6] = [
+    ON,
+    DEBUG,
+    "maxmemory 10mb",
+    "repl-backlog-size 64kb",
+    "repl-diskless-sync-delay 0",
+    "rdbcompression no",
+];
 /// They take 15 MB without compression.
 const KEYS: u64 = 3600;
 
@@ -53,7 +59,7 @@ fn write_two_kinds(server: &Server) -> String {
 #[track_caller]
 fn assert_fits(server: &Server, digest: &str) {
     assert_eq!(server.ask_line("DEBUG DIGEST"), digest);
-    assert!(server.info_number("compression_plain_bytes") > LIMIT_BYTES);
+    assert!(server.info_number("used_memory") + server.info_number("compression_saved_bytes") > LIMIT_BYTES);
     let peak_bytes = server.info_number("used_memory_peak");
     assert!(peak_bytes < LIMIT_BYTES * 3 / 2, "{peak_bytes} bytes at the peak");
     server.ok(&["SET", &key(KEYS), "fits"]);
@@ -195,7 +201,7 @@ fn slots_fit_only_into_a_node_that_compresses() {
 
 #[test]
 fn a_backup_fits_only_into_a_node_that_compresses() {
-    let (source, folder) = (Server::start(Kind::Balas, &[DEBUG, LIMITED[4]]), TempFolder::new());
+    let (source, folder) = (Server::start(Kind::Balas, &[DEBUG, LIMITED[4], LIMITED[5]]), TempFolder::new());
     let (digest, backup) = (write_two_kinds(&source), folder.file("backup"));
     assert_output(balas(&["backup", &source.address(), &backup]), 0, "Saved");
     let target = Server::start(Kind::Balas, &LIMITED[1..]);
@@ -238,13 +244,14 @@ fn balas_memory_estimates_the_saving() {
             Server::start(kind, &["maxmemory-policy allkeys-lfu", "lfu-log-factor 0", "lfu-decay-time 0"]);
         write(&mut server.client(), 1, 0..100);
         server.ok(&["SAVE"]);
-        let uses = || (server.ask(&["OBJECT", "FREQ", &key(0)]), server.info_number("keyspace_hits"));
-        let before = uses();
+        let (frequency, hits) =
+            (server.ask(&["OBJECT", "FREQ", &key(0)]), server.info_number("keyspace_hits"));
         let estimates = [server.address(), server.folder.file("dump.rdb")]
             .map(|source| figure(&source, "possible_saving_bytes"));
         assert!(estimates.iter().all(|bytes| (300_000..400_000).contains(bytes)), "{estimates:?}");
         if kind == Kind::Balas {
-            assert_eq!(uses(), before);
+            assert_eq!(server.info_number("keyspace_hits"), hits);
+            assert_eq!(server.ask(&["OBJECT", "FREQ", &key(0)]), frequency);
             assert_output(
                 balas(&["memory", &server.address()]),
                 0,

@@ -298,8 +298,8 @@ impl<'a, S: Storage> Loader<'a, S> {
                 seal.iter_mut().for_each(Seal::note_write);
             }
             self.server.data.defrag().wait_while_urgent();
-            if self.server.data.is_compression_due(self.server.data.keyspace()) {
-                self.server.data.compress_loaded(self.server.data.keyspace());
+            if self.server.data.compress_while_loading(self.server.data.keyspace()) {
+                self.server.data.review_loaded(self.server.data.keyspace());
             }
             self.json.borrow_mut().prepare(&mut session, argv, &self.storage, (path, start))?;
             replies.bytes.clear();

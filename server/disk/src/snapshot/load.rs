@@ -171,9 +171,9 @@ impl Sink for Loading<'_, '_, '_, '_> {
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));
         self.keyspace.compression().convert(&mut made);
         self.inserter.add(db, made)?;
-        if loader.disk.data.is_compression_due(self.keyspace) {
+        if loader.disk.data.compress_while_loading(self.keyspace) {
             self.inserter.finish()?;
-            loader.disk.data.compress_loaded(self.keyspace);
+            loader.disk.data.review_loaded(self.keyspace);
         }
         loader.delay();
         Ok(())

@@ -28,6 +28,9 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 const REVIEW_PATIENCE: Duration = Duration::from_secs(1);
 /// A loader looks at the memory after so many keys or commands.
 const LOADED_PER_LOOK: u32 = 16;
+/// A loader converts for so long at each look. A master gives up a replica that reads nothing, or confirms nothing after its load.
+const LOADER_TURN: Duration = Duration::from_millis(10);
+const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
 /// If a loaded dataset exceeds `maxmemory` by up to an eighth, so many more dictionaries are tried.
 const FURTHER_ATTEMPTS: usize = 4;
 
@@ -147,9 +150,12 @@ impl<'a> Worker<'a> {
         progress
     }
 
-    fn review_and_convert(&mut self, preference: Preference) {
-        self.review(preference, || ());
-        while self.convert() != Progress::Complete {}
+    /// Continues the conversion while `continues` returns true. Returns whether none is left.
+    fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
+        while self.upkeep.conversion.is_some() && continues() {
+            self.convert();
+        }
+        self.upkeep.conversion.is_none()
     }
 }
 
@@ -239,7 +245,7 @@ impl Dataset {
             worker.review(Preference::Current, || ());
         }
         let began = clock::monotonic();
-        while !has_room() && began.elapsed() < helper.patience() && worker.convert() != Progress::Complete {}
+        worker.convert_while(|| !has_room() && began.elapsed() < helper.patience());
         has_room()
     }
 
@@ -248,42 +254,54 @@ impl Dataset {
         if std::ptr::eq(keyspace, &self.keyspace) { upkeep.lock() } else { staged.lock() }
     }
 
-    /// Must be called for each key or command that is loaded into `keyspace`. If it returns true, the loader calls
-    /// [`Dataset::compress_loaded`] with all its keys in the keyspace.
-    #[inline]
-    pub fn is_compression_due(&self, keyspace: &Keyspace) -> bool {
-        thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
-        keyspace.compression().is_on()
-            && CALLS.replace(CALLS.get().wrapping_add(1)).is_multiple_of(LOADED_PER_LOOK)
-            && Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).is_outgrown()
-    }
-
-    /// Reviews the dictionary, and converts the keys.
+    /// Must be called for each key or command that is loaded into `keyspace`. Continues a conversion. If it returns true, the loader
+    /// calls [`Dataset::review_loaded`] with all its keys in the keyspace.
     ///
-    /// Requires: no command uses `keyspace`, and no slot is locked.
-    pub fn compress_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).review_and_convert(Preference::Current);
+    /// Requires: no slot is locked.
+    #[inline]
+    pub fn compress_while_loading(&self, keyspace: &Keyspace) -> bool {
+        thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
+        if !keyspace.compression().is_on()
+            || !CALLS.replace(CALLS.get().wrapping_add(1)).is_multiple_of(LOADED_PER_LOOK)
+        {
+            return false;
+        }
+        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let mut worker = Worker::new(self, keyspace, &mut guard);
+        worker.convert_while(|| began.elapsed() < LOADER_TURN) && worker.is_outgrown()
     }
 
-    /// Like [`Dataset::compress_loaded`], at the end of loading. Far from the limit, it leaves the work to the `compression`
-    /// thread.
+    /// Requires: no slot is locked.
+    pub fn review_loaded(&self, keyspace: &Keyspace) {
+        Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).review(Preference::Current, || ());
+    }
+
+    /// Makes the loaded keys as small as it can, before commands may evict them. Far from the limit, it leaves the work to the
+    /// `compression` thread.
+    ///
+    /// Requires: no slot is locked.
     pub fn finish_compressing_loaded(&self, keyspace: &Keyspace) {
         if !keyspace.compression().is_on() {
             return;
         }
-        let mut guard = self.upkeep_of(keyspace);
+        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
         let mut worker = Worker::new(self, keyspace, &mut guard);
         let figures = worker.figures();
-        if !figures.is_tight() || !worker.upkeep.schedule.has_changed(&figures) {
+        if !figures.is_tight()
+            || !worker.convert_while(has_time)
+            || !worker.upkeep.schedule.has_changed(&figures)
+        {
             return;
         }
-        worker.review_and_convert(Preference::Current);
+        worker.review(Preference::Current, || ());
         // Each sample gives another dictionary, and the node that had these keys may have had a good one.
-        for _ in 0..FURTHER_ATTEMPTS {
-            let Figures { used_bytes, limit_bytes, .. } = worker.figures();
-            if (limit_bytes..limit_bytes.saturating_add(limit_bytes / 8)).contains(&used_bytes) {
-                worker.review_and_convert(Preference::Better);
-            }
+        let mut attempts = 0..FURTHER_ATTEMPTS;
+        while worker.convert_while(has_time)
+            && worker.figures().is_just_over_limit()
+            && attempts.next().is_some()
+        {
+            worker.review(Preference::Better, || ());
         }
     }
 }

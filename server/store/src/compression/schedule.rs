@@ -30,6 +30,11 @@ impl Figures {
     pub(super) fn is_tight(&self) -> bool {
         self.used_bytes > self.limit_bytes / 2
     }
+
+    /// Whether a better dictionary may decide if the dataset fits.
+    pub(super) fn is_just_over_limit(&self) -> bool {
+        (1..=self.limit_bytes / 8).contains(&self.used_bytes.saturating_sub(self.limit_bytes))
+    }
 }
 
 pub(super) struct Schedule {
