@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
 use crate::census::{Census, FirstExpiries, Hidden, Visible};
-use crate::compression::Compression;
+use crate::compressor::Compression;
 use crate::db::cells::Cells;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::Snapshots;

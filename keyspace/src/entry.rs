@@ -18,7 +18,7 @@ use std::ops::Range;
 
 use protocol::number::parse_i64;
 
-use crate::compression::{Compressed, CompressedString, LENGTHS};
+use crate::dictionary::{Compressed, CompressedString, LENGTHS};
 use crate::mover::Mover;
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{Address, CACHE_LINE, prefetch};

@@ -1,10 +1,9 @@
 //! A sample of strings, and what a dictionary that is trained with it would gain.
 
-use super::codec::{Codec, length_class};
-use super::dictionary::Dictionary;
 use super::train::train;
-use super::{LENGTHS, Shape};
+use crate::compressor::{Codec, Shape, length_class};
 use crate::db::Keyspace;
+use crate::dictionary::{Dictionary, LENGTHS};
 use crate::entry::ValueRef;
 use crate::hash::hash;
 use crate::table::Item;

@@ -1,6 +1,8 @@
 use super::*;
+use crate::compressor::Codec;
 use crate::defrag::Progress;
-use crate::entry::ValueRef;
+use crate::dictionary::Dictionary;
+use crate::entry::{Entry, NewValue, ValueRef};
 use fastrand::Rng;
 use protocol::Slot;
 
@@ -140,7 +142,7 @@ fn only_strings_of_some_lengths_are_compressed() {
     let keyspace = keyspace();
     let (min, max) = (*LENGTHS.start(), *LENGTHS.end());
     // The encoder searches a short string only for parts of the dictionary.
-    let dictionary = dictionary::Dictionary::new(vec![b'a'; min]).unwrap();
+    let dictionary = Dictionary::new(vec![b'a'; min]).unwrap();
     keyspace.compression().codec.store(Arc::new(Codec::new(dictionary)));
     for (len, is_compressed) in [(min - 1, false), (min, true), (max, true), (max + 1, false)] {
         set(&keyspace, 0, "key", &vec![b'a'; len]);

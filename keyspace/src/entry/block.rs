@@ -23,7 +23,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{self, NonNull};
 use std::slice;
 
-use crate::compression::Compressed;
+use crate::dictionary::Compressed;
 use crate::object::SharedObject;
 use crate::types::allocated;
 use crate::types::bytes::INLINE_MAX;

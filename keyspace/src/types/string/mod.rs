@@ -8,7 +8,7 @@ pub use view::StringRef;
 
 use super::object::{Object, ValueType};
 use super::{counted, grow_for, growing};
-use crate::compression::CompressedString;
+use crate::dictionary::CompressedString;
 use crate::mover::Mover;
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! `StringRef`: the one way to read a string, however it is stored.
 
 use super::{PatchedString, StringValue};
-use crate::compression::Compressed;
+use crate::dictionary::Compressed;
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;

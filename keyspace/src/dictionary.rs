@@ -16,11 +16,15 @@ use crate::mover::Mover;
 use arc_swap::ArcSwapOption;
 use crossbeam_utils::CachePadded;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 
-pub(super) const HEADER_BYTES: usize = 3;
+/// The lengths of the strings that are compressed. A shorter one saves too little. A longer one would take too long to decode
+/// for a command that reads a small part.
+pub const LENGTHS: RangeInclusive<usize> = 100..=64 * 1024;
+pub(crate) const HEADER_BYTES: usize = 3;
 /// The number of the dictionary without content, which always exists.
 const EMPTY: u8 = 0;
 
@@ -60,14 +64,14 @@ impl Place {
 
 /// A dictionary with which new strings can be compressed. The default has no content.
 #[derive(Default)]
-pub(super) struct Dictionary {
+pub(crate) struct Dictionary {
     number: u8,
     content: Arc<Vec<u8>>,
 }
 
 impl Dictionary {
     /// Returns `None` if all numbers are in use.
-    pub(super) fn new(content: Vec<u8>) -> Option<Dictionary> {
+    pub(crate) fn new(content: Vec<u8>) -> Option<Dictionary> {
         if content.is_empty() {
             return Some(Dictionary::default());
         }
@@ -80,21 +84,21 @@ impl Dictionary {
         Some(Dictionary { number: number as u8, content })
     }
 
-    pub(super) fn content(&self) -> &[u8] {
+    pub(crate) fn content(&self) -> &[u8] {
         &self.content
     }
 
-    pub(super) fn header(&self, plain_len: usize) -> [u8; HEADER_BYTES] {
+    pub(crate) fn header(&self, plain_len: usize) -> [u8; HEADER_BYTES] {
         let [low, high] = u16::try_from(plain_len - 1).expect("a longer string stays plain").to_le_bytes();
         [self.number, low, high]
     }
 
-    pub(super) fn has_compressed(&self, string: Compressed<'_>) -> bool {
+    pub(crate) fn has_compressed(&self, string: Compressed<'_>) -> bool {
         string.0[0] == self.number
     }
 
     /// Whether it has content, with which no stored string is compressed.
-    pub(super) fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.number != EMPTY && PLACES[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
     }
 }
@@ -227,7 +231,7 @@ impl Totals {
 #[cfg(test)]
 impl Dictionary {
     /// Returns a function that says whether the content is still in memory.
-    pub(super) fn watch(&self) -> impl Fn() -> bool + use<> {
+    pub(crate) fn watch(&self) -> impl Fn() -> bool + use<> {
         let content = Arc::downgrade(&self.content);
         move || content.strong_count() > 0
     }

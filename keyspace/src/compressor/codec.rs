@@ -1,7 +1,7 @@
 //! `Codec`: compresses strings with one dictionary.
 
-use super::dictionary::{Compressed, Dictionary, HEADER_BYTES};
-use super::{LENGTHS, Shape};
+use super::Shape;
+use crate::dictionary::{Compressed, Dictionary, HEADER_BYTES, LENGTHS};
 use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 const TABLE_ENTRIES: usize = 16 * 1024;
 
 #[derive(Default)]
-pub(super) struct Codec {
+pub(crate) struct Codec {
     pub dictionary: Dictionary,
     /// A bit for each [class of lengths](length_class) in which nothing was compressible in the last sample.
     skipped: AtomicU32,
@@ -25,31 +25,31 @@ struct Encoder {
 }
 
 /// Returns the power of two below a length.
-pub(super) fn length_class(len: usize) -> usize {
+pub(crate) fn length_class(len: usize) -> usize {
     len.ilog2() as usize
 }
 
 impl Codec {
-    pub(super) fn new(dictionary: Dictionary) -> Codec {
+    pub(crate) fn new(dictionary: Dictionary) -> Codec {
         Codec { dictionary, ..Codec::default() }
     }
 
     #[inline]
-    pub(super) fn skips(&self, len: usize) -> bool {
+    pub(crate) fn skips(&self, len: usize) -> bool {
         self.skipped.load(Relaxed) & 1 << length_class(len) != 0
     }
 
     /// Returns whether a class is no longer skipped.
-    pub(super) fn set_skipped(&self, classes: u32) -> bool {
+    pub(crate) fn set_skipped(&self, classes: u32) -> bool {
         self.skipped.swap(classes, Relaxed) & !classes != 0
     }
 
-    pub(super) fn free_encoders(&self) {
+    pub(crate) fn free_encoders(&self) {
         *self.idle.lock() = Vec::new();
     }
 
     /// Calls `store` with the compressed form of `text`, or with `None` if that would not save an eighth of the entry's memory.
-    pub(super) fn compress<R>(
+    pub(crate) fn compress<R>(
         &self,
         shape: Shape,
         text: &[u8],
@@ -69,7 +69,7 @@ impl Codec {
     }
 
     /// Returns the memory that a key with this string would take.
-    pub(super) fn memory_bytes(&self, shape: Shape, text: &[u8]) -> usize {
+    pub(crate) fn memory_bytes(&self, shape: Shape, text: &[u8]) -> usize {
         self.compress(shape, text, |stored| shape.memory_bytes(stored.map_or(text, |stored| stored.0).len()))
     }
 }

@@ -1,0 +1,145 @@
+//! `Compression`: gives new and stored strings the form that the current dictionary allows. [`crate::compression`] chooses it.
+
+mod codec;
+
+pub use codec::for_each_block;
+pub(crate) use codec::{Codec, length_class};
+
+use crate::dictionary::LENGTHS;
+use crate::entry::{Entry, NewValue, string_memory_bytes};
+use crate::table::Item;
+use crate::types::string::StringRef;
+use arc_swap::ArcSwap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+/// What the memory of a key with a string depends on, besides the length of the string.
+#[derive(Clone, Copy)]
+pub(crate) struct Shape {
+    pub key_len: usize,
+    pub expires: bool,
+}
+
+impl Shape {
+    pub(crate) fn of(entry: &Entry) -> Shape {
+        Shape { key_len: entry.key().len(), expires: entry.has_expiry() }
+    }
+
+    pub(crate) fn memory_bytes(self, len: usize) -> usize {
+        string_memory_bytes(len, self.key_len, self.expires)
+    }
+}
+
+/// How a keyspace compresses its strings.
+pub struct Compression {
+    is_on: AtomicBool,
+    pub(crate) codec: ArcSwap<Codec>,
+    generation: AtomicU64,
+}
+
+fn next_generation() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    LAST.fetch_add(1, Relaxed) + 1
+}
+
+impl Default for Compression {
+    fn default() -> Self {
+        let generation = AtomicU64::new(next_generation());
+        Compression { is_on: AtomicBool::new(false), codec: ArcSwap::default(), generation }
+    }
+}
+
+impl Compression {
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    /// Strings that are compressed stay so when it is turned off.
+    pub fn set_on(&self, is_on: bool) {
+        if self.is_on.swap(is_on, Relaxed) != is_on {
+            self.generation.store(next_generation(), Relaxed);
+            self.codec.load().free_encoders();
+        }
+    }
+
+    /// Returns a number that changes when earlier reviews lose their meaning. No other keyspace has the same.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Relaxed)
+    }
+
+    /// Gives up the dictionary, also one that is being trained. It is freed with the last string that needs it.
+    pub(crate) fn reset(&self) {
+        self.codec.store(Arc::default());
+        self.generation.store(next_generation(), Relaxed);
+    }
+
+    /// Gives up the dictionary if no string needs it.
+    pub fn drop_unused_dictionary(&self) {
+        if self.codec.load().dictionary.is_unused() {
+            self.reset();
+        }
+    }
+
+    /// Exchanges the dictionaries, when two keyspaces exchange their keys.
+    pub(crate) fn swap(&self, other: &Compression) {
+        other.codec.store(self.codec.swap(other.codec.load_full()));
+        [self, other].iter().for_each(|each| each.generation.store(next_generation(), Relaxed));
+    }
+
+    /// Calls `store` with a value in the form in which it should be stored at `key`. Requires: compression is on.
+    pub fn store<R>(
+        &self,
+        key: &[u8],
+        value: NewValue<'_>,
+        expires: bool,
+        store: impl FnOnce(NewValue<'_>) -> R,
+    ) -> R {
+        let (NewValue::Str(text) | NewValue::Plain(text)) = value else { return store(value) };
+        let Some(codec) = LENGTHS.contains(&text.len()).then(|| self.codec.load()) else {
+            return store(value);
+        };
+        if codec.skips(text.len()) {
+            return store(value);
+        }
+        let shape = Shape { key_len: key.len(), expires };
+        codec.compress(shape, text, |stored| store(stored.map_or(value, NewValue::Compressed)))
+    }
+
+    /// Returns the string of an entry, if [`Compression::convert`] has something to try.
+    pub(crate) fn unconverted<'e>(&self, entry: &'e Entry) -> Option<StringRef<'e>> {
+        let string = entry.compressible()?;
+        let codec = self.codec.load();
+        let is_converted = match string.as_compressed() {
+            Some(compressed) => codec.dictionary.has_compressed(compressed),
+            None => codec.skips(string.len()) || string.as_plain().is_none(),
+        };
+        (!is_converted).then_some(string)
+    }
+
+    /// Gives the string of an entry the form that a write would give it. Does nothing if compression is off.
+    #[inline]
+    pub fn convert(&self, entry: &mut Entry) {
+        if self.is_on()
+            && let Some(converted) = self.converted(entry)
+        {
+            *entry = converted;
+        }
+    }
+
+    #[inline(never)]
+    fn converted(&self, entry: &Entry) -> Option<Entry> {
+        let string = self.unconverted(entry)?;
+        let text = string.to_bytes();
+        let mut converted = self.codec.load().compress(Shape::of(entry), &text, |stored| {
+            let plain = || string.as_compressed().map(|_| NewValue::Plain(&text));
+            Some(Entry::new(
+                entry.key(),
+                stored.map(NewValue::Compressed).or_else(plain)?,
+                entry.expire_at_ms(),
+            ))
+        })?;
+        converted.set_access(entry.access());
+        Some(converted)
+    }
+}
