@@ -124,6 +124,16 @@ impl Archive {
 impl RdbFile {
     /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
     fn named(location: &Location) -> Result<RdbFile, Error> {
+        let named = RdbFile::with_manifest(location)?;
+        // The files of a backup are not compressed, and are not read before they have a lease.
+        if named.listed.is_some() {
+            return Ok(named);
+        }
+        let file = gzip::unpacked(named.file, location)?;
+        Ok(RdbFile { bytes: file.bytes, file, ..named })
+    }
+
+    fn with_manifest(location: &Location) -> Result<RdbFile, Error> {
         let file = RdbFile::open(location)?;
         let Some((directory, name)) = location.split() else { return Ok(file) };
         let text = match if_found(manifest::text_in(&directory)) {
@@ -140,7 +150,6 @@ impl RdbFile {
 
     fn open(location: &Location) -> Result<RdbFile, Error> {
         let file = location.open().map_err(|error| location.error("read", error))?;
-        let file = gzip::unpacked(file, location)?;
         let (path, bytes) = (location.path.clone(), file.bytes);
         Ok(RdbFile {
             path,
