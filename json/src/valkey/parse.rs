@@ -13,6 +13,14 @@ const TWO_CHARACTER_TOKENS: [&str; 7] = ["..", "==", "!=", "<=", ">=", "&&", "||
 type Parsed<T> = Result<T, Error>;
 
 impl Path {
+    /// Whether a text is a path with a filter that Redis has, but Valkey rejects.
+    pub fn is_only_in_redis(text: &[u8]) -> bool {
+        matches!(text, [b'$' | b'.', ..])
+            && text.windows(2).any(|pair| pair == b"[?")
+            && matches!(Path::parse(text).steps.last(), Some(Step::Fail(_)))
+            && crate::path::Path::parse(text).is_ok()
+    }
+
     /// As in Valkey, the text ends at a zero byte.
     pub fn parse(text: &[u8]) -> Path {
         let text = text.split(|&byte| byte == 0).next().unwrap_or_default();

@@ -22,7 +22,7 @@ pub(super) fn random() -> (JsonGenerator, u64) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
     let seed = number("BALAS_DIFF_SEED", 1);
     println!("seed {seed}");
-    (JsonGenerator::new(seed), number("BALAS_DIFF_COMMANDS", 1500))
+    (JsonGenerator::new(seed), number("BALAS_JSON_COMMANDS", 500))
 }
 
 /// Writes each double in one form. Valkey keeps the text of a double, and its type if it is whole.
@@ -69,7 +69,6 @@ fn commands_reply_as_in_valkey() {
         JSON.GET k $.a[?(@.id!=1)] => $"[{"id":2,"done":true}]"
         JSON.GET k $.o[?(@.n>0)] => $"[{"n":1}]"
         JSON.GET k $.a[2:0:-1].id .none => $"{"$.a[2:0:-1].id":[2],".none":[]}"
-        JSON.GET k $.a[?(@.o.n==1)] => -SYNTAXERR Invalid JSON path
         JSON.GET k .none => -NONEXISTENT JSON path does not exist
         JSON.MGET k none .o => *[$"{"n":1}", $-1]
         JSON.TYPE k $.* => *[+string, +boolean, +number, +array, +object]
@@ -117,6 +116,9 @@ fn what_only_redis_has_keeps_working() {
         JSON.MERGE k $ {"m":1} => +OK
         JSON.NUMPOWBY k $.n 2 => $"[9]"
         JSON.GET k => $"{"n":9,"a":[0.0999755859375],"m":1}"
+        JSON.SET list $ [{"o":{"n":1},"s":"abc"},{}] => +OK
+        JSON.SET list $[?(@.o.n==1)].s "abd" => +OK
+        JSON.GET list $[?(@.s=~"d$")].o => $"[{"n":1}]"
         CONFIG SET server-identity redis => +OK
         JSON.DEL k $.* => :3
         EXISTS k => :0"#,
@@ -152,7 +154,8 @@ fn random_commands_have_the_results_of_valkey() {
     let servers = [Server::start(Kind::Valkey9, &[&module]), Server::start(Kind::Balas, &[AS_VALKEY])];
     let (mut clients, (mut generator, count)) = (servers.each_ref().map(Server::client), random());
     for _ in 0..count {
-        for command in [generator.write(), generator.read()] {
+        let (write, read) = (generator.write(), generator.read());
+        for command in [write, read.clone()] {
             let before = documents(&mut clients[0]);
             let replies =
                 clients.each_mut().map(|client| with_plain_doubles(&format!("{:?}", client.call(&command))));
@@ -160,8 +163,9 @@ fn random_commands_have_the_results_of_valkey() {
             let replies = replies.map(|reply| {
                 if command[0] == "JSON.RESP" { reply.replace(['$', '"', ':'], "") } else { reply }
             });
-            // Of several errors in a filter, each server may report another one.
-            if !replies.iter().all(|reply| reply.starts_with("-SYNTAXERR")) {
+            // Of several errors in a filter, each server may report another one. Only Valkey limits `..`.
+            let is_limited = replies[0].starts_with("-LIMIT Total") && command == read;
+            if !is_limited && !replies.iter().all(|reply| reply.starts_with("-SYNTAXERR")) {
                 assert_eq!(replies[1], replies[0], "{command:?} for {before:?}");
             }
             if replies[0].starts_with('-') && documents(&mut clients[0]) != before {

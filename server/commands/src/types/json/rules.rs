@@ -8,7 +8,7 @@
 use super::valkey::{self, Parser, Verdict};
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use json::valkey::Agreement;
+use json::valkey::{Agreement, Path};
 use keyspace::types::json::JsonValue;
 use protocol::Argv;
 use protocol::json_rules::{self, Mark, Rules, Writer};
@@ -19,8 +19,9 @@ const UNKNOWN_WRITER: ReplyError = ReplyError::fixed(
 const NOT_IN_VALKEY: ReplyError =
     ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not have it");
 
-fn of_clients(cx: &Cx<'_>) -> Rules {
-    if cx.settings.identity == Identity::Valkey { Rules::Valkey } else { Rules::Redis }
+fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> Rules {
+    let is_valkey = cx.settings.identity == Identity::Valkey;
+    if is_valkey && !argv.iter().skip(2).any(Path::is_only_in_redis) { Rules::Valkey } else { Rules::Redis }
 }
 
 /// Runs a command that reads.
@@ -30,7 +31,7 @@ pub(super) fn read(
     in_redis: Handler,
     in_valkey: Handler,
 ) -> HandlerResult {
-    if of_clients(cx) == Rules::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
+    if of_clients(cx, args.argv()) == Rules::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
 }
 
 /// Returns the mark of a logged command. One from a stock server's connection has none, however it is spelled.
@@ -50,7 +51,7 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     let (argv, is_logged_write) = (args.argv(), cx.session.must_obey());
     let (given, is_stream) = (mark_of(cx, argv.name()), cx.session.is(SessionFlags::MASTER));
     let rules = match (given, cx.session.json_writer()) {
-        _ if !is_logged_write => of_clients(cx),
+        _ if !is_logged_write => of_clients(cx, argv),
         (Some(mark), _) => mark.rules,
         (None, Writer::Valkey) => Rules::Valkey,
         (None, _) => Rules::Redis,
