@@ -56,6 +56,10 @@ impl Base {
             |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
         let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
         let is_valkey = producer.fork() == Some(Fork::Valkey);
+        // Valkey keeps the snapshot of a full sync as its base. That shows its master, and not who has logged the tail.
+        if field("aof-base") == Some(b"0") && !is_valkey {
+            return Base::default();
+        }
         // Stock servers write no replication ID to a base. Balas gives a new directory one of two versions.
         let is_balas = has_sign
             || field("aof-base") == Some(b"1") && field("repl-id").is_some()
@@ -92,6 +96,8 @@ pub struct Boundaries {
     ends: Vec<(Place, Rules)>,
     /// The last boundary is the shutdown of a release without marks.
     is_last_unsigned: bool,
+    /// A boundary is from a release with marks.
+    is_any_signed: bool,
 }
 
 impl Boundaries {
@@ -108,6 +114,7 @@ impl Boundaries {
             None => return,
         };
         self.is_last_unsigned = text.starts_with(FINAL_SEAL) && !text.ends_with(SIGN);
+        self.is_any_signed |= text.starts_with(NOTE) || text.ends_with(SIGN);
         self.ends.pop_if(|(_, last)| *last == rules);
         self.ends.push((place, rules));
     }
@@ -134,6 +141,7 @@ impl Boundaries {
         match self.ends.last() {
             None => base.writer,
             Some(_) if self.is_last_unsigned || !base.needs_marks => Writer::Balas,
+            Some(_) if base.writer == Writer::Balas && !self.is_any_signed => Writer::Balas,
             Some(_) => Writer::Unknown,
         }
     }

@@ -100,6 +100,37 @@ fn an_unknown_writer_stops_the_start_only_if_the_rules_differ() {
 }
 
 #[test]
+fn the_base_of_a_valkey_replica_does_not_show_the_writer() {
+    let master = Server::start(Kind::Balas, &[]);
+    let mut server = Server::start(Kind::Valkey9, &[AOF]);
+    master.ok(&["SET", "copied", "1"]);
+    server.replicate(master.port);
+    server.wait_until_in_sync(&master);
+    server.ok(&["REPLICAOF", "NO", "ONE"]);
+    server.terminate();
+    assert!(server.log().contains("as AOF base file"));
+    append(&server, &WRITES);
+    server.kind = Kind::Balas;
+    assert_refuses(&mut server);
+}
+
+#[test]
+fn a_document_that_is_not_utf8_is_named() {
+    let mut server = Server::start(Kind::Balas, &["rdbcompression no", "rdbchecksum no"]);
+    server.ok(&["JSON.SET", "latin", "$", r#""caf#""#]);
+    server.ok(&["SAVE"]);
+    server.kill();
+    let path = server.folder.join("dump.rdb");
+    let mut bytes = fs::read(&path).unwrap();
+    let at = bytes.windows(4).position(|word| word == b"caf#").unwrap();
+    bytes[at + 3] = 0xe9;
+    fs::write(path, bytes).unwrap();
+    server.launch();
+    assert_eq!(server.wait_for_exit(), Some(1));
+    assert!(server.log().contains("'latin'") && server.log().contains("not UTF-8"));
+}
+
+#[test]
 fn writes_of_earlier_releases_keep_the_rules_of_redis() {
     let seal = format!("#balas-repl:{} 0 0", "1".repeat(40));
     for lines in [[&WRITES[..], &[&seal]].concat(), [&[&*seal][..], &WRITES].concat()] {

@@ -193,6 +193,11 @@ impl Inspector<'_> {
                         );
                     }
                 }
+                _ if name == "json" => self.report.add(
+                    Weight::Note,
+                    "this check reads no JSON documents. 'balas check-rdb' lists those that cannot move"
+                        .to_owned(),
+                ),
                 None if !BUNDLED_MODULES.contains(&name) => {
                     self.report.add(Weight::Blocker, format!("the module '{name}' is loaded"))
                 }

@@ -2,6 +2,7 @@
 
 use super::prelude::*;
 use crate::aof::commands::command;
+use crate::rdb::Unsupported;
 use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
 use keyspace::types::json::JsonValue;
@@ -32,6 +33,10 @@ impl Codec for JsonValue {
         input.module_end()?;
         let root = if form.module_version(Self::NAME) == Some(CBOR) {
             json::Value::from_cbor(&bytes).ok()
+        } else if str::from_utf8(&bytes).is_err() {
+            // Valkey stores any bytes in strings.
+            let what = Unsupported::Type("JSON that is not UTF-8");
+            return Err(RdbError::Unsupported { offset: input.offset(), key: None, what });
         } else {
             json::Value::parse_stored(&bytes).ok()
         };
