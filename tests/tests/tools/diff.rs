@@ -205,6 +205,18 @@ fn what_cannot_be_read_is_not_equal() {
 }
 
 #[test]
+fn an_aof_is_not_compared_by_its_base() {
+    let (with_aof, empty) =
+        (Server::start(Kind::Balas, &["appendonly yes"]), Server::start(Kind::Balas, &[]));
+    save(&with_aof);
+    with_aof.ok(&["SET", "key", "later"]);
+    for directory in [".", "appendonlydir"] {
+        let (code, text) = balas(&format!("diff {} {}", with_aof.folder.file(directory), empty.address()));
+        assert!(code == Some(2) && text.contains("has an AOF"), "{text}");
+    }
+}
+
+#[test]
 fn a_type_that_balas_lacks_is_equal_only_with_the_same_bytes() {
     let [a, b] = [(); 2].map(|()| Server::start(Kind::Redis8, &[]));
     [&a, &b].iter().for_each(|server| run(server, &["ARSET array 0 x"]));

@@ -5,7 +5,7 @@ use super::definitions::Definitions;
 use super::progress::Progress;
 use crate::archive::{Archive, RdbFile};
 use crate::scanning::in_few_threads;
-use crate::storage::Location;
+use crate::storage::{Listing, Location};
 use crate::{manifest, series};
 use client::printable;
 use persistence::rdb::Pass;
@@ -30,7 +30,16 @@ impl Files {
         let failed = |error| location.error("read", error);
         let (mut sources, mut is_series) = (vec![location.clone()], false);
         if location.is_directory().map_err(failed)? {
-            let files = location.list().map_err(failed)?.files;
+            let Listing { files, directories } = location.list().map_err(failed)?;
+            // Its RDB files lack the latest writes.
+            let has_aof = files.keys().any(|name| name.ends_with(".aof") || name.ends_with(".aof.manifest"))
+                || directories.iter().any(|name| name == "appendonlydir");
+            if has_aof && !files.contains_key(manifest::NAME) && !args.latest {
+                return Err(Error::Usage(format!(
+                    "{} has an AOF, which cannot be compared. Name the running server, or an RDB file",
+                    printable(path.display().to_string())
+                )));
+            }
             let names = Vec::from_iter(
                 files.keys().filter(|name| name.ends_with(".rdb") || name.ends_with(".rdb.gz")),
             );

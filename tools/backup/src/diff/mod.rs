@@ -94,6 +94,12 @@ fn compare(args: &Args) -> Result<Report, Error> {
         records::pair_keys([&inventories[0], &inventories[1]], &mut |key| judge.add(&mut queue, key))?;
     judge.decide(&mut queue, 0)?;
     report.equal_keys += identical;
+    if report.equal_keys == 0 && report.differences() == 0 {
+        report.note(
+            "No key was compared. If you expected some, check the addresses, the database and the pattern."
+                .into(),
+        );
+    }
     if has_definitions {
         compare_definitions(&mut sides, &mut report)?;
     }
