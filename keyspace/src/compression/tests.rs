@@ -221,3 +221,11 @@ fn the_estimate_is_what_a_keyspace_needs() {
     let (estimated, real) = (estimator.finish().compressed_bytes as usize, memory_bytes(&trained()));
     assert!(estimated.abs_diff(real) < real / 10, "{estimated} for {real}");
 }
+
+#[test]
+fn the_training_announces_its_table_before_its_first_string() {
+    let (text, mut announced) = (noise(1 << 16, 0), Vec::new());
+    train::train(&[&text], &mut |bytes| announced.push(bytes));
+    // One call before the table exists, and one for each of the two passes over the string.
+    assert!(announced.len() >= 3 && announced[0] >= 2 * text.len(), "{announced:?}");
+}

@@ -61,8 +61,10 @@ struct Piece {
 pub(super) fn train(strings: &[&[u8]], pace: &mut dyn FnMut(usize)) -> Vec<u8> {
     let cells =
         (strings.iter().map(|string| string.len()).sum::<usize>() / 2).max(1 << 12).next_power_of_two();
-    let mut counts = Counts { by_hash: vec![Count::default(); cells], shift: u64::BITS - cells.ilog2() };
     let mut pace = |pieces: usize| pace(cells * size_of::<Count>() + pieces * size_of::<Piece>());
+    // Memory is announced before it is allocated, or a command would evict keys for it.
+    pace(0);
+    let mut counts = Counts { by_hash: vec![Count::default(); cells], shift: u64::BITS - cells.ilog2() };
     for (number, string) in (1..).zip(strings) {
         pace(0);
         for gram in string.windows(GRAM) {
@@ -72,7 +74,10 @@ pub(super) fn train(strings: &[&[u8]], pace: &mut dyn FnMut(usize)) -> Vec<u8> {
     }
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
-        pace(pieces.capacity());
+        let (most, capacity) = (pieces.len() + string.len() / MIN_PIECE_GRAMS, pieces.capacity());
+        let needed = if most > capacity { most.max(2 * capacity) } else { capacity };
+        pace(needed);
+        pieces.reserve_exact(needed - pieces.len());
         find_pieces(&mut counts, number, string, &mut pieces);
     }
     let (mut chosen, mut len) = (Vec::new(), 0);
