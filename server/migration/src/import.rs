@@ -167,8 +167,9 @@ impl Import<'_> {
         }
         loop {
             self.task.check()?;
-            if self.has_keys && self.snapshot_end.is_none() {
-                self.task.compress_some();
+            if self.has_keys && self.snapshot_end.is_none() && self.task.compress_some() {
+                self.link.keep_alive()?;
+                continue;
             }
             self.check_memory()?;
             if job.status().state != State::WaitingForAck {

@@ -110,10 +110,12 @@ impl Task<'_> {
     }
 
     /// Helps with pending compression near the limit, so that nothing fails or is evicted for strings that will shrink.
-    pub(crate) fn compress_some(&self) {
+    /// Returns whether the import must wait for the rest of the conversion.
+    pub(crate) fn compress_some(&self) -> bool {
         /// What the commands of one read may add.
         const NEXT_BYTES: u64 = 256 << 10;
-        self.data.compress_for_room(SPARE_BYTES + NEXT_BYTES, Helper::Bulk);
+        !self.data.compress_for_room(SPARE_BYTES + NEXT_BYTES, Helper::Bulk)
+            && self.data.compression().is_converting()
     }
 
     /// Evicts keys as a command does before it runs. Returns whether the import must wait for further evictions.
