@@ -21,6 +21,7 @@ use std::ops::{Bound, Range};
 
 use protocol::{Module, Modules};
 
+use crate::compressor::Compression;
 use crate::db::snapshot::{Change, EVERYTHING, Portion, SlowSave};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
@@ -633,6 +634,11 @@ impl<'a> EntryMut<'a> {
     /// See [`Entry::settle_string`].
     pub fn settle_string(&mut self) -> bool {
         self.entry.settle_string()
+    }
+
+    /// Compresses a string again after a change in place.
+    pub fn compress(&mut self, compression: &Compression) {
+        compression.convert(self.entry);
     }
 
     /// See [`Entry::object_mut`].

@@ -123,6 +123,17 @@ fn commands_cannot_tell() {
 }
 
 #[test]
+fn pfcount_leaves_its_key_compressed() {
+    let server = Server::start(Kind::Balas, &[DEBUG, "value-compression yes"]);
+    for line in ["PFADD h a b c", "PFDEBUG TODENSE h", "DEBUG RELOAD"] {
+        assert!(!server.client().call_line(line).is_error());
+    }
+    wait_for(&server, "compression_strings", "1");
+    assert_eq!(server.ask_line("PFCOUNT h"), "3");
+    assert_eq!(server.info_number("compression_strings"), 1);
+}
+
+#[test]
 fn stored_strings_follow_the_data_and_flushall_drops_the_dictionary() {
     let server = Server::start(Kind::Balas, &[DEBUG]);
     let mut client = server.client();

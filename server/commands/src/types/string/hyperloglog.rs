@@ -102,7 +102,12 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// it too.
 fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerResult {
     if let Some(entry) = cx.keys.get_mut(key) {
+        let was_compressed = entry.is_compressed();
         change(entry, |hll| hll::keep_cardinality(hll, cardinality))?;
+        // For its client, this is a read, which must not make the node evict keys.
+        if was_compressed && let Some(mut entry) = cx.keys.get_mut(key) {
+            entry.compress(cx.server.data.keyspace().compression());
+        }
         cx.keys.count_changes(1);
     }
     Ok(())
