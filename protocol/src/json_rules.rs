@@ -1,5 +1,5 @@
-//! Whose rules a logged JSON write follows. Redis and Valkey both log these commands as they were sent, but can get different
-//! documents from one command.
+//! Records whether a logged JSON write has the semantics of Redis or of Valkey. Both log these commands as they were sent, but
+//! can get different documents from one command.
 //!
 //! Balas records the rules in the letter case of the command's name, its *mark*. Every server ignores the case, and the length
 //! stays the same. So a replica can mark its master's stream without changing an offset, and the mark reaches the AOF, the

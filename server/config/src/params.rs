@@ -66,7 +66,7 @@ table! {
     /// data directory.
     Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden().only_in_balas() =>
         rdb_dialect: Option<Dialect>;
-    /// Whose [rules](types.md#json-writes-of-other-servers) apply to the JSON writes of a stock master, and to those that another
+    /// The [semantics](types.md#json-writes-of-other-servers) of the JSON writes of a Redis or Valkey master, and of those that another
     /// server has appended to the AOF. `auto` follows the server that has logged them.
     Param::choice("json-log-rules", <Option<Rules>>::NAMES, "auto").hidden().only_in_balas() =>
         json_log_rules: Option<Rules>;
