@@ -123,7 +123,7 @@ fn the_links_in_the_pages_have_a_target() {
     assert!(broken.is_empty(), "these links have no target: {broken:#?}");
 }
 
-/// The site has only the pages of SUMMARY.md.
+/// The site has only the pages of SUMMARY.md. Its front page is `docs/README.md`, not the top-level README.
 #[test]
 fn the_summary_lists_every_page() {
     let summary = root().join("docs/SUMMARY.md");
@@ -131,7 +131,8 @@ fn the_summary_lists_every_page() {
         |path: &Path| path.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let listed: Vec<_> = links(&read(&summary)).map(|link| resolve(&summary.with_file_name(link))).collect();
     let mut missing = pages();
-    missing.retain(|page| *page != summary && !listed.contains(&resolve(page)));
+    let unlisted = [summary, root().join("README.md")];
+    missing.retain(|page| !unlisted.contains(page) && !listed.contains(&resolve(page)));
     assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
 }
 
