@@ -179,7 +179,7 @@ class GroupRecipe(Recipe):
             settings += "sentinel auth-user mymaster admin"
         return self.prepare(machine, 26379, settings, "sentinel.conf")
 
-    def cluster_node(self, machine: int, port: int = 6379, program: str = "balas") -> Node:
+    def cluster_node(self, machine: int, port: int = 6379, program: str = "balas", extra: str = "") -> Node:
         """Starts an empty node with the manual's settings, as far as `program` has them."""
         [settings] = section("docs/tasks/cluster.md", "The nodes", "conf")
         # `prepare` sets these.
@@ -187,7 +187,7 @@ class GroupRecipe(Recipe):
         if program != "balas":
             left_out += ["cluster-secret", "shutdown-on-sigterm"]
         lines = [line for line in settings.text.splitlines() if not line.startswith(tuple(left_out))]
-        node = self.prepare(machine, port, "\n".join(lines))
+        node = self.prepare(machine, port, "\n".join([*lines, extra]))
         self.start(node, program=program)
         return node
 

@@ -1,7 +1,7 @@
 """The recipes that change a running deployment."""
 
 from harness.waiting import wait_until
-from manual import section
+from manual import blocks_of, section
 from support import GroupRecipe, Recipe
 
 # Stands in for the login at a machine, and for its service manager.
@@ -65,6 +65,11 @@ class Sentinels(GroupRecipe):
 
 
 class OneServer(Recipe):
+    def test_performance_tuning(self) -> None:
+        node = self.server()
+        self.follow(*blocks_of("docs/tasks/performance.md"))
+        self.assertIn("io-threads auto", (node.directory / "redis.conf").read_text())
+
     def test_a_master_with_a_replica(self) -> None:
         self.server()
         replica = self.prepare(2)
