@@ -63,8 +63,8 @@ class Recipe(unittest.TestCase):
         if self.protection is not Protection.NONE:
             self.variables["REDISCLI_AUTH"] = "PASSWORD"
         if self.protection is Protection.ACL_AND_TLS:
-            self.follow(*section("docs/tasks/tls.md", "Certificates for several machines"))
-            [exports] = section("docs/tasks/tls.md", "Clients and tools", "sh")
+            self.follow(*section("docs/tasks/tls.md", "Create and install certificates"))
+            [exports] = section("docs/tasks/tls.md", "Client certificates and mTLS", "sh")
             exports = exports.replaced("/etc/balas/node", "/etc/balas/10.0.0.1").replaced("/etc/balas", str(self.home))
             self.variables |= dict(re.findall(r"(\w+)=(\S+)", exports.text), BALASCLI_USER="admin")
 
@@ -147,7 +147,7 @@ class Recipe(unittest.TestCase):
             )
             for source, name in [("ca.crt", "ca.crt"), (f"{host}.crt", "node.crt"), (f"{host}.key", "node.key")]:
                 shutil.copy(self.home / source, node.directory / name)
-            [tls] = section("docs/tasks/tls.md", "Certificates for several machines", "conf")
+            [tls] = section("docs/tasks/tls.md", "Create and install certificates", "conf")
             lines += ["aclfile users.acl", tls.replaced("/etc/balas/", "").replaced("6379", str(port)).text]
         (node.directory / file).write_text("\n".join(lines) + "\n")
         return node
@@ -174,14 +174,14 @@ class GroupRecipe(Recipe):
 
     def prepare_sentinel(self, machine: int) -> Node:
         """Creates the directory of a Sentinel with the manual's settings."""
-        settings = section("docs/tasks/sentinel.md", "Setting it up", "conf")[0].text
+        settings = section("docs/tasks/sentinel.md", "Set up Sentinel", "conf")[0].text
         if self.protection is Protection.ACL_AND_TLS:
             settings += "sentinel auth-user mymaster admin"
         return self.prepare(machine, 26379, settings, "sentinel.conf")
 
     def cluster_node(self, machine: int, port: int = 6379, program: str = "balas", extra: str = "") -> Node:
         """Starts an empty node with the manual's settings, as far as `program` has them."""
-        [settings] = section("docs/tasks/cluster.md", "The nodes", "conf")
+        [settings] = section("docs/tasks/cluster.md", "Configure the nodes", "conf")
         # `prepare` sets these.
         left_out = ["requirepass", "masterauth"]
         if program != "balas":
@@ -194,7 +194,7 @@ class GroupRecipe(Recipe):
     def cluster(self, program: str = "balas") -> dict[str, Node]:
         """Creates the cluster of the manual, writes `KEYS`, and returns the nodes by address."""
         nodes = [self.cluster_node(machine, port, program) for port in (6379, 6380) for machine in (1, 2, 3)]
-        self.follow(*section("docs/tasks/cluster.md", "Creating it"))
+        self.follow(*section("docs/tasks/cluster.md", "Create the cluster"))
         self.write(nodes[0], KEYS)
         self.wait_for_cluster(nodes[0])
         return {node.address: node for node in nodes}

@@ -15,7 +15,7 @@ class Cluster(GroupRecipe):
     def test_each_way_to_restore(self) -> None:
         nodes = self.cluster()
         node = nodes["10.0.0.1:6379"]
-        self.follow(*section(PAGE, "Make a backup"), at=node)
+        self.follow(*section(PAGE, "Create and verify a backup"), at=node)
         replace, merge = section(RESTORE, "Restore a backup")
 
         self.write(node, {"user:1": "changed", "order:1": "changed", "later": "write"})
@@ -37,7 +37,7 @@ class Cluster(GroupRecipe):
 class OneServer(Recipe):
     def test_replacing_files_without_a_dump(self) -> None:
         node = self.server('appendonly yes\nsave ""')
-        self.follow(*section(PAGE, "Make a backup"), at=node)
+        self.follow(*section(PAGE, "Create and verify a backup"), at=node)
         self.must("balas cli -e flushall", node)
         self.follow(*section("docs/reference/restores.md", "Restore by replacing files"), at=node)
         self.wait_for(node, loading="0")
@@ -53,10 +53,10 @@ class InStore(Recipe):
         self.variables |= store.environment
         node = self.server()
         store.wait_until_ready()
-        for heading in ["Keep backups in S3", "List and prune backups"]:
+        for heading in ["Back up to S3", "Retention: list and prune backups"]:
             self.follow(*section(PAGE, heading), at=node)
         self.must("balas cli -e flushall", node)
-        self.follow(*section("docs/tasks/disaster.md", "Steps"), at=node)
+        self.follow(*section(RESTORE, "Disaster recovery"), at=node)
         self.follow(*section(RESTORE, "Restore into another database"), at=node)
         self.assert_keys(node)
         self.assertEqual(self.must("balas cli -n 5 dbsize", node), str(len(KEYS)))

@@ -1,4 +1,4 @@
-"""docs/tasks/migrating.md and docs/tasks/moving-back.md, from the `redis-server` in PATH."""
+"""docs/tasks/migrating.md, from the `redis-server` in PATH."""
 
 from harness.waiting import wait_until
 from manual import section
@@ -85,14 +85,14 @@ class OneServer(Recipe):
     def test_with_a_stop_and_on_to_valkey(self) -> None:
         node = self.server("appendonly yes", "redis-server")
         self.must("balas cli -e save", node)
-        self.follow(*section(PAGE, "Before you begin"), *section(PAGE, "With a stop"), at=node)
+        self.follow(*section(PAGE, "Before you begin"), *section(PAGE, "Offline migration"), at=node)
         self.wait_for(node, loading="0")
         self.assert_balas(node)
         self.assert_keys(node)
 
         # Only this type differs between the files of the two.
         self.must("balas cli -e hsetex session ex 1000 fields 1 name ada", node)
-        self.follow(*section("docs/tasks/moving-back.md", "From Redis to Valkey, or back"), at=node)
+        self.follow(*section(PAGE, "Switch between Redis and Valkey"), at=node)
         self.wait_for(node, loading="0", server_name="valkey")
         self.assert_balas(node, False)
         self.assert_keys(node)

@@ -29,7 +29,7 @@ class Modules(Recipe):
         self.follow(example.replaced("balas cli", "balas cli --no-raw"), at=node)
 
     def test_a_semantic_search(self) -> None:
-        [example] = section("docs/tasks/search.md", "Search by meaning", "python")
+        [example] = section("docs/tasks/search.md", "Vector search", "python")
         adapted = example.replaced("Redis(", f"Redis(host={self.server().host!r}, ")
         output = self.must(sys.executable, typed=MODEL + adapted.text)
         self.assertEqual(f"# {output}", example.text.splitlines()[-1])

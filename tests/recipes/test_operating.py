@@ -14,12 +14,12 @@ SSH = """#!/bin/sh
 class Cluster(GroupRecipe):
     def test_synchronous_replication_and_an_upgrade(self) -> None:
         nodes = list(self.cluster().values())
-        self.follow(*section("docs/tasks/sync-replication.md", "Turn it on"))
+        self.follow(*section("docs/tasks/sync-replication.md", "Enable synchronous replication"))
 
         before = [self.info(node) for node in nodes]
         (self.programs / "ssh").write_text(SSH)
         (self.programs / "ssh").chmod(0o755)
-        self.follow(*section("docs/tasks/upgrading.md", "A cluster"))
+        self.follow(*section("docs/tasks/restarts.md", "Rolling restart of a cluster"))
         for old, new in zip(before, map(self.info, nodes), strict=True):
             self.assertNotEqual(new["run_id"], old["run_id"])
             self.assertEqual((new["role"], new["replication_mode"]), (old["role"], "sync"))
@@ -27,18 +27,18 @@ class Cluster(GroupRecipe):
 
     def test_adding_and_removing_nodes(self) -> None:
         node = self.cluster()["10.0.0.1:6379"]
-        (checks,) = section("docs/tasks/production.md", "Try it")
+        (checks,) = section("docs/tasks/production.md", "Test the deployment")
         # `cluster test` also judges the latency, which the recipes beside this one raise.
         wait_until("the checks succeed", lambda: self.shell(" && ".join(checks.commands))[0] == 0)
         self.assertEqual(checks.missing_output(self.must(checks.commands[0])), [])
         self.record(checks)
-        self.follow(*section("docs/tasks/memory.md", "When the memory is too small"))
+        self.follow(*section("docs/tasks/memory.md", "Running out of memory (OOM)"))
         self.assertEqual(self.info(node)["maxmemory"], str(3 << 30))
 
         self.cluster_node(4)
         replica = self.cluster_node(5)
-        add, remove = section("docs/tasks/resharding.md", "Add or remove a node")
-        self.follow(add, *section("docs/tasks/resharding.md", "Even out the load"))
+        add, remove = section("docs/tasks/resharding.md", "Scale out or in: add or remove a node")
+        self.follow(add, *section("docs/tasks/resharding.md", "Rebalance the cluster"))
         self.assertEqual(self.info(replica)["master_host"], "10.0.0.4")
         self.follow(remove)
         self.assertEqual(len(self.wait_for_cluster(node)), 7)
@@ -57,7 +57,7 @@ class Sentinels(GroupRecipe):
         for sentinel in sentinels:
             self.wait_for(sentinel, master0="name=mymaster,status=ok,address=10.0.0.1:6379,slaves=1,sentinels=4")
 
-        stop, reset, check = section("docs/tasks/sentinel.md", "Removing a Sentinel")
+        stop, reset, check = section("docs/tasks/sentinel.md", "Remove or replace a Sentinel")
         remaining = sentinels[:3]
         self.follow(stop, *(reset.replaced("10.0.0.1", sentinel.host) for sentinel in remaining), check)
         for sentinel in remaining:
@@ -74,10 +74,10 @@ class OneServer(Recipe):
         self.server()
         replica = self.prepare(2)
         self.start(replica)
-        self.follow(*section("docs/tasks/server.md", "A master with a replica"))
+        self.follow(*section("docs/tasks/server.md", "Set up replication"))
         self.assert_keys(replica)
 
-        self.follow(*section("docs/tasks/all-nodes.md", "Directives and users"))
+        self.follow(*section("docs/tasks/all-nodes.md", "Set directives and create ACL users"))
         self.must("balas cli -e --user webshop --pass $(cat ~/webshop.password) get shop:a", replica)
         if "REDISCLI_AUTH" in self.variables:
             user = self.variables.get("BALASCLI_USER", "default")

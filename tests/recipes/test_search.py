@@ -11,7 +11,7 @@ class Search(Recipe):
     def test_the_last_command_of_each_example_gets_its_reply(self) -> None:
         node = self.server()
         pages = {
-            "docs/tasks/search.md": "Create an index and search it",
+            "docs/tasks/search.md": "Full-text search",
             "docs/reference/aggregations.md": "Aggregations and hybrid search",
         }
         for page, heading in pages.items():
@@ -33,7 +33,7 @@ class Cluster(GroupRecipe):
         def count(query: str) -> int:
             return int(self.must(f"balas cli -e FT.SEARCH items '{query}' LIMIT 0 0 DIALECT 2", other))
 
-        create, add_field, create_second, switch = section("docs/tasks/search.md", "Changing a schema")
+        create, add_field, create_second, switch = section("docs/tasks/search.md", "Change a schema and reindex")
         self.follow(create, add_field, create_second, at=node)
         self.assertEqual(count("@brand:acme @price:[0 9]"), 10)
         self.follow(switch, at=node)

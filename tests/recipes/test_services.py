@@ -10,7 +10,7 @@ from harness.waiting import PATIENCE_SECONDS
 from manual import section
 from support import BALAS, Protection, Recipe
 
-SECTION = ("docs/tasks/services.md", "Several services on one machine")
+SECTION = ("docs/tasks/services.md", "Run multiple instances on one machine")
 
 
 class Services(Recipe):
@@ -36,7 +36,7 @@ class Services(Recipe):
     def test_two_nodes_and_a_sentinel(self) -> None:
         configurations, ports = self.home / "etc/balas", ("6379", "6380")
         configurations.mkdir(parents=True)
-        [node] = section("docs/tasks/cluster.md", "The nodes", "conf")
+        [node] = section("docs/tasks/cluster.md", "Configure the nodes", "conf")
         for port in ports:
             (self.home / f"{port}.conf").write_text(node.replaced("6379", port).text)
         [steps] = section(*SECTION)
@@ -48,7 +48,7 @@ class Services(Recipe):
             node_id = self.must(f"balas cli -e -p {port} cluster myid")
             self.assertIn(node_id, (self.home / f"var/lib/balas/{port}/nodes.conf").read_text())
 
-        [sentinel] = section("docs/tasks/sentinel.md", "Setting it up", "conf")
+        [sentinel] = section("docs/tasks/sentinel.md", "Set up Sentinel", "conf")
         (configurations / "26379.conf").write_text(sentinel.text)
         self.start_service("balas@26379", section(*SECTION, "ini")[0].text)
         self.assertEqual(self.must("balas cli -e -p 26379 role").split(), ["sentinel", "mymaster"])
