@@ -1,10 +1,10 @@
-# Rules for Prometheus, which scrapes /metrics of each node and each Sentinel. docs/tasks/monitoring.md describes the setup.
-# The annotation `runbook` names the section of the manual that says what to do.
+# Prometheus rules for the /metrics endpoint of every node and Sentinel. See docs/tasks/monitoring.md for setup. Each `runbook`
+# annotation points to instructions in the manual.
 groups:
   - name: balas-availability
     rules:
-      # A node that is down cannot report redis_up 0, as redis_exporter does for it. This rule does, for targets that have
-      # "balas" in the name of their job or were a Balas within a day. So alerts on `redis_up == 0` work unchanged.
+      # Unlike redis_exporter, a node that is down cannot report redis_up 0. This rule does so for targets that have "balas" in
+      # their job name or ran Balas within the last day, so existing alerts on `redis_up == 0` keep working.
       - record: redis_up
         expr: up{job=~".*balas.*"} == 0 or (up == 0 and on (job, instance) last_over_time(balas_build_info[1d]))
         labels: { source: rule }
@@ -13,30 +13,30 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is not responding."
           runbook: docs/alerts.md#balasnodedown
-      # All nodes of a cluster report the following three states, so each is one alert for all instances of a job.
-      # In Kubernetes, a pod that does not exist is no target, so only the other nodes miss it.
+      # Every cluster node reports the next three states, so each alert fires once per job. In Kubernetes, a deleted pod is not a
+      # scrape target, so only the other nodes notice that it is missing.
       - alert: BalasClusterNodeFailed
         expr: max without (instance, pod) (balas_cluster_nodes_failed) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes of the cluster {{ $labels.job }} have failed."
+          summary: "Failed nodes in cluster {{ $labels.job }}: {{ $value }}."
           runbook: docs/alerts.md#balasclusternodefailed
       - alert: BalasClusterDown
         expr: count without (instance, pod) (redis_cluster_state == 0 and redis_cluster_slots_assigned > 0)
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "The cluster {{ $labels.job }} is down for {{ $value }} nodes. 'balas cluster check' names the cause."
+          summary: "Cluster {{ $labels.job }} is down according to {{ $value }} of its nodes. Run 'balas cluster check' for the cause."
           runbook: docs/alerts.md#balasclusterdown
       - alert: BalasSlotsNotServed
         expr: max without (instance, pod) (16384 - redis_cluster_slots_ok > 0 and redis_cluster_state == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} slots of the cluster {{ $labels.job }} have no working master."
+          summary: "Slots without a working master in cluster {{ $labels.job }}: {{ $value }}."
           runbook: docs/alerts.md#balasslotsnotserved
       - alert: BalasMasterWithoutReplica
         expr: redis_connected_slaves == 0 and balas_cluster_slots_owned > 0
@@ -49,19 +49,19 @@ groups:
         expr: balas_last_failover_duration_seconds and time() - balas_last_failover_timestamp_seconds < 600
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.instance }} has replaced its master in {{ $value }} seconds."
+          summary: "{{ $labels.instance }} took over from its master in {{ $value }} seconds."
           runbook: docs/alerts.md#balasfailover
       - alert: BalasScriptBusy
         expr: balas_script_busy == 1
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "A script blocks {{ $labels.instance }}. SCRIPT KILL ends it unless it has written."
+          summary: "A script is blocking {{ $labels.instance }}. SCRIPT KILL stops it unless it has written data."
           runbook: docs/alerts.md#balasscriptbusy
 
   - name: balas-clients
     rules:
-      # BalasTooFewInSyncReplicas and BalasDiskFailed name their own causes.
+      # Excludes the causes covered by BalasTooFewInSyncReplicas and BalasDiskFailed.
       - alert: BalasWritesRefused
         expr: >-
           increase(redis_errors_total{err=~"OOM|READONLY"}[1m]) > 0
@@ -70,7 +70,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes with {{ $labels.err }}. 'balas top' names the cause."
+          summary: "{{ $labels.instance }} is rejecting writes with {{ $labels.err }}. Run 'balas top' for the cause."
           runbook: docs/alerts.md#balaswritesrefused
       # Errors that have an alert of their own, or that clients handle, do not count.
       - alert: BalasManyErrors
@@ -80,7 +80,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} replies with {{ $value | humanize }} {{ $labels.err }} errors per second."
+          summary: "{{ $labels.instance }} is returning {{ $value | humanize }} {{ $labels.err }} errors per second."
           runbook: docs/alerts.md#balasmanyerrors
       # A client that can follow a redirect remembers the new address.
       - alert: BalasRedirectsNotFollowed
@@ -90,7 +90,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Clients of the cluster {{ $labels.job }} are redirected again and again. 'balas cluster check' finds wrong addresses."
+          summary: "Clients of cluster {{ $labels.job }} are being redirected repeatedly. Run 'balas cluster check' to find wrong addresses."
           runbook: docs/alerts.md#balasredirectsnotfollowed
       # A cache is meant to evict, but not a tenth of its keys in a minute.
       - alert: BalasEvictionStorm
@@ -98,7 +98,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} evicts {{ $value | humanize }} keys per second. Its memory is too small."
+          summary: "{{ $labels.instance }} is evicting {{ $value | humanize }} keys per second and needs more memory."
           runbook: docs/alerts.md#balasevictionstorm
 
   - name: balas-replication
@@ -115,13 +115,13 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cannot follow its master. Its log has the reason."
+          summary: "{{ $labels.instance }} cannot replicate from its master. Check its log for the cause."
           runbook: docs/alerts.md#balasreplicarefusesmaster
       - alert: BalasRepeatedFullSyncs
         expr: increase(redis_replica_resyncs_full[30m]) > 2 + redis_connected_slaves
         labels: { severity: warning }
         annotations:
-          summary: "The replicas of {{ $labels.instance }} need full syncs again and again."
+          summary: "Replicas of {{ $labels.instance }} repeatedly need full syncs."
           runbook: docs/alerts.md#balasrepeatedfullsyncs
       # The following alerts are for replication-mode sync.
       - alert: BalasNoInSyncReplica
@@ -131,7 +131,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "No replica is sure to have the writes that {{ $labels.instance }} acknowledges."
+          summary: "No replica is guaranteed to have the writes that {{ $labels.instance }} acknowledges."
           runbook: docs/alerts.md#balasnoinsyncreplica
       - alert: BalasTooFewInSyncReplicas
         expr: >-
@@ -140,7 +140,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses writes, because too few replicas are in sync."
+          summary: "{{ $labels.instance }} is rejecting writes because too few replicas are in sync."
           runbook: docs/alerts.md#balastoofewinsyncreplicas
       # Outside a cluster, a synchronous master always has a warning.
       - alert: BalasInSyncWarning
@@ -148,7 +148,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The shard of {{ $labels.instance }} waits for a node, or can lose writes. 'balas cluster check' says why."
+          summary: "The shard of {{ $labels.instance }} is waiting for a node or could lose writes. Run 'balas cluster check' for the cause."
           runbook: docs/alerts.md#balasinsyncwarning
 
   - name: balas-resources
@@ -158,7 +158,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cannot write its files, and may refuse writes."
+          summary: "{{ $labels.instance }} cannot write its data files and may reject writes."
           runbook: docs/alerts.md#balasdiskfailed
       # A cache that can evict keys is meant to be full, and a replica ignores the limit.
       - alert: BalasMemoryNearlyFull
@@ -171,33 +171,33 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of maxmemory, at which it refuses writes."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of maxmemory and will reject writes at the limit."
           runbook: docs/alerts.md#balasmemorynearlyfull
       - alert: BalasTooManyClients
         expr: redis_connected_clients / redis_max_clients > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of maxclients."
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of maxclients."
           runbook: docs/alerts.md#balastoomanyclients
       - alert: BalasConnectionsRefused
         expr: increase(redis_rejected_connections_total[5m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses connections."
+          summary: "{{ $labels.instance }} is refusing connections."
           runbook: docs/alerts.md#balasconnectionsrefused
       - alert: BalasCertificateExpires
         expr: balas_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left."
+          summary: "The {{ $labels.certificate }} certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/alerts.md#balascertificateexpires
 
   - name: balas-backups
     interval: 2m
     rules:
-      # For daily backups. A node forgets the time when it restarts, so the newest one that any node has shown counts.
+      # Assumes daily backups. The timestamp does not survive a restart, so the rule uses the newest one from any node.
       - alert: BalasBackupTooOld
         expr: >-
           time() - max without (instance, pod) (max_over_time(balas_last_backup_timestamp_seconds[14d])) > 25 * 3600
@@ -215,19 +215,19 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "For {{ $labels.instance }}, the master {{ $labels.master_name }} is down and has not been replaced."
+          summary: "{{ $labels.instance }} reports that master {{ $labels.master_name }} is down and has not been replaced."
           runbook: docs/alerts.md#balassentinelmasterdown
       - alert: BalasSentinelNoQuorum
         expr: max by (job, instance, master_name) (redis_sentinel_master_ckquorum_status) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} reaches too few Sentinels for a failover of {{ $labels.master_name }}."
+          summary: "{{ $labels.instance }} cannot reach enough Sentinels to fail over {{ $labels.master_name }}."
           runbook: docs/alerts.md#balassentinelnoquorum
       - alert: BalasSentinelMasterWithoutReplica
         expr: redis_sentinel_master_ok_slaves == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} knows no replica that can take over from {{ $labels.master_name }}."
+          summary: "{{ $labels.instance }} sees no replica that can take over from {{ $labels.master_name }}."
           runbook: docs/alerts.md#balassentinelmasterwithoutreplica

@@ -1,116 +1,118 @@
-# docs/reference/chart.md describes the chart. values.schema.json refuses every value that is not listed here.
+# See docs/reference/chart.md for details. values.schema.json rejects any value not listed here.
 
 image:
   # Build the image with the Dockerfile, and push it to a registry that your cluster can reach.
   repository: balas
-  # The default is the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-  # Such as [{name: my-registry}].
+  # For example, [{name: my-registry}].
   pullSecrets: []
 
-# Raise them to add shards or replicas.
+# Increase these to add shards or replicas.
 masters: 3
 replicasPerMaster: 1
-# Confirms that the pods which an upgrade removes have left the cluster.
+# Confirms that the pods removed by this upgrade have already left the cluster.
 allowFewerPods: false
-# Confirms one installation or upgrade that can cause an outage or lose data. Its refusal has the code.
+# Confirms one installation or upgrade that risks an outage or data loss. Use the code from the error message.
 confirmUpgrade: ""
 
-# With `sync`, a master replies when its in-sync replicas have the write, so a failover loses no acknowledged write.
+# With `sync`, a master replies only after its in-sync replicas have the write, so a failover loses no acknowledged writes.
 replicationMode: async
-# With `sync`, a master refuses writes while fewer of its replicas are in sync. It does so during each update of a pod,
-# unless replicasPerMaster is greater.
+# With `sync`, a master rejects writes while fewer than this many replicas are in sync. Unless replicasPerMaster is greater, this
+# happens during every pod update.
 minSyncReplicas: 0
 
 auth:
-  # Without a password and without a secret, the first installation creates a random password, and upgrades keep it.
-  # Tools that only render the templates, such as Argo CD, need one of the two.
+  # If neither password nor existingSecret is set, the first installation generates a random password, which upgrades keep. Tools
+  # that only render templates, such as Argo CD, require one of the two.
   password: ""
   # The name of a secret with the key `password`. During a rotation, it also needs the key `new-password`.
   existingSecret: ""
-  # To change the password without an outage, upgrade with `add`, then with `switch`, and then with neither.
-  # docs/tasks/kubernetes-updates.md has the recipe.
+  # To rotate the password without downtime, upgrade with `add`, then `switch`, then an empty value. See
+  # docs/tasks/kubernetes-updates.md.
   rotation: ""
-  # The password that a rotation introduces, unless it is in existingSecret.
+  # The new password during a rotation, unless it is in existingSecret.
   newPassword: ""
 
-# Encrypts the connections of clients, replicas, the cluster bus and the HTTP port. The ports keep their numbers.
+# Encrypts client, replication, cluster bus and HTTP connections. Port numbers do not change.
 tls:
   enabled: false
-  # The name of a secret with these three keys, as cert-manager writes it. The certificate must be valid for servers and clients.
+  # The name of a secret with the three keys below, as created by cert-manager. The certificate must be valid for both server and
+  # client authentication.
   existingSecret: ""
   certKey: tls.crt
   keyKey: tls.key
   caKey: ca.crt
-  # Whether clients need a certificate, besides the password.
+  # Requires a client certificate (mTLS) in addition to the password.
   authClients: false
 
-# What redirects name: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. The default is `hostname` with TLS, because a
-# certificate cannot list the addresses of pods. A change takes two upgrades, as docs/reference/chart.md describes.
+# The address used in redirects: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. Defaults to `hostname` with TLS, because
+# a certificate cannot list pod IPs. Changing it takes two upgrades; see docs/reference/chart.md.
 endpointType: ""
 clusterDomain: cluster.local
 
-# Lines of redis.conf. They follow those of the chart, such as `appendonly yes` and `cluster-node-timeout 5000`, and override them.
-# `requirepass` and `masterauth` have no effect here, because `auth` sets them.
+# Additional redis.conf lines. They override chart defaults such as `appendonly yes` and `cluster-node-timeout 5000`. `requirepass`
+# and `masterauth` have no effect here, because `auth` sets them.
 config: ""
 
-# On port 9121, each pod serves the dashboard, which needs the password, and /metrics, which needs it only with
-# `http-metrics-login yes` in `config`.
+# Each pod serves the dashboard and /metrics on port 9121. The dashboard always requires the password; /metrics requires it only
+# with `http-metrics-login yes` in `config`.
 metrics:
-  # The annotations prometheus.io/scrape, port and scheme. They are left out if there is a ServiceMonitor.
+  # Adds the prometheus.io/scrape, port and scheme annotations, unless the ServiceMonitor is enabled.
   annotations: true
   # For the Prometheus Operator.
   serviceMonitor:
     enabled: false
     labels: {}
-    # Further fields of the endpoint, such as interval and basicAuth. With TLS, scheme and tlsConfig have defaults.
+    # Additional endpoint fields, such as interval and basicAuth. With TLS, scheme and tlsConfig have defaults.
     endpoint: {}
 
-# A CronJob that runs `balas backup`, and from which you make the job of a restore. With networkPolicy, allow the store in its extraEgress.
+# A CronJob that runs `balas backup` and serves as the template for restore jobs. With networkPolicy, allow the object store in
+# networkPolicy.extraEgress.
 backup:
-  # s3://BUCKET/PREFIX. There are no backups if it is empty.
+  # s3://BUCKET/PREFIX. Leave empty to disable backups.
   url: ""
-  # Tells these backups from others with the same URL. NAMESPACE/NAME if empty.
+  # Distinguishes these backups from others at the same URL. Defaults to NAMESPACE/NAME.
   series: ""
   schedule: "0 3 * * *"
-  # Makes no regular backups, as during a restore. Jobs can still be made from the CronJob.
+  # Suspends scheduled backups, for example during a restore. You can still create jobs from the CronJob.
   suspend: false
-  # A backup stays if it is one of the `keep` newest, or younger than `keepFor`, such as 30d. With 0 and "", all stay.
+  # Retains the newest `keep` backups and any younger than `keepFor`, such as 30d. With 0 and "", all are retained.
   keep: 7
   keepFor: ""
-  # Its keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  # A secret whose keys become environment variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
   existingSecret: ""
-  # An account with a role for the bucket, in place of the secret. That of the nodes if empty.
+  # A service account with a role for the bucket, as an alternative to the secret. Defaults to the nodes' account.
   serviceAccountName: ""
-  # Further options, such as --instance-credentials, and further variables.
+  # Additional options, such as --instance-credentials, and environment variables.
   extraArgs: []
   extraEnv: []
-  # Files for the tool, such as the CA of the store. Name that in the variable AWS_CA_BUNDLE.
+  # Additional files, such as the object store's CA. Set AWS_CA_BUNDLE to its path.
   extraVolumes: []
   extraVolumeMounts: []
-  # A backup that takes longer is stopped, so that the next one can begin.
+  # A backup that takes longer is aborted so that the next one can start.
   deadlineSeconds: 43200
   resources:
     requests:
       cpu: 100m
       memory: 100Mi
 
-# Lets the pods reach only each other and DNS, and lets only the listed peers reach them.
+# Restricts egress to the other pods and DNS, and ingress to the listed peers.
 networkPolicy:
   enabled: false
-  # Who may connect to port 6379, in the form of `from` in a NetworkPolicy. The default is every pod of the namespace.
+  # Peers allowed on port 6379, in NetworkPolicy `from` syntax. Defaults to every pod in the namespace.
   clients:
     - podSelector: {}
-  # The same for port 9121.
+  # Peers allowed on port 9121.
   monitoring: []
-  # Further rules for `egress`, for example for MIGRATE to another cluster.
+  # Additional `egress` rules, for example for MIGRATE to another cluster.
   extraEgress: []
 
-# These cannot change after the installation, because Kubernetes refuses that.
+# Kubernetes does not allow changing these after installation.
 storage:
   size: 8Gi
-  # The default class if empty.
+  # Leave empty to use the default storage class.
   className: ""
   labels: {}
   annotations: {}
@@ -121,23 +123,23 @@ resources:
     cpu: 100m
     memory: 128Mi
 
-# How long a pod that is to stop waits for the other nodes of its shard to be ready. 0 turns the wait off.
+# How long a terminating pod waits for the other nodes in its shard to be ready. 0 disables the wait.
 shardWaitSeconds: 540
-# The time for the handover to a replica, and for saving the data. The grace period of a pod is the sum of both.
-# Node autoscalers allow 600 seconds by default.
+# Time allowed for handing over to a replica and saving data. The pod's grace period is this plus shardWaitSeconds. Node autoscalers
+# allow 600 seconds by default.
 terminationGracePeriodSeconds: 60
 
 # For all objects and pods.
 commonLabels: {}
 commonAnnotations: {}
-# For the pods of the nodes.
+# For the server pods.
 podLabels: {}
 podAnnotations: {}
-# For the service of the clients.
+# For the client-facing service.
 service:
   labels: {}
   annotations: {}
-# For the pods of the jobs. A sidecar that never ends must be turned off here.
+# For the job pods. Disable any sidecars that never exit here.
 job:
   podLabels: {}
   podAnnotations: {}
@@ -150,14 +152,14 @@ priorityClassName: ""
 serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
-# Unless it has a podAntiAffinity, the pods prefer different machines.
+# Unless you set podAntiAffinity, pods prefer separate machines.
 affinity: {}
-# A constraint without a labelSelector selects the pods of the nodes.
+# A constraint without a labelSelector selects the server pods.
 topologySpreadConstraints: []
-# Puts a master and its replicas in different zones. It needs Kubernetes 1.35, and adds the zone to the readable names of the nodes.
+# Places a master and its replicas in different zones, and adds the zone to human-readable node names. Requires Kubernetes 1.35.
 spreadOverZones: false
 
-# For the pods of the nodes, for example with an ACL file. Leave the user `default` out of that file: it has the password of `auth`.
+# For the server pods, for example to mount an ACL file. Omit the `default` user from that file, because `auth` sets its password.
 extraVolumes: []
 extraVolumeMounts: []
 extraEnv: []
