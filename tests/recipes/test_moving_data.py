@@ -30,18 +30,18 @@ class ManagedService(Recipe):
         service, target = self.service(), self.prepare(1)
         self.start(target)
         self.assertIn("--scan", self.shell('balas backup "$SOURCE" refused')[1])
-        self.follow(*section(PAGE, "Copy with SCAN and DUMP"), *section(PAGE, "Verify and cut over"))
+        self.follow(*section(PAGE, "Copy with SCAN and DUMP"), *section(PAGE, "Verification and cutover"))
         self.assert_keys(target)
         self.assertEqual(self.must("balas cli -e fcall hello 0", target), "hi")
 
         self.must("balas cli -e flushall && balas cli -e function flush", target)
         (self.home / "export").mkdir()
         (self.home / "export/0001.rdb.gz").write_bytes(gzip.compress((service.directory / "dump.rdb").read_bytes()))
-        self.follow(*section(PAGE, "Alternative: import an RDB export"), *section(PAGE, "Verify and cut over"))
+        self.follow(*section(PAGE, "Alternative: import an RDB export"), *section(PAGE, "Verification and cutover"))
         self.assert_keys(target)
 
         self.write(service, {"late": "write"})
-        code, output = self.shell(section(PAGE, "Verify and cut over")[0].commands[0])
+        code, output = self.shell(section(PAGE, "Verification and cutover")[0].commands[0])
         self.assertEqual((code, "'late': only in A" in output), (1, True), output)
 
 

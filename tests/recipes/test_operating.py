@@ -74,7 +74,7 @@ class OneServer(Recipe):
         self.server()
         replica = self.prepare(2)
         self.start(replica)
-        self.follow(*section("docs/tasks/server.md", "Set up replication"))
+        self.follow(*section("docs/tasks/server.md", "Replication and read replicas"))
         self.assert_keys(replica)
 
         self.follow(*section("docs/tasks/all-nodes.md", "Set directives and create ACL users"))

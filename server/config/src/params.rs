@@ -62,11 +62,11 @@ table! {
 
     /// Whether RDB files get a checksum, and whether it is verified when they are loaded.
     Param::bool("rdbchecksum", true).immutable() => rdb_checksum: bool;
-    /// The server for which [files are written](../tasks/moving-back.md#the-way-back). `auto` keeps the dialect of the
+    /// The server for which [files are written](../tasks/migrating.md#rollback-to-redis-or-valkey). `auto` keeps the dialect of the
     /// data directory.
     Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden().only_in_balas() =>
         rdb_dialect: Option<Dialect>;
-    /// The [semantics](types.md#json-writes-of-other-servers) of the JSON writes of a Redis or Valkey master, and of those that another
+    /// The [semantics](types.md#replaying-json-writes-from-other-servers) of the JSON writes of a Redis or Valkey master, and of those that another
     /// server has appended to the AOF. `auto` follows the server that has logged them.
     Param::choice("json-log-rules", <Option<Rules>>::NAMES, "auto").hidden().only_in_balas() =>
         json_log_rules: Option<Rules>;
@@ -194,7 +194,7 @@ table! {
     Param::text("masteruser", "").alias("primaryuser").sensitive() => masteruser: String;
     /// The IP address at which others reach this node, as behind NAT. If it is empty, the address is detected.
     Param::text("cluster-announce-ip", "") => cluster_announce_ip: String;
-    /// Hosts through which this node finds the others at [new addresses](../tasks/cluster.md#addresses). Each is
+    /// Hosts through which this node finds the others at [new addresses](../tasks/cluster.md#nat-hostnames-and-changing-ip-addresses). Each is
     /// `HOST`, `HOST:PORT` or `HOST:PORT@BUS-PORT`.
     Param::custom("cluster-seeds", "", custom::seeds).multi().hidden().only_in_balas() =>
         cluster_seeds: String;
@@ -381,7 +381,7 @@ table! {
     /// Keeps a master from deleting expired keys and from evicting, while a tool copies keys from another server. At
     /// `maxmemory`, writes that need memory fail.
     Param::bool("import-mode", false) => import_mode: bool;
-    /// The secret with which nodes authenticate each other on [the cluster bus](../tasks/security.md#the-cluster-bus).
+    /// The secret with which nodes authenticate each other on [the cluster bus](../tasks/security.md#secure-the-cluster-bus).
     Param::text("cluster-secret", "").hidden().sensitive().only_in_balas() => cluster_secret: String;
     /// A second secret that is accepted while you change `cluster-secret`.
     Param::text("cluster-old-secret", "").hidden().sensitive().only_in_balas() => cluster_old_secret: String;
@@ -640,7 +640,7 @@ table! {
         .on_change(&[ResizeBacklog]) =>
         repl_backlog_bytes: u64;
     /// The memory at which `maxmemory-policy` applies. With 0, the limit of a container still applies. Unlike in Redis,
-    /// it can be [a percentage](../tasks/memory.md#in-a-container).
+    /// it can be [a percentage](../tasks/memory.md#container-memory-limits-and-eviction).
     Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]).differs() => maxmemory_bytes: u64;
     /// With [`sync`](../tasks/sync-replication.md), a master replies to a write only when its in-sync replicas have it.
     Param::choice("replication-mode", ReplicationMode::NAMES, "async").on_change(&[ReviewCommits]).only_in_balas() =>
@@ -822,9 +822,9 @@ table! {
     /// The password of `tls-alt-key-file`, if that is encrypted.
     Param::text("tls-alt-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.alt_key_password;
     /// DNS names in one argument. The certificates of other nodes [must have one of
-    /// them](tls.md#names-in-certificates).
+    /// them](../tasks/tls.md#hostname-verification).
     Param::custom("tls-expected-peer-name", "", custom::peer_names).on_change(&[ReloadTls]) => .tls.options.peer_names;
-    /// The groups for the key exchange. Balas has only [some of OpenSSL's](tls.md#differences-to-openssl).
+    /// The groups for the key exchange. Balas has only [some of OpenSSL's](../tasks/tls.md#supported-protocols-and-cipher-suites).
     Param::text("tls-groups", "").on_change(&[ReloadTls]).differs() => .tls.options.groups;
     /// Balas has no ciphers that use such parameters.
     Param::text("tls-dh-params-file", "");
@@ -833,12 +833,12 @@ table! {
     /// Like `tls-ca-cert-file`, but a directory of such files.
     Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_folder;
     /// The allowed versions, as in `"TLSv1.2 TLSv1.3"`. Balas has only [modern
-    /// ones](tls.md#differences-to-openssl).
+    /// ones](../tasks/tls.md#supported-protocols-and-cipher-suites).
     Param::text("tls-protocols", "").on_change(&[ReloadTls]).differs() => .tls.options.protocols;
-    /// The allowed ciphers of TLS 1.2. Balas has only [modern ones](tls.md#differences-to-openssl).
+    /// The allowed ciphers of TLS 1.2. Balas has only [modern ones](../tasks/tls.md#supported-protocols-and-cipher-suites).
     Param::text("tls-ciphers", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphers;
     /// The allowed cipher suites of TLS 1.3. Balas has only [some of
-    /// OpenSSL's](tls.md#differences-to-openssl).
+    /// OpenSSL's](../tasks/tls.md#supported-protocols-and-cipher-suites).
     Param::text("tls-ciphersuites", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphersuites;
     /// The data directory, which holds the RDB file, the AOF and `cluster-config-file`.
     Param::custom("dir", ".", custom::dir)
