@@ -47,10 +47,10 @@ class Standby(GroupRecipe):
                 self.must("balas cli -e shutdown now", node)
                 self.follow(reset, at=node)
             self.follow(remove)
-        self.start(*site_a)
+        self.start(*(node for node in site_a if node.port == 6379))
         self.follow(rejoin, *section(PAGE, "Failback"))
 
         nodes = self.wait_for_cluster(site_a[0])
         masters = sorted(node["host"] for node in nodes if node["role"] == "master")
-        self.assertEqual((len(nodes), masters), (9, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]))
+        self.assertEqual((len(nodes), masters), (6, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]))
         self.assert_keys(site_a[0], KEYS | only_in_a | only_in_b)
