@@ -35,11 +35,15 @@ fn fragmented(directives: &[&str]) -> Server {
 
 #[test]
 fn the_pages_of_removed_values_are_returned_by_default() {
-    let server = fragmented(&[]);
+    let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
+    // No pass starts for less. What an empty process has beyond its allocations grows with the size of the binary.
+    let ignored_bytes: i64 = server.client().config("active-defrag-ignore-bytes").parse().expect("a number");
+    let tolerated_bytes = server.info_number("allocator_frag_bytes") + ignored_bytes;
+    assert!(!server.call(&["EVAL", FRAGMENT, "0"]).is_error());
     let digest = server.ask(&["DEBUG", "DIGEST"]);
     wait_until("a pass has freed pages", SOON, || {
         server.info_number("active_defrag_key_hits") > 2000
-            && server.info_number("allocator_frag_bytes") < 8 << 20
+            && server.info_number("allocator_frag_bytes") <= tolerated_bytes
     });
     assert_eq!(server.ask(&["DEBUG", "DIGEST"]), digest);
     wait_for(&server, "active_defrag_running", "0");
