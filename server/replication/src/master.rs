@@ -109,6 +109,9 @@ impl Replication {
         } else {
             self.data.share_history();
             self.recorder.note_replica(&address, !handshake.persists_nothing);
+            if self.watched.is_some() {
+                self.target.lock().remember_peer(sentinel::Address::parse(&address));
+            }
             // A failover leaves a replica behind if no Sentinel knows it yet.
             self.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
         }

@@ -41,8 +41,10 @@ pub(crate) struct Record {
     pub sync_file: Option<String>,
     /// This node has no persistence, and its dataset has not changed since the RDB file was saved.
     pub is_unchanged: bool,
-    /// The masters that this server has followed under Sentinel, the earliest first.
-    pub masters: Vec<Address>,
+    /// The masters and replicas that this server has had under Sentinel, the earliest first.
+    pub peers: Vec<Address>,
+    /// The peers that have not connected since an operator chose the dataset of this server.
+    pub overruled: Vec<Address>,
     /// The last replicas of a server under Sentinel, which the log names if it waits for them.
     pub replicas: Vec<Address>,
     /// See [`Watched::note_login`](super::Watched::note_login).
@@ -193,7 +195,8 @@ impl Record {
             is_cache: field("cache").is_some(),
             is_unchanged: field("unchanged").is_some(),
             sync_file: field("sync-file").map(str::to_owned),
-            masters: addresses("masters"),
+            peers: addresses("masters"),
+            overruled: addresses("overruled"),
             replicas: addresses("replicas"),
             shares_password: field("shared-password").is_some(),
         })
@@ -238,7 +241,8 @@ impl fmt::Display for Record {
             ("cache", flag(self.is_cache)),
             ("sync-file", self.sync_file.clone()),
             ("unchanged", flag(self.is_unchanged)),
-            ("masters", Address::list(&self.masters)),
+            ("masters", Address::list(&self.peers)),
+            ("overruled", Address::list(&self.overruled)),
             ("replicas", Address::list(&self.replicas)),
             ("shared-password", flag(self.shares_password)),
             ("empty-at", self.empty_at.as_ref().map(Term::to_string)),

@@ -499,7 +499,8 @@ impl Replication {
         lineage.has_keys |= !lineage.is_provisional();
         let target = self.target.lock();
         let (source, promoted_at, served_ms) = (target.source.clone(), target.promoted_at, target.served_ms);
-        let (was_master, masters) = (target.was_master || !self.is_replica(), target.former_masters.clone());
+        let was_master = target.was_master || !self.is_replica();
+        let (peers, overruled) = (target.former_peers.clone(), target.overruled.clone());
         drop(target);
         let notes = self.recorder.notes.lock();
         let (empty_at, sync_file) =
@@ -526,7 +527,8 @@ impl Replication {
             sync_file,
             is_unchanged: !self.settings().persists()
                 && self.data.changes() == self.disk.saves().changes_at_save(),
-            masters,
+            peers,
+            overruled,
             replicas,
             shares_password: self.shares_password.load(Ordering::Relaxed),
             served_ms,

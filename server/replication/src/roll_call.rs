@@ -1,15 +1,15 @@
-//! A server that has lost its Sentinels reports to the masters that it has followed.
+//! A server that has lost its Sentinels reports to its former masters and replicas.
 //!
 //! A Sentinel whose file was written anew knows only the first master, and finds the other servers in its INFO. Without
 //! these reports, it would miss a server that is loading, that follows a later master, or that is a master itself.
 //!
 //! ```text
-//!  server                                  former master
+//!  server                                  former peer
 //!  REPLCONF listening-port PORT      ──▶
 //!  REPLCONF present REPLID,…         ──▶   lists the server as `waiting_replicas` in INFO
 //! ```
 //!
-//! The address of a former master can belong to another group by now, so the two must have a replication ID in common. To
+//! The address of a former peer can belong to another group by now, so the two must have a replication ID in common. To
 //! the master that it is to replicate, a server sends `*` instead.
 
 use crate::link::announce_address;
@@ -34,9 +34,9 @@ impl Replication {
         let replication = self.clone();
         let run = move || {
             while replication.has_lost_sentinels() {
-                let masters = replication.target.lock().former_masters.clone();
-                // A master that is down, or does not know the command, is tried again in the next round.
-                masters.iter().for_each(|master| drop(replication.report_to(master)));
+                let peers = replication.target.lock().former_peers.clone();
+                // A peer that is down, or does not know the command, is tried again in the next round.
+                peers.iter().for_each(|peer| drop(replication.report_to(peer)));
                 std::thread::sleep(PERIOD);
             }
             replication.is_in_roll_call.store(false, Ordering::Relaxed);
@@ -50,15 +50,15 @@ impl Replication {
         self.watched.as_ref().is_some_and(|watch| watch.lock().has_lost_sentinels(os::clock::steady_ms()))
     }
 
-    fn report_to(&self, master: &Address) -> io::Result<()> {
-        let is_own = self.master().is_some_and(|(host, port)| Address::new(host, port) == *master);
+    fn report_to(&self, peer: &Address) -> io::Result<()> {
+        let is_own = self.master().is_some_and(|(host, port)| Address::new(host, port) == *peer);
         // After loading, the handshake of the link reports this server.
         if is_own && !self.data.is_incomplete() {
             return Ok(());
         }
         let settings = self.settings();
         let socket =
-            Route::to_node(&master.host, master.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
+            Route::to_node(&peer.host, peer.port, &settings).connect(&settings, &self.tls, &TIMEOUT)?;
         let mut wire = Peer::new(socket, &TIMEOUT);
         if wire.log_in(&settings)?.is_none() {
             announce_address(&mut wire, &settings)?;
@@ -80,11 +80,14 @@ impl Replication {
     }
 
     /// Handles REPLCONF PRESENT. A master ignores former replicas once it has had as many as its last process, because the
-    /// caller may then be a clone of a server.
+    /// caller may then be a clone of a server. But a server that an operator has overruled must not stay a second master.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
         let known = self.known_replids();
         let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));
-        if replids == OWN_MASTER || is_related && (self.is_replica() || self.recorder.misses_replica()) {
+        let is_overruled =
+            Address::parse(address).is_some_and(|caller| self.target.lock().overruled.contains(&caller));
+        let is_expected = is_overruled || self.is_replica() || self.recorder.misses_replica();
+        if replids == OWN_MASTER || is_related && is_expected {
             self.watched().filter(|watched| watched.server_waits(address)).inspect(Watched::ask_for_info);
         }
     }

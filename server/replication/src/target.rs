@@ -75,8 +75,10 @@ pub(crate) struct Target {
     master_stopped_ms: Option<i64>,
     /// This node was a master, and has accepted no other since.
     pub was_master: bool,
-    /// The masters that this server has followed, for [`Record::masters`].
-    pub former_masters: Vec<Address>,
+    /// [`Record::peers`].
+    pub former_peers: Vec<Address>,
+    /// [`Record::overruled`].
+    pub overruled: Vec<Address>,
     pub consent: Consent,
     /// Why this node could not apply its master's data. A full sync ends this state.
     pub failure: Option<String>,
@@ -102,18 +104,23 @@ pub(crate) enum Consent {
 impl Target {
     /// Continues the record of the last process. A server that its configuration takes out of its group forgets the group.
     pub(crate) fn after(last: &Record, configured: Option<Address>) -> Target {
-        let stays = configured.map_or(last.was_master, |master| last.masters.contains(&master));
-        let former_masters = if stays { last.masters.clone() } else { Vec::new() };
-        Target { was_master: last.was_master, former_masters, ..Target::default() }
+        let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
+        let (former_peers, overruled) =
+            if stays { (last.peers.clone(), last.overruled.clone()) } else { Default::default() };
+        Target { was_master: last.was_master, former_peers, overruled, ..Target::default() }
     }
 
-    /// Adds the present master to the former ones. The first one stays, because a configuration that was never rewritten names it.
     fn remember_master(&mut self) {
         let master = self.master.as_ref().filter(|master| master.node_id.is_none());
-        let address = master.and_then(|master| Address::parse(&master.name()));
-        self.former_masters.extend(address.filter(|address| !self.former_masters.contains(address)));
-        if self.former_masters.len() > ADDRESSES_MAX {
-            self.former_masters.remove(1);
+        self.remember_peer(master.and_then(|master| Address::parse(&master.name())));
+    }
+
+    /// Notes a master or a replica of this server. The first one stays, because a configuration that was never rewritten names it.
+    pub(crate) fn remember_peer(&mut self, address: Option<Address>) {
+        self.overruled.retain(|overruled| Some(overruled) != address.as_ref());
+        self.former_peers.extend(address.filter(|address| !self.former_peers.contains(address)));
+        if self.former_peers.len() > ADDRESSES_MAX {
+            self.former_peers.remove(1);
         }
     }
 
@@ -156,10 +163,11 @@ impl Target {
         let generation = self.generation + 1;
         let (source, served_ms, linked_ms) = (self.source.take(), self.served_ms, self.linked_ms);
         let has_kept_files = self.has_kept_files && master.is_some();
-        let (was_master, former_masters) = (self.was_master, std::mem::take(&mut self.former_masters));
+        let (was_master, former_peers) = (self.was_master, std::mem::take(&mut self.former_peers));
         let kept = Target {
             was_master,
-            former_masters,
+            former_peers,
+            overruled: std::mem::take(&mut self.overruled),
             source,
             served_ms,
             linked_ms,
@@ -298,10 +306,10 @@ impl Replication {
         // resync disconnects them.
     }
 
-    /// An operator has set the role, so this server reports to none of its former masters.
-    pub fn forget_former_masters(&self) {
+    /// An operator has set the role, so this server reports to none of its former peers.
+    pub fn forget_former_peers(&self) {
         let mut target = self.target.lock();
-        (target.former_masters, target.was_master) = (Vec::new(), false);
+        (target.former_peers, target.overruled, target.was_master) = (Vec::new(), Vec::new(), false);
         target.remember_master();
     }
 
@@ -392,7 +400,10 @@ impl Replication {
         );
         self.data.history().mark_restored();
         self.recorder.note_chosen(self.data.changes());
-        self.target.lock().source = None;
+        let (connected, target) = (self.replica_addresses(), &mut *self.target.lock());
+        target.source = None;
+        target.overruled =
+            target.former_peers.iter().filter(|peer| !connected.contains(peer)).cloned().collect();
     }
 
     /// Counts a promotion as a failover, unless this process has never been in sync with its master.

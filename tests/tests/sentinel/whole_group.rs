@@ -1,10 +1,12 @@
 //! All servers and Sentinels are stopped and started, and their configuration files may be written anew.
 
 use balas_tests::missing::takes_long;
+use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::{Group, MASTER, launch};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+use std::process::Command;
 
 /// Removes the lines with these beginnings from the configuration file, and adds others.
 fn rewrite(node: &Server, removed: &str, added: &str) {
@@ -67,6 +69,53 @@ fn the_last_master_wins_although_it_starts_last() {
             });
         }
     });
+}
+
+/// Lets the replica of a group take over from an absent first master. Then the Sentinels forget all but that first master.
+/// Returns the group, and the indexes of the successor and of its replica.
+fn forgotten_successor() -> (Group, usize, usize) {
+    let settings = ["down-after-milliseconds 2000"];
+    let mut group = Group::start_with(&[Kind::Balas; 3], &["appendonly yes"], &[Kind::Balas; 3], &settings);
+    group.wait_for_early_failover();
+    let first = group.servers[0].port;
+    group.servers[0].kill();
+    let successor = group.wait_for_master_after(first);
+    let replica = 3 - successor;
+    wait_until("the successor accepts writes", SOON, || {
+        group.servers[successor].ask_line("SET key old") == "OK"
+    });
+    group.servers[replica].wait_until_in_sync(&group.servers[successor]);
+    for sentinel in &mut group.sentinels {
+        sentinel.terminate();
+        rewrite(sentinel, "sentinel", &format!("sentinel monitor {MASTER} 127.0.0.1 {first} 2"));
+    }
+    group.sentinels.iter_mut().for_each(launch);
+    group.sentinels.iter_mut().for_each(Server::wait_until_ready);
+    (group, successor, replica)
+}
+
+#[test]
+fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
+    takes_long();
+    let (mut group, successor, replica) = forgotten_successor();
+    let chosen = group.servers[replica].address();
+    let recover = |sentinel: &Server, consent| {
+        let args = ["sentinel", "recover", &sentinel.address(), "--data-from", &chosen, consent];
+        text(Command::new(Kind::Balas.program()).args(args).output().expect("balas runs"))
+    };
+    let warning = format!("{}, which no Sentinel knows", group.servers[successor].address());
+    assert_output(recover(&group.sentinels[0], "--dry-run"), 0, &warning);
+    group.servers[successor].terminate();
+    // These Sentinels cannot find each other through the absent master.
+    for sentinel in &group.sentinels {
+        assert_output(recover(sentinel, "--yes"), 0, "is the master");
+    }
+    group.servers[replica].ok(&["SET", "key", "new"]);
+    group.servers[successor].restart();
+    wait_until("it has copied the chosen data", SOON, || {
+        group.servers[successor].ask_line("GET key") == "new"
+    });
+    assert!(!group.servers[successor].is_master() && group.servers[replica].is_master());
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             // The Sentinels have elected a server that is a master already.
             server.data.history().settle();
         } else {
-            server.replication.forget_former_masters();
+            server.replication.forget_former_peers();
         }
         server.replication.watched().inspect(|watched| watched.role_was_set());
         cx.keys.effects().follow_log(server.data.log());
@@ -44,7 +44,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let accept = || {
         if !is_sentinel {
             server.replication.accept_master();
-            server.replication.forget_former_masters();
+            server.replication.forget_former_peers();
         }
     };
     if cx.server.replication.master().is_some_and(|(h, p)| h == host && p == port) {

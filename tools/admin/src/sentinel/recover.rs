@@ -7,7 +7,8 @@ use super::failover::select_master;
 use super::writer::master_address;
 use crate::args::SentinelRecover;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
-use client::{Address, Auth, Client, ClientError, NodeError};
+use client::{Address, Auth, Client, ClientError, Info, NodeError};
+use common::print_line;
 use std::collections::BTreeSet;
 use survey::clock::wait_until_solved;
 use survey::rules::sentinel::is_same;
@@ -30,6 +31,14 @@ pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), E
     let info = Client::open(&winner, &logins.servers)?.info()?;
     if info.is_in_cluster() || info.role().is_none() {
         return Err(Error::refused(&winner, "is no server that Sentinels can monitor"));
+    }
+    if let Some(master) = unknown_master(&info, &others, logins) {
+        print_line!(
+            "Warning: {winner} replicates {master}, which no Sentinel knows. If that server belongs to this group and remains a master, \
+             send it REPLICAOF {} {}.",
+            winner.host,
+            winner.port
+        );
     }
     let Some(_approval) = chosen_data::approve((&winner, &info), &others, args.consent)? else {
         return Ok(());
@@ -65,6 +74,14 @@ fn servers(
     let (names, others): (Vec<Holder>, _) =
         BTreeSet::from_iter(views.flat_map(View::servers)).into_iter().map(holder).partition(is_chosen);
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
+}
+
+/// Returns the master of the chosen server, if it is running and is none of the `others`. It may belong to a different deployment.
+fn unknown_master(chosen: &Info, others: &[Holder], logins: &Logins) -> Option<Address> {
+    let master = chosen.master()?;
+    let info = Client::open(&master, &logins.servers).and_then(|mut client| client.info()).ok()?;
+    let mut known = others.iter().filter_map(|(_, info)| info.as_ref());
+    (info.is_master() && !known.any(|other| other.text("run_id") == info.text("run_id"))).then_some(master)
 }
 
 struct Recovery<'a> {
