@@ -3,9 +3,12 @@
 //! After a restart, the dataset must be the result of the first writes, without a gap, and must contain all writes that
 //! were synced.
 
+mod support;
+
 use balas_persistence::aof::*;
-use balas_persistence::storage::{Loss, Memory, Storage, StorageFile};
+use balas_persistence::storage::{Storage, StorageFile};
 use std::io::{self, Read, Write};
+use support::memory::{Loss, Memory};
 
 /// The number of writes in [`Server::write`].
 const BATCH: usize = 3;

@@ -194,7 +194,7 @@ fn a_file_is_not_replaced_if_the_claim_fails() {
 #[test]
 fn a_partly_written_command_is_removed() {
     /// A file with limited space: the second field is the number of bytes that still fit.
-    struct Full(balas_persistence::storage::MemoryFile, usize);
+    struct Full(support::memory::MemoryFile, usize);
     impl Write for Full {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let taken = bytes.len().min(self.1);
@@ -219,7 +219,7 @@ fn a_partly_written_command_is_removed() {
             self.0.truncate(size)
         }
     }
-    struct Small(balas_persistence::storage::Memory);
+    struct Small(support::memory::Memory);
     impl Storage for Small {
         type File = Full;
         fn create(&self, name: &str) -> io::Result<Full> {
@@ -253,7 +253,7 @@ fn a_partly_written_command_is_removed() {
             self.0.sync_folder(folder)
         }
     }
-    let memory = balas_persistence::storage::Memory::new();
+    let memory = support::memory::Memory::new();
     let mut aof =
         AofWriter::open(Small(memory.clone()), AofNames::default(), Manifest::default(), None, |_| Ok(()))
             .unwrap();

@@ -1,5 +1,5 @@
 //! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`View`] only reads it, and
-//! [`Memory`] simulates crashes in tests.
+//! `tests/support/memory.rs` simulates crashes.
 //!
 //! File names are relative to the data folder, and contain at most one more folder: `appendonlydir/x.aof`.
 //!
@@ -7,12 +7,10 @@
 //! and [`Storage::sync_folder`] the names in a folder: files that were created, renamed or removed.
 
 mod disk;
-mod memory;
 mod replace;
 mod view;
 
 pub use disk::{Disk, finished_syncs, parent_folder, sync_folder};
-pub use memory::{Loss, Memory, MemoryFile};
 pub use replace::{TemporaryFile, write_atomically};
 pub(crate) use view::grows_beyond;
 pub use view::{View, ViewFile};

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::{Storage, StorageFile, folder_of};
+use balas_persistence::storage::{Storage, StorageFile, folder_of};
 
 /// How much of the unsynced changes is lost in a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Loss {
+pub(crate) enum Loss {
     /// Nothing, because only the process has crashed.
     Nothing,
     /// All unsynced changes.
@@ -26,7 +26,7 @@ pub enum Loss {
 }
 
 #[derive(Clone, Default, Debug)]
-pub struct Memory {
+pub(crate) struct Memory {
     state: Arc<Mutex<State>>,
 }
 
@@ -80,27 +80,27 @@ impl NameChange {
 }
 
 impl Memory {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Lets the operation with this number, counted from 0, and all later ones fail.
-    pub fn crash_at(&self, operation: u64) {
+    pub(crate) fn crash_at(&self, operation: u64) {
         self.state().crash_at = Some(operation);
     }
 
     /// Lets only the operation with this number fail, if it is a sync of a file.
-    pub fn fail_sync_at(&self, operation: u64) {
+    pub(crate) fn fail_sync_at(&self, operation: u64) {
         self.state().fail_sync_at = Some(operation);
     }
 
     /// Returns the number of operations so far.
-    pub fn operations(&self) -> u64 {
+    pub(crate) fn operations(&self) -> u64 {
         self.state().operations
     }
 
     /// Returns the files as they are after a crash at this moment.
-    pub fn after_crash(&self, loss: Loss) -> Memory {
+    pub(crate) fn after_crash(&self, loss: Loss) -> Memory {
         let state = self.state();
         let mut seed = match loss {
             Loss::Some(seed) => seed,
@@ -134,7 +134,7 @@ impl Memory {
     }
 
     /// Returns the bytes of a file, without counting an operation.
-    pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
+    pub(crate) fn contents(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state();
         state.names.get(name).map(|&file| state.files[file].now.clone())
     }
@@ -248,7 +248,7 @@ impl Storage for Memory {
 }
 
 #[derive(Debug)]
-pub struct MemoryFile {
+pub(crate) struct MemoryFile {
     memory: Memory,
     file: usize,
 }
