@@ -6,7 +6,11 @@ use std::env;
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let value = |name| env::var(name).unwrap_or_default();
-    if value("CARGO_CFG_TARGET_OS") != "linux" || value("CARGO_CFG_TARGET_POINTER_WIDTH") != "64" {
-        println!("cargo::error=Balas needs 64-bit Linux, and cannot be built for {}", value("TARGET"));
+    let is_known = ["linux", "macos"].contains(&value("CARGO_CFG_TARGET_OS").as_str());
+    if !is_known || value("CARGO_CFG_TARGET_POINTER_WIDTH") != "64" {
+        println!(
+            "cargo::error=Balas needs 64-bit Linux or macOS, and cannot be built for {}",
+            value("TARGET")
+        );
     }
 }

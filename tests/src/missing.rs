@@ -48,6 +48,22 @@ pub fn takes_long() {
     }
 }
 
+/// Ends a test of a feature that the portable build lacks. `docs/internals/build.md` lists these features.
+#[track_caller]
+pub fn needs_linux_build(feature: &str) {
+    if platform::IS_PORTABLE {
+        skip(&format!("the Linux build, for {feature}"));
+    }
+}
+
+/// Ends a test that itself uses a part of Linux, on other systems.
+#[track_caller]
+pub fn needs_linux(part: &str) {
+    if !cfg!(target_os = "linux") {
+        skip(&format!("Linux, for {part}"));
+    }
+}
+
 /// Ends the running test, because it needs something that is missing. Requires: this is the thread of the test.
 #[track_caller]
 pub fn skip(needed: &str) -> ! {

@@ -43,6 +43,7 @@ pub fn temporary_files(folder: &Path) -> Vec<String> {
 /// Compiles C code into a library in `folder`. Returns the shell command that lets its functions replace those of the C
 /// library, for [`Server::start_after`].
 pub fn preload(folder: &TempFolder, code: &str) -> String {
+    crate::missing::needs_linux("LD_PRELOAD");
     let (source, library) = (folder.join("preload.c"), folder.join("preload.so"));
     fs::write(&source, code).expect("a file");
     let mut compile = Command::new("cc");

@@ -1,12 +1,9 @@
 //! Free ports, which neither other test processes nor `balas cluster run` choose.
-//!
-//! The lock of a port is an abstract Unix socket, with the same name as in `tools/local/src/ports.rs`.
 
 use std::collections::BTreeSet;
 use std::net::TcpStream;
 use std::ops::Range;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::os::fd::OwnedFd;
 use std::sync::Mutex;
 
 /// The distance from a node's port to the port of its cluster bus.
@@ -18,7 +15,7 @@ const PORTS: Range<u16> = 10_100..20_000;
 /// A free port whose bus port is free too. Other processes may choose it when this value is dropped.
 pub struct ReservedPort {
     pub port: u16,
-    _lock: UnixListener,
+    _lock: OwnedFd,
 }
 
 impl ReservedPort {
@@ -28,8 +25,7 @@ impl ReservedPort {
 
     /// Returns `None` if the port is reserved or in use.
     pub fn of(port: u16) -> Option<ReservedPort> {
-        let name = SocketAddr::from_abstract_name(format!("balas-port-{port}")).expect("a short name");
-        let lock = UnixListener::bind_addr(&name).ok()?;
+        let lock = platform::tools::lock_port(port)?;
         // A listening socket could be inherited by a process that another test starts at this moment.
         let is_free = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_err();
         (is_free(port) && is_free(port + BUS_PORT_OFFSET)).then_some(ReservedPort { port, _lock: lock })

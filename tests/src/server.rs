@@ -238,6 +238,7 @@ impl Server {
     /// Kills a master so that the other masters see an orderly close, as an early failover needs. The kernel resets
     /// connections with unread data, so they are stopped meanwhile. A replica must not be: it would not take over.
     pub fn kill_in_view_of<'s>(&mut self, masters: impl Iterator<Item = &'s Server>) {
+        crate::missing::needs_linux_build("fast failover");
         let masters: Vec<_> = masters.inspect(|master| master.pause()).collect();
         wait_until("it has read all that has arrived", SOON, || !self.has_unread_data());
         self.kill();
@@ -287,12 +288,7 @@ impl Server {
     }
 
     fn is_paused(&self) -> bool {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid())).expect("the threads of the process");
-        threads.flatten().all(|thread| {
-            // The state follows the name, which is in parentheses.
-            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-            stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('T'))
-        })
+        platform::tools::is_paused(nix::unistd::Pid::from_raw(self.pid().cast_signed()))
     }
 
     /// Continues the process after [`Server::pause`].

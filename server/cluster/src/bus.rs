@@ -13,7 +13,6 @@ use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
 use config::Settings;
 use lock_order::{Held, Level};
 use os::{clock, log};
-use protocol::link::Endpoints;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::io;
@@ -250,9 +249,9 @@ impl<'s> Bus<'s> {
                         link,
                         peer_ip,
                         local_ip,
-                        endpoints: Endpoints::new(ends.peer, ends.local),
+                        endpoints: os::link_endpoints(ends.peer, ends.local),
                     },
-                    None => Event::LinkUp { link, endpoints: Endpoints::new(ends.local, ends.peer) },
+                    None => Event::LinkUp { link, endpoints: os::link_endpoints(ends.local, ends.peer) },
                 });
             }
             LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),

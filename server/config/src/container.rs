@@ -3,6 +3,7 @@
 //! A limit applies to a group together with all groups below it. So each group from that of the process up to the top
 //! counts, as far as the mount shows them. Limits can change while the process runs.
 
+use platform::kernel_file::{CGROUPS, MOUNTS};
 use std::fs::read_to_string;
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -59,8 +60,8 @@ impl Container {
     /// Returns the groups in which this process was when it first asked.
     pub fn own() -> &'static Container {
         static OWN: LazyLock<Container> = LazyLock::new(|| {
-            let read = |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
-            Container::find(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"), system_memory_bytes())
+            let [memberships, mounts] = [CGROUPS, MOUNTS].map(|file| file.read().unwrap_or_default());
+            Container::find(&memberships, &mounts, system_memory_bytes())
         });
         &OWN
     }
@@ -167,14 +168,7 @@ fn unescape(path: &str) -> String {
 pub fn system_memory_bytes() -> u64 {
     // The kernel needs longer for this file than INFO for everything else.
     static BYTES: OnceLock<u64> = OnceLock::new();
-    *BYTES.get_or_init(|| proc_bytes("/proc/meminfo", "MemTotal:").unwrap_or(0))
-}
-
-/// Reads a line such as `MemTotal: 1024 kB`.
-pub fn proc_bytes(file: &str, label: &str) -> Option<u64> {
-    let text = read_to_string(file).ok()?;
-    let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
-    Some(rest.trim().trim_end_matches(" kB").parse::<u64>().ok()? * 1024)
+    *BYTES.get_or_init(|| platform::server::total_memory_bytes().unwrap_or(0))
 }
 
 /// Returns the container's limit, or else the size of the machine's memory.

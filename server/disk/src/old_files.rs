@@ -109,8 +109,8 @@ impl Disk {
         let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return false };
         let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
         let aof_bytes = self.aof.base_bytes.load(Ordering::Relaxed).saturating_mul(2);
-        disk.blocks_available().saturating_mul(disk.fragment_size())
-            < aof_bytes.max(dump_bytes + dump_bytes / 4)
+        u128::from(disk.blocks_available()) * u128::from(disk.fragment_size())
+            < u128::from(aof_bytes.max(dump_bytes + dump_bytes / 4))
     }
 }
 

@@ -1,23 +1,17 @@
 //! Sends a snapshot file to the disk while it is written. Otherwise its final sync would write all of it at once, and
 //! the syncs of the AOF would wait for that.
 
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use platform::server::give_up_pages;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 
 const STEP_BYTES: i64 = 1 << 20;
 
-/// Linux drops the clean pages of this step. It begins to write the others, and does not wait for them.
-fn give_up_pages(file: impl AsFd, offset: i64) {
-    // A sync reports errors.
-    let _ = posix_fadvise(file, offset, STEP_BYTES, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
-}
-
 /// Drops the cached pages of a file in steps. Deleting it would drop them at once, and hold a core for milliseconds.
 pub(crate) fn drop_cache(file: &File, mut between_steps: impl FnMut()) {
     for step in 0..file.metadata().map_or(0, |metadata| metadata.len()) as i64 / STEP_BYTES {
-        give_up_pages(file, step * STEP_BYTES);
+        give_up_pages(file, step * STEP_BYTES, STEP_BYTES);
         between_steps();
     }
 }
@@ -40,7 +34,7 @@ impl<F: Write + AsFd> Write for WriteBack<F> {
         let len = self.file.write(bytes)?;
         self.written_bytes += len as i64;
         while self.is_on && self.written_bytes - self.sent_bytes >= STEP_BYTES {
-            give_up_pages(&self.file, self.sent_bytes);
+            give_up_pages(&self.file, self.sent_bytes, STEP_BYTES);
             self.sent_bytes += STEP_BYTES;
         }
         Ok(len)

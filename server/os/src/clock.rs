@@ -57,7 +57,7 @@ fn wall() -> (i64, u32) {
 /// Returns the time of a clock that cannot be set, in milliseconds. It continues while the process is stopped
 /// and while the machine sleeps. All deadlines use this clock.
 pub fn steady_ms() -> i64 {
-    let now = clock_gettime(ClockId::Boottime);
+    let now = clock_gettime(platform::server::STEADY_CLOCK);
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 

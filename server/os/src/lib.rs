@@ -22,6 +22,7 @@ macro_rules! complain {
 pub mod clock;
 pub mod identity;
 pub mod random;
+mod endpoints;
 mod shrink;
 mod socket;
 mod text;
@@ -41,6 +42,7 @@ pub mod work_memory;
 pub mod memory;
 pub mod limits;
 
+pub use endpoints::link_endpoints;
 pub use files::{
     check_writable, is_executable, remove_temporary, temporary_background_dump, temporary_dump,
     temporary_full_sync, temporary_received,
@@ -48,6 +50,7 @@ pub use files::{
 pub use http_listeners::{HttpEvent, HttpListeners};
 pub use listen::{Accepted, AcceptedStream, Listeners, bind_address, bind_each};
 pub use memory_limit::{check_maxmemory, explain_percentage};
+pub use platform::MULTIPLEXING_API;
 pub use shrink::Shrink;
 pub use shutdown::{SaveMode, Shutdown, ShutdownOptions};
 pub use socket::{Socket, write_some};

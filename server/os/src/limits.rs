@@ -1,9 +1,10 @@
 //! The limits of the process, and the resources that it has used.
 
-use crate::{log, memory};
-use config::container::{proc_bytes, usable_memory_bytes};
+use crate::{clock, log, memory};
+use config::container::usable_memory_bytes;
 use nix::sys::resource::{RLIM_INFINITY, Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::time::TimeVal;
+use platform::kernel_file::{MAX_BACKLOG, MEMORY_INFO, OWN_STATUS, THREADS};
 use std::os::fd::RawFd;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -32,9 +33,9 @@ pub fn has_memory_for(bytes: u64) -> bool {
     let is_within = |(resource, label)| match getrlimit(resource) {
         Ok((RLIM_INFINITY, _)) | Err(_) => true,
         // The allocator maps more than it is asked for.
-        Ok((limit, _)) => proc_bytes("/proc/self/status", label).unwrap_or(0) + bytes + bytes / 2 <= limit,
+        Ok((limit, _)) => OWN_STATUS.bytes(label).unwrap_or(0) + bytes + bytes / 2 <= limit,
     };
-    let of_machine = |label| proc_bytes("/proc/meminfo", label);
+    let of_machine = |label| MEMORY_INFO.bytes(label);
     let available = || Some(of_machine("MemAvailable:")? + of_machine("SwapFree:")?);
     !exceeds_memory(bytes)
         && [(Resource::RLIMIT_AS, "VmSize:"), (Resource::RLIMIT_DATA, "VmData:")].into_iter().all(is_within)
@@ -96,7 +97,7 @@ pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
 
 /// Logs a warning if the kernel allows a smaller TCP backlog than `tcp-backlog`.
 pub fn check_backlog(backlog: i64) {
-    let text = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
+    let text = MAX_BACKLOG.read().unwrap_or_default();
     if let Ok(most) = text.trim().parse::<i64>()
         && (1..backlog).contains(&most)
     {
@@ -124,9 +125,10 @@ pub fn cpu_of_children() -> CpuSeconds {
     cpu(UsageWho::RUSAGE_CHILDREN)
 }
 
-/// Returns the time of the calling thread.
+/// Returns the time of the calling thread. If the system reports only the total, it counts as user time.
 pub fn cpu_of_thread() -> CpuSeconds {
-    cpu(UsageWho::RUSAGE_THREAD)
+    let total = || CpuSeconds { system: 0.0, user: clock::thread_cpu_nanos() as f64 / 1e9 };
+    platform::server::THREAD_USAGE.map_or_else(total, cpu)
 }
 
 /// Returns the time of the thread `io-0`, in steps of 10 ms. Without `/proc`, it is 0.
@@ -142,7 +144,7 @@ pub fn cpu_of_first_io_thread() -> CpuSeconds {
         Some(CpuSeconds { user: seconds()?, system: seconds()? })
     };
     let find = || {
-        let threads = std::fs::read_dir("/proc/self/task").ok()?.flatten();
+        let threads = std::fs::read_dir(THREADS.path().ok()?).ok()?.flatten();
         let file = threads.map(|thread| thread.path().join("stat")).find(|file| read(file).is_some())?;
         Some(FILE.get_or_init(|| file))
     };

@@ -9,6 +9,8 @@
 
 mod spares;
 
+pub use platform::Resident;
+pub use platform::server::resident;
 pub use spares::{keep_spare_blocks, recycling};
 
 use crate::work_memory::SEARCHES;
@@ -16,13 +18,10 @@ use crossbeam_utils::CachePadded;
 use keyspace::defrag::InBlock;
 use keyspace::types::{self, LARGE_BYTES, LARGE_OFFSET};
 use mimalloc::{self as mi, PLAIN_ALIGN};
-use nix::unistd::{SysconfVar, sysconf};
+use platform::server::{HUGE_PAGE_ADVICE, REMAP};
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_void};
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 /// The number of counters. Each except the last belongs to one thread.
@@ -133,9 +132,12 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
     // this mapping.
     unsafe {
         let mapping = libc::mmap(std::ptr::null_mut(), len, access, kind, -1, 0);
-        if mapping != libc::MAP_FAILED && bytes >= types::MAPPED_BYTES {
+        if let Some(advice) = HUGE_PAGE_ADVICE
+            && mapping != libc::MAP_FAILED
+            && bytes >= types::MAPPED_BYTES
+        {
             // Huge pages are faster to get and to return. A smaller block is often a sparse bitmap, which they would fill.
-            libc::madvise(mapping, len, libc::MADV_HUGEPAGE);
+            libc::madvise(mapping, len, advice);
         }
         block_in(mapping)
     }
@@ -176,20 +178,22 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn realloc(&self, ptr: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
         // SAFETY: the caller passes a block of this allocator with its layout, and a new size that makes a valid layout.
-        // If both sizes have the same source, the block is resized there. Otherwise, its contents are copied to a new
-        // block, and it is freed.
+        // If both sizes have the same source, the block is resized there if possible. Otherwise, its contents are copied to
+        // a new block, and it is freed.
         let resized: *mut u8 = unsafe {
-            match (Source::of(size, align), Source::of(new_size, align)) {
-                (Source::Plain, Source::Plain) => mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast(),
-                (Source::Aligned, Source::Aligned) => {
+            match (Source::of(size, align), Source::of(new_size, align), REMAP) {
+                (Source::Plain, Source::Plain, _) => {
+                    mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast()
+                }
+                (Source::Aligned, Source::Aligned, _) => {
                     mi::mi_realloc_aligned(ptr.cast(), new_size.next_multiple_of(align), align).cast()
                 }
-                (Source::Large, Source::Large) => {
+                (Source::Large, Source::Large, _) => {
                     block_in(mi::mi_realloc(allocation_of(ptr), LARGE_OFFSET + new_size))
                 }
-                (Source::Mapped, Source::Mapped) => {
+                (Source::Mapped, Source::Mapped, Some(remap)) => {
                     let (len, new_len) = (LARGE_OFFSET + size, LARGE_OFFSET + new_size);
-                    block_in(libc::mremap(allocation_of(ptr), len, new_len, libc::MREMAP_MAYMOVE))
+                    block_in((remap.call)(allocation_of(ptr), len, new_len, remap.flags))
                 }
                 _ => {
                     let new = self.alloc(Layout::from_size_align_unchecked(new_size, align));
@@ -333,27 +337,6 @@ pub fn allocator_stats() -> String {
     // SAFETY: `append` is called before this returns, with the pointer to `text`, which lives longer.
     unsafe { mi::mi_stats_print_out(Some(append), (&raw mut text).cast()) };
     String::from_utf8_lossy(&text).into_owned()
-}
-
-/// The physical memory in use.
-#[derive(Clone, Copy, Default)]
-pub struct Resident {
-    pub total_bytes: u64,
-    /// The part that belongs to no file. Apart from the stacks of the threads, it is that of the allocator.
-    pub anonymous_bytes: u64,
-}
-
-/// Returns the physical memory in use, or zeros if `/proc` cannot be read.
-pub fn resident() -> Resident {
-    // The file stays open, which saves system calls for each INFO.
-    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
-    let mut line = [0; 128];
-    let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
-    let page_bytes = sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4096, libc::c_long::unsigned_abs);
-    let mut pages = str::from_utf8(&line[..len]).unwrap_or_default().split(' ').skip(1);
-    let mut next_bytes = || pages.next().and_then(|pages| pages.parse().ok()).unwrap_or(0) * page_bytes;
-    let (total_bytes, file_bytes) = (next_bytes(), next_bytes());
-    Resident { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
 }
 
 #[cfg(test)]

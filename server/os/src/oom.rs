@@ -4,9 +4,8 @@
 use crate::log;
 use config::{OomScore, Settings};
 use parking_lot::Mutex;
+use platform::kernel_file::OOM_SCORE;
 use std::io;
-
-const FILE: &str = "/proc/self/oom_score_adj";
 
 /// The scores that the kernel accepts.
 const RANGE: std::ops::RangeInclusive<i32> = -1000..=1000;
@@ -32,16 +31,16 @@ pub fn adjust(settings: &Settings, is_replica: bool) -> io::Result<()> {
         }
     };
     let score = score.clamp(*RANGE.start(), *RANGE.end());
-    std::fs::write(FILE, format!("{score}\n")).inspect_err(|error| log_error("write", error))
+    OOM_SCORE.write(&format!("{score}\n")).inspect_err(|error| log_error("write", error))
 }
 
 /// Makes this process the first that the kernel kills. This needs no privilege.
 pub fn volunteer() -> io::Result<()> {
-    std::fs::write(FILE, format!("{}\n", RANGE.end()))
+    OOM_SCORE.write(&format!("{}\n", RANGE.end()))
 }
 
 fn read() -> io::Result<i32> {
-    let text = std::fs::read_to_string(FILE)?;
+    let text = OOM_SCORE.read()?;
     text.trim().parse().map_err(io::Error::other)
 }
 

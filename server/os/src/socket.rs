@@ -92,8 +92,7 @@ impl Socket {
     /// reset.
     pub fn cork(&self) {
         if let Socket::Tcp(stream) | Socket::Tls(stream, _) = self {
-            // If this fails, the reply is sent at once.
-            let _ = SockRef::from(stream).set_tcp_cork(true);
+            platform::server::cork(stream);
         }
     }
 

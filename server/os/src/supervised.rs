@@ -2,7 +2,6 @@
 
 use crate::log;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 
@@ -65,7 +64,7 @@ pub fn notify(state: &str) {
 fn send(state: &str) -> io::Result<()> {
     let name = std::env::var("NOTIFY_SOCKET").map_err(|_| io::ErrorKind::NotFound)?;
     let address = match name.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => platform::server::abstract_address(name)?,
         None => SocketAddr::from_pathname(&name)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(|_| ())

@@ -1,10 +1,11 @@
 //! Whether another thread of this process works or waits, as the kernel sees it.
 
+use platform::kernel_file::{THIS_THREAD, THREADS};
 use std::fs;
 
 thread_local! {
     static ID: Option<u32> =
-        fs::read_link("/proc/thread-self").ok().and_then(|path| path.file_name()?.to_str()?.parse().ok());
+        THIS_THREAD.path().and_then(fs::read_link).ok().and_then(|path| path.file_name()?.to_str()?.parse().ok());
 }
 
 /// Returns the kernel's ID of this thread, or 0 without `/proc`.
@@ -14,6 +15,6 @@ pub fn own_id() -> u32 {
 
 /// Whether a thread waits, for example for a lock. One that waits only for a CPU does not sleep.
 pub fn is_asleep(id: u32) -> bool {
-    let line = fs::read_to_string(format!("/proc/self/task/{id}/stat"));
+    let line = THREADS.path().and_then(|threads| fs::read_to_string(threads.join(format!("{id}/stat"))));
     line.is_ok_and(|line| line.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('S')))
 }

@@ -13,6 +13,7 @@
 //! than the command line is truncated.
 
 use config::{Settings, bytes_of};
+use platform::kernel_file::{OWN_MEMORY, OWN_STAT};
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -32,7 +33,7 @@ struct CommandLine {
 
 impl CommandLine {
     fn find() -> Option<CommandLine> {
-        let (start, end) = bounds(&std::fs::read_to_string("/proc/self/stat").ok()?)?;
+        let (start, end) = bounds(&OWN_STAT.read().ok()?)?;
         let name = std::env::args_os().next()?.to_string_lossy().into_owned();
         Some(CommandLine { name, start, len: usize::try_from(end.checked_sub(start)?).ok()? })
     }
@@ -76,7 +77,7 @@ pub fn hide_args(secrets: &[String]) -> io::Result<()> {
 }
 
 fn overwrite(address: u64, bytes: &[u8]) -> io::Result<()> {
-    OpenOptions::new().write(true).open("/proc/self/mem")?.write_all_at(bytes, address)
+    OpenOptions::new().write(true).open(OWN_MEMORY.path()?)?.write_all_at(bytes, address)
 }
 
 /// Replaces the variables in the template. They were checked when the template was set.

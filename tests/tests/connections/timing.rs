@@ -49,6 +49,7 @@ fn a_blocked_client_that_closes_is_disconnected_however_much_it_has_sent() {
 
 #[test]
 fn waiting_clients_are_accepted_when_file_descriptors_are_free_again() {
+    balas_tests::missing::needs_linux("prlimit");
     let node = Server::start(Kind::Balas, &[]);
     let pid = node.pid().to_string();
     let limit = |files: &str| {

@@ -20,6 +20,7 @@ struct Group(PathBuf);
 
 impl Group {
     fn new(name: &str) -> Option<Group> {
+        balas_tests::missing::needs_linux_build("control groups");
         let create = || {
             let parent = std::env::var_os("BALAS_CGROUP").map(PathBuf::from).or_else(own_group)?;
             let group = Group(parent.join(format!("balas-{}-{name}", std::process::id())));

@@ -25,6 +25,7 @@ fn the_memory_of_a_large_hash_is_returned_after_unlink() {
 
 /// The peak memory usage of a server's process, in MB.
 pub(crate) fn peak_megabytes(server: &Server) -> u64 {
+    balas_tests::missing::needs_linux("/proc");
     let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the status");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the peak");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024

@@ -276,6 +276,7 @@ const SENT_RANGES: &str = r#"
 
 #[test]
 fn snapshots_are_sent_to_the_disk_while_they_are_written() {
+    balas_tests::missing::needs_linux_build("incremental writeback");
     let (folder, directives) = (TempFolder::new(), ["appendonly yes", "rdbcompression no"]);
     let server = Server::start_after(&preload(&folder, SENT_RANGES), Kind::Balas, &directives);
     server.ask(&["SETRANGE", "k", "2500000", "x"]);

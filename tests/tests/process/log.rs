@@ -141,6 +141,7 @@ fn logs_of_masters_and_replicas_have_the_lines_of_stock() {
 
 #[test]
 fn the_process_has_a_title() {
+    balas_tests::missing::needs_linux_build("process titles");
     let mut node = Node::ours(&[]);
     let title = |node: &Node| {
         let bytes = std::fs::read(format!("/proc/{}/cmdline", node.pid())).expect("it runs");

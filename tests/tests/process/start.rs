@@ -160,6 +160,7 @@ fn a_log_or_aof_that_cannot_be_opened_is_reported() {
 
 #[test]
 fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
+    balas_tests::missing::needs_linux("/dev/full");
     for kind in both() {
         for streams in ["2>&-", "2>/dev/full", ">&- 2>&-", ">/dev/full 2>/dev/full"] {
             for args in ["--port nonsense", "--dir /nowhere", "--help"] {

@@ -3,5 +3,6 @@
 mod build;
 mod docs;
 mod layers;
+mod platform;
 mod reference;
 mod workspace;

@@ -156,6 +156,7 @@ fn errors_of_the_configuration_do_not_contain_passwords() {
 
 #[test]
 fn passwords_on_the_command_line_cannot_be_seen() {
+    balas_tests::missing::needs_linux_build("process titles");
     let command_line = |server: &Server| {
         let bytes = fs::read(format!("/proc/{}/cmdline", server.pid())).expect("the command line");
         String::from_utf8_lossy(&bytes).replace('\0', " ")
@@ -177,6 +178,7 @@ fn passwords_on_the_command_line_cannot_be_seen() {
 
 #[test]
 fn the_password_for_a_cluster_command_cannot_be_seen() {
+    balas_tests::missing::needs_linux_build("process titles");
     // It accepts the connection but never replies, so the command waits.
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();

@@ -368,6 +368,7 @@ fn a_connection_that_the_server_closes_ends_in_order() {
 
 #[test]
 fn the_acceptor_leaves_the_signatures_to_other_threads() {
+    balas_tests::missing::needs_linux("/proc");
     let pki = Pki::new();
     // Keys of this size are slow.
     pki.issue_with("node", "ca", NO_CA, "rsa:2176", "");

@@ -13,6 +13,7 @@ const HOLDS: &str = "Writes wait until the Sentinels";
 
 /// Connects as the only Sentinel does, and confirms the master. Returns the subscription.
 fn confirm(server: &Server) -> Client {
+    balas_tests::missing::needs_linux_build("fast failover");
     let (mut commands, mut subscription) = (server.client(), server.client());
     commands.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
     subscription.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-pubsub"]);

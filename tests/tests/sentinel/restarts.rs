@@ -19,6 +19,7 @@ fn group(directives: &[&str]) -> Group {
 
 #[test]
 fn a_replaced_master_that_returns_accepts_no_write() {
+    balas_tests::missing::needs_linux_build("fast failover");
     let mut group = group(&["appendonly yes"]);
     let old = group.servers[0].port;
     group.servers[0].kill();

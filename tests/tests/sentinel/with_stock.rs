@@ -58,6 +58,7 @@ fn a_mixed_group_survives_a_crash_a_hang_and_restarts() {
 
 #[test]
 fn a_crash_is_noticed_before_down_after_milliseconds() {
+    balas_tests::missing::needs_linux_build("fast failover");
     let mut group = Group::start(&[Kind::Balas; 3], &[Kind::Balas; 3], &["down-after-milliseconds 3600000"]);
     group.wait_for_early_failover();
     let old = group.servers[0].port;

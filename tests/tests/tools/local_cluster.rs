@@ -113,6 +113,7 @@ fn the_nodes_of_run_end_when_their_folder_is_gone_and_their_ports_stay_reserved(
 
 #[test]
 fn the_nodes_of_run_end_when_it_is_killed_with_its_cleaner() {
+    balas_tests::missing::needs_linux_build("orphaned nodes");
     let folder = TempFolder::new();
     let (mut child, ports) = start_run(&folder);
     let mut clients: Vec<Client> = ports.iter().map(|&port| Client::connect(port).unwrap()).collect();

@@ -85,6 +85,7 @@ fn has_sigterm_in(pid: u32, field: &str) -> bool {
 }
 
 fn interrupted(world: &mut World, row: &Row, case: &Case) -> Outcome {
+    balas_tests::missing::needs_linux("/proc");
     let mut is_sent = false;
     let Some(key_command) = row.key_command else {
         return in_script(world, row, &case.line(|_| String::new()), |pid| {

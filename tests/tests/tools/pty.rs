@@ -17,6 +17,7 @@ pub(super) struct Pty {
 impl Pty {
     /// `prepare` adds arguments, and variables to an empty environment.
     pub(super) fn start((columns, rows): (u16, u16), prepare: impl FnOnce(&mut Command)) -> Pty {
+        balas_tests::missing::needs_linux("setsid");
         let pty =
             openpty(&Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }, None).unwrap();
         let side = || pty.slave.try_clone().unwrap();

@@ -215,6 +215,7 @@ fn up_stops_its_nodes_even_if_its_output_is_closed() {
 
 #[test]
 fn ctrl_c_during_the_start_stops_all_nodes() {
+    balas_tests::missing::needs_linux("/proc");
     let test = TestEnv::new();
     for delay_ms in [50, 300, 900, 2000] {
         let port = test.port.to_string();

@@ -79,8 +79,8 @@ impl Listed {
 /// Returns [`Manifest::machine`].
 pub(crate) fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
     let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().filter(|_| is_local)?;
-    Some(name.trim().to_owned())
+    let system = nix::sys::utsname::uname().ok().filter(|_| is_local)?;
+    Some(system.nodename().to_str()?.trim().to_owned())
 }
 
 impl Manifest {

@@ -7,7 +7,7 @@ use common::approval::{Consent, Data, Keys, Loss, Permit, Plan};
 use common::print_line;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::fs;
+use platform::tools::{in_deleted_directories, is_zombie};
 use std::path::{Path, PathBuf};
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
@@ -93,15 +93,8 @@ fn resolved(path: &Path) -> PathBuf {
 /// Returns the port and the process of each node whose folder in `dir` has been deleted. Unlike a shell in such a folder, a
 /// node also has its output there.
 pub(crate) fn orphans(dir: &Path) -> Vec<(u16, Pid)> {
-    let dir = resolved(dir);
-    let orphan = |entry: fs::DirEntry| {
-        let pid = entry.file_name().to_str()?.parse().ok()?;
-        let cwd = fs::read_link(entry.path().join("cwd")).ok()?;
-        let port: u16 = cwd.strip_prefix(&dir).ok()?.to_str()?.strip_suffix(" (deleted)")?.parse().ok()?;
-        let output = fs::read_link(entry.path().join("fd/1")).ok()?;
-        (output == dir.join(format!("{port}/{OUTPUT_FILE} (deleted)"))).then_some((port, Pid::from_raw(pid)))
-    };
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(orphan).collect()
+    let found = in_deleted_directories(&resolved(dir), OUTPUT_FILE);
+    found.into_iter().filter_map(|(name, pid)| Some((name.parse().ok()?, pid))).collect()
 }
 
 /// Kills the [`orphans`], and returns their number. They refuse SIGTERM, because they cannot save their data.
@@ -111,9 +104,7 @@ pub(crate) fn kill_orphans(dir: &Path) -> Result<usize, Error> {
         // This fails only if the node has ended in the meantime.
         let _ = kill(pid, Signal::SIGKILL);
     }
-    let runs = |pid| {
-        fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| !process::is_zombie(&status))
-    };
+    let runs = |pid| is_zombie(pid) == Some(false);
     wait_for("the nodes to end", KILL_TIMEOUT_MS, &Interrupt::default(), || {
         Ok((!orphans.iter().any(|&(_, pid)| runs(pid))).then_some(orphans.len()))
     })

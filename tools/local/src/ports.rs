@@ -3,8 +3,7 @@
 use crate::folder::Role;
 use crate::process;
 use std::ops::Range;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixListener};
+use std::os::fd::OwnedFd;
 use survey::Error;
 
 /// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
@@ -13,9 +12,8 @@ const CANDIDATES: Range<u16> = 10_000..20_000;
 /// Free ports that no other `balas cluster run` chooses while this value exists.
 #[derive(Default)]
 pub struct ReservedPorts {
-    /// An abstract Unix socket for each port. Like ports, they belong to the network namespace, and leave no files.
     /// `tests/src/ports.rs` takes the same locks.
-    locks: Vec<UnixListener>,
+    locks: Vec<OwnedFd>,
 }
 
 impl ReservedPorts {
@@ -25,7 +23,7 @@ impl ReservedPorts {
         candidates.rotate_left(fastrand::Rng::with_seed(std::process::id().into()).usize(..CANDIDATES.len()));
         let is_unused = |&port: &u16| !Role::ClusterNode.ports(port).iter().any(|port| taken.contains(port));
         let free = candidates.into_iter().filter(is_unused).filter_map(|port| Some((port, reserve(port)?)));
-        let (mut ports, locks): (Vec<u16>, Vec<UnixListener>) = free.take(count.into()).unzip();
+        let (mut ports, locks): (Vec<u16>, Vec<OwnedFd>) = free.take(count.into()).unzip();
         if ports.len() < count.into() {
             return Err(Error::Usage(format!("there are free ports for only {} nodes", ports.len())));
         }
@@ -35,9 +33,8 @@ impl ReservedPorts {
     }
 }
 
-fn reserve(port: u16) -> Option<UnixListener> {
-    let name = SocketAddr::from_abstract_name(format!("balas-port-{port}")).ok()?;
-    let lock = UnixListener::bind_addr(&name).ok()?;
+fn reserve(port: u16) -> Option<OwnedFd> {
+    let lock = platform::tools::lock_port(port)?;
     let is_free = |port| process::check_port_free(port).is_ok();
     Role::ClusterNode.ports(port).into_iter().all(is_free).then_some(lock)
 }

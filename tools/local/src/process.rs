@@ -3,18 +3,19 @@
 use crate::folder::{NodeFolder, Role};
 use client::{Auth, Client, ClientError};
 use common::print_error;
-use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill as send_signal};
 use nix::unistd::Pid;
+use platform::tools::{die_with_parent, is_port_free, is_zombie, runs_in, working_directory};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
-use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use survey::clock::{Stopwatch, pause_since, wait_for};
 use survey::{Error, Interrupt};
+
+pub use platform::tools::is_paused;
 
 /// The maximum time from the start of a node to its first reply, not including the time to load its data.
 const START_TIMEOUT_MS: u64 = 30_000;
@@ -62,7 +63,7 @@ impl Launcher {
         })
     }
 
-    /// Lets the kernel kill each node when the thread that has started it ends, however that happens.
+    /// Lets the kernel kill each node when the thread that has started it ends, however that happens. Linux only.
     pub fn tied_to_this_thread(self) -> Result<Launcher, Error> {
         Ok(Launcher { tie: Some(this_program()?), ..self })
     }
@@ -114,7 +115,7 @@ pub fn this_program() -> Result<PathBuf, Error> {
 /// Replaces this process with `command`, which is killed when the process `parent` ends. Returns only after an error.
 pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
     let (program, args) = command.split_first().expect("the command is required");
-    if let Err(error) = set_pdeathsig(Signal::SIGKILL) {
+    if let Err(error) = die_with_parent() {
         return Error::file("start", program, error.into());
     }
     // No signal comes if the parent has ended already.
@@ -188,14 +189,7 @@ pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
     // 0 and negative numbers stand for groups of processes.
     let pid = Some(pid).filter(|&pid| pid > 0).map(Pid::from_raw)?;
-    let proc = PathBuf::from(format!("/proc/{pid}"));
-    let is_running = if Path::new("/proc/self").exists() {
-        // This fails for a zombie process.
-        fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir == node.path)
-    } else {
-        send_signal(pid, None).is_ok()
-    };
-    is_running.then_some(pid)
+    runs_in(pid, &node.path).then_some(pid)
 }
 
 /// Kills a node with SIGKILL, so that it cannot save its data.
@@ -207,12 +201,6 @@ pub fn signal(node: &NodeFolder, signal: Signal) -> Result<(), Error> {
     let pid = pid_of(node).ok_or_else(|| Error::refused(&node.address(), "is not running"))?;
     send_signal(pid, signal)
         .map_err(|error| Error::file(&format!("send {signal} to the process in"), &node.path, error.into()))
-}
-
-/// Whether SIGSTOP has stopped all threads of a process.
-pub fn is_paused(pid: Pid) -> bool {
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
-    threads.flatten().all(|thread| read_from(&thread.path().join("status"), 0).contains("\nState:\tT"))
 }
 
 /// Sends SIGTERM to all nodes and waits until they have stopped. Kills them if the user interrupts the command again,
@@ -278,12 +266,11 @@ impl StoppingNode<'_> {
 
     /// A server removes its PID file before it exits, and has its ports until its last thread has ended.
     fn has_stopped(&self) -> bool {
-        let proc = PathBuf::from(format!("/proc/{}", self.pid));
-        let Ok(status) = fs::read_to_string(proc.join("status")) else {
+        let Some(is_zombie) = is_zombie(self.pid) else {
             return pid_of(self.folder) != Some(self.pid);
         };
-        let is_another = fs::read_link(proc.join("cwd")).is_ok_and(|dir| dir != self.folder.path);
-        is_another || is_zombie(&status)
+        let is_another = working_directory(self.pid).is_some_and(|dir| dir != self.folder.path);
+        is_another || is_zombie
     }
 
     /// Whether the node has ignored the last SIGTERM. Redis does this while it writes its first AOF, and logs an error.
@@ -292,16 +279,11 @@ impl StoppingNode<'_> {
     }
 }
 
-/// Whether all threads of a process have ended. `status` is its file of that name in /proc.
-pub(crate) fn is_zombie(status: &str) -> bool {
-    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
-}
-
 pub fn log_len(node: &NodeFolder) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 
 /// Returns an error if another process listens on this port.
 pub fn check_port_free(port: u16) -> Result<(), Error> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).map_err(|_| Error::PortTaken(port))
+    if is_port_free(port) { Ok(()) } else { Err(Error::PortTaken(port)) }
 }

@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::{aftermath, prompt};
 use nix::sys::signal::Signal;
+use platform::tools::is_ignored;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::sync::Arc;
@@ -79,12 +80,4 @@ fn end_process(signal: i32) {
     aftermath::print();
     // This fails only for an unknown signal.
     let _ = signal_hook::low_level::emulate_default_handler(signal);
-}
-
-/// Whether the parent wants a signal to be ignored, as `nohup` does.
-fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored =
-        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
 }

@@ -29,7 +29,7 @@ figures! {
         os: &'static str = &OS;
         arch_bits: u32 = usize::BITS;
         monotonic_clock: &'static str = "POSIX clock_gettime";
-        multiplexing_api: &'static str = "epoll";
+        multiplexing_api: &'static str = os::MULTIPLEXING_API;
         atomicvar_api: &'static str = "c11-builtin";
         gcc_version: &'static str = "0.0.0";
         /// The ID of the process.

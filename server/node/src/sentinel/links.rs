@@ -17,7 +17,7 @@ use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
 use os::{Socket, clock, log, random, write_some};
 use peers::Source;
-use protocol::link::{Endpoints, LinkEnd};
+use protocol::link::LinkEnd;
 use protocol::reply::write_command;
 use sentinel::{Action, Address, Cx, Event, LinkId, Machine, Purpose, Reply};
 use std::collections::HashMap;
@@ -313,7 +313,7 @@ impl Link {
         if self.purpose == Purpose::Subscription {
             socket.reset_on_close()?;
         }
-        let (local_ip, endpoints) = (local.ip().to_canonical().to_string(), Endpoints::new(local, peer));
+        let (local_ip, endpoints) = (local.ip().to_canonical().to_string(), os::link_endpoints(local, peer));
         arrived.push(Event::LinkUp { link: self.id, local_ip, endpoints });
         Ok(State::Up(socket))
     }

@@ -3,9 +3,9 @@
 //!
 //! Memory overcommit causes a warning only if it is off. The default is enough, because snapshots do not fork.
 
-use nix::sys::prctl::set_thp_disable;
 use os::clock;
 use os::limits::cpu_of_process;
+use platform::kernel_file::{AVAILABLE_CLOCKS, CLOCK, HUGE_PAGES, KernelFile, OVERCOMMIT};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -43,20 +43,18 @@ pub fn run() -> ExitCode {
 }
 
 /// Returns the first line of a file of the kernel.
-fn read_kernel_file(path: &str) -> Option<String> {
-    std::fs::read_to_string(path).ok()?.lines().next().map(|line| line.trim().to_owned())
+fn read_kernel_file(file: KernelFile) -> Option<String> {
+    file.read().ok()?.lines().next().map(|line| line.trim().to_owned())
 }
 
 /// Checks a setting of the kernel.
-fn check_setting(path: &str, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> Finding {
-    match read_kernel_file(path) {
+fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> Finding {
+    match read_kernel_file(file) {
         None => Finding::Skipped,
         Some(value) if is_bad(&value) => Finding::Warning(warning.to_owned()),
         Some(_) => Finding::Fine,
     }
 }
-
-const CLOCKS: &str = "/sys/devices/system/clocksource/clocksource0";
 
 /// Reading the time must not need a system call.
 fn clock_is_fast() -> Finding {
@@ -69,20 +67,20 @@ fn clock_is_fast() -> Finding {
     if system * 10.0 <= system + user {
         return Finding::Fine;
     }
-    let named = |file: &str| read_kernel_file(&format!("{CLOCKS}/{file}")).unwrap_or_default();
+    let named = |file| read_kernel_file(file).unwrap_or_default();
     Finding::Warning(format!(
         "Slow system clocksource detected: with '{}', reading the time needs a system call, which slows down \
          every command. The kernel offers: {}. Write a faster one, usually tsc, to \
-         {CLOCKS}/current_clocksource, and add it to the boot parameter 'clocksource=' to keep it.",
-        named("current_clocksource"),
-        named("available_clocksource"),
+         {CLOCK}, and add it to the boot parameter 'clocksource=' to keep it.",
+        named(CLOCK),
+        named(AVAILABLE_CLOCKS),
     ))
 }
 
 fn clock_is_not_xen() -> Finding {
     let warning = "The clocksource is 'xen', which often needs a system call to read the time. 'balas \
         --check-system' measures whether it does here, under [slow-clocksource].";
-    check_setting(&format!("{CLOCKS}/current_clocksource"), |clock| clock == "xen", warning)
+    check_setting(CLOCK, |clock| clock == "xen", warning)
 }
 
 /// In mode 2, the kernel can refuse memory that is not used yet.
@@ -90,7 +88,7 @@ fn overcommit_is_on() -> Finding {
     let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory \
         that the machine has. Set the sysctl vm.overcommit_memory to 0 or 1, and keep the setting in \
         /etc/sysctl.d.";
-    check_setting("/proc/sys/vm/overcommit_memory", |mode| mode == "2", warning)
+    check_setting(OVERCOMMIT, |mode| mode == "2", warning)
 }
 
 /// Not all memory of the server may be in huge pages. It prevents that itself, unless `disable-thp` is off.
@@ -99,6 +97,6 @@ fn huge_pages_are_off() -> Finding {
         out. It can therefore hold more memory than its data needs. Write 'madvise' to \
         /sys/kernel/mm/transparent_hugepage/enabled, or boot with transparent_hugepage=madvise, and restart \
         the server.";
-    let is_bad = |modes: &str| modes.contains("[always]") && set_thp_disable(true).is_err();
-    check_setting(super::huge_pages::SYSTEM_SETTING, is_bad, warning)
+    let is_bad = |modes: &str| modes.contains("[always]") && platform::server::disable_huge_pages().is_err();
+    check_setting(HUGE_PAGES, is_bad, warning)
 }

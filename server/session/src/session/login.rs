@@ -92,7 +92,7 @@ impl Session {
 
     /// Returns how this server sees a connection that it has accepted. `None` for a Unix socket.
     pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
-        Some(protocol::link::Endpoints::new(self.peer.parse().ok()?, self.local.parse().ok()?))
+        Some(os::link_endpoints(self.peer.parse().ok()?, self.local.parse().ok()?))
     }
 
     /// Returns the usage for which the present command counts.

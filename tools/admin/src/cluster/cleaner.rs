@@ -7,10 +7,9 @@ use local::folder::{Deployment, DeploymentFolder, NodeFolder};
 use local::process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use platform::tools::ProcessIdentity;
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -49,21 +48,18 @@ impl Drop for Cleaner {
 /// A node's process, which can be recognized without its PID file.
 struct NodeProcess {
     pid: Pid,
-    /// Its working directory, which keeps its inode while it is open, even if it is moved or removed.
-    folder: File,
+    identity: ProcessIdentity,
 }
 
 impl NodeProcess {
     fn of(node: &NodeFolder) -> Option<NodeProcess> {
-        Some(NodeProcess { pid: process::pid_of(node)?, folder: File::open(&node.path).ok()? })
+        let pid = process::pid_of(node)?;
+        Some(NodeProcess { pid, identity: ProcessIdentity::of(pid, &node.path)? })
     }
 
     /// Returns false if the process has ended.
     fn kill(&self) -> bool {
-        let inode = |found: Metadata| (found.dev(), found.ino());
-        let cwd = fs::metadata(format!("/proc/{}/cwd", self.pid)).map(inode);
-        let is_running = cwd.is_ok_and(|cwd| self.folder.metadata().is_ok_and(|own| inode(own) == cwd));
-        is_running && kill(self.pid, Signal::SIGKILL).is_ok()
+        self.identity.runs_as(self.pid) && kill(self.pid, Signal::SIGKILL).is_ok()
     }
 }
 

@@ -1,6 +1,6 @@
 //! A deployment in a temporary folder, which disappears with the process that has started it.
 //!
-//! The kernel kills the nodes when this process ends. The [cleaner](super::cleaner) does the rest.
+//! On Linux, the kernel kills the nodes when this process ends. The [cleaner](super::cleaner) does the rest.
 
 use super::cleaner::{Cleaner, PREFIX};
 use super::up;

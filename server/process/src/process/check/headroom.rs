@@ -1,7 +1,8 @@
 //! Keeps a check from taking the memory that a running server needs.
 
-use config::container::{Container, Group, proc_bytes, system_memory_bytes, usable_memory_bytes};
+use config::container::{Container, Group, system_memory_bytes, usable_memory_bytes};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
+use platform::kernel_file::{MEMORY_INFO, OWN_STATUS};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{fmt, io};
@@ -46,14 +47,15 @@ impl fmt::Display for Room {
 
 /// Reads all limits. Swap space does not count, because the server's keys would be moved there.
 fn rooms() -> impl Iterator<Item = Room> {
-    let machine = proc_bytes("/proc/meminfo", "MemAvailable:")
+    let machine = MEMORY_INFO
+        .bytes("MemAvailable:")
         .map(|free_bytes| Room::shared("the machine", system_memory_bytes(), free_bytes));
     let of_group = |Group { limit_bytes, occupied_bytes }| {
         Room::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
     };
     let of_ulimit = |(resource, label)| {
         let (limit_bytes, _) = getrlimit(resource).ok().filter(|&(soft, _)| soft != RLIM_INFINITY)?;
-        let free_bytes = limit_bytes.saturating_sub(proc_bytes("/proc/self/status", label)?);
+        let free_bytes = limit_bytes.saturating_sub(OWN_STATUS.bytes(label)?);
         Some(Room {
             owner: "the process, under its ulimit,",
             free_bytes,

@@ -1,0 +1,36 @@
+//! Everything that depends on the operating system: [`server`] for a node, and [`tools`] for the tools and tests.
+//!
+//! Both modules exist twice, with the same interface. `linux/` uses `/proc` and Linux system calls. `portable/` is for macOS,
+//! and the feature `portable` selects it on Linux, so that it can be tested there. See `docs/internals/build.md`.
+#![forbid(unsafe_code)]
+
+pub mod kernel_file;
+#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux/server.rs")]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "portable/server.rs")]
+pub mod server;
+#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "linux/tools.rs")]
+#[cfg_attr(any(not(target_os = "linux"), feature = "portable"), path = "portable/tools.rs")]
+pub mod tools;
+
+use libc::{c_int, c_void};
+
+/// Whether this build uses the portable code.
+pub const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), feature = "portable"));
+
+/// The interface that `mio` uses to wait for sockets.
+pub const MULTIPLEXING_API: &str = if cfg!(target_os = "linux") { "epoll" } else { "kqueue" };
+
+/// The physical memory in use.
+#[derive(Clone, Copy, Default)]
+pub struct Resident {
+    pub total_bytes: u64,
+    /// The part that belongs to no file. Apart from the stacks of the threads, it is that of the allocator.
+    pub anonymous_bytes: u64,
+}
+
+/// The system call that resizes a mapping without copying it. The allocator makes the call, because it is unsafe.
+pub struct Remap {
+    pub call: unsafe extern "C" fn(*mut c_void, usize, usize, c_int, ...) -> *mut c_void,
+    /// The last argument, which allows the mapping to move.
+    pub flags: c_int,
+}

@@ -1,0 +1,69 @@
+//! Memory, clocks and sockets of a node on Linux.
+
+use crate::kernel_file::MEMORY_INFO;
+use crate::{Remap, Resident};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use nix::sys::resource::UsageWho;
+use nix::unistd::{SysconfVar, sysconf};
+use rustix::time::ClockId;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::SocketAddr;
+use std::sync::LazyLock;
+
+/// A clock that cannot be set, and that continues while the machine sleeps.
+pub const STEADY_CLOCK: ClockId = ClockId::Boottime;
+
+/// Whether socket errors distinguish a reset from an orderly close. Early failover is safe only if they do.
+pub const REPORTS_RESETS: bool = true;
+
+/// The argument of `getrusage` for the calling thread.
+pub const THREAD_USAGE: Option<UsageWho> = Some(UsageWho::RUSAGE_THREAD);
+
+pub const REMAP: Option<Remap> = Some(Remap { call: libc::mremap, flags: libc::MREMAP_MAYMOVE });
+
+/// The argument of `madvise` that asks for huge pages.
+pub const HUGE_PAGE_ADVICE: Option<libc::c_int> = Some(libc::MADV_HUGEPAGE);
+
+/// Turns off transparent huge pages for this process.
+pub fn disable_huge_pages() -> nix::Result<()> {
+    nix::sys::prctl::set_thp_disable(true)
+}
+
+/// Returns the size of the machine's memory.
+pub fn total_memory_bytes() -> Option<u64> {
+    MEMORY_INFO.bytes("MemTotal:")
+}
+
+/// Returns the physical memory in use, or zeros if `/proc` cannot be read.
+pub fn resident() -> Resident {
+    // The file stays open, which saves system calls for each INFO.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut line = [0; 128];
+    let len = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
+    let page_bytes = sysconf(SysconfVar::PAGE_SIZE).ok().flatten().map_or(4096, libc::c_long::unsigned_abs);
+    let mut pages = str::from_utf8(&line[..len]).unwrap_or_default().split(' ').skip(1);
+    let mut next_bytes = || pages.next().and_then(|pages| pages.parse().ok()).unwrap_or(0) * page_bytes;
+    let (total_bytes, file_bytes) = (next_bytes(), next_bytes());
+    Resident { total_bytes, anonymous_bytes: total_bytes.saturating_sub(file_bytes) }
+}
+
+/// Drops the clean cached pages in a range of a file, and starts writing the others without waiting for them.
+pub fn give_up_pages(file: impl AsFd, offset: i64, len: i64) {
+    // A sync reports errors.
+    let _ = posix_fadvise(file, offset, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+}
+
+/// Holds back the last partial packet of a TCP socket until the socket is shut down.
+pub fn cork(socket: &impl AsFd) {
+    // If this fails, the packet is sent immediately.
+    let _ = socket2::SockRef::from(socket).set_tcp_cork(true);
+}
+
+/// Returns the address of an abstract Unix socket.
+pub fn abstract_address(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}

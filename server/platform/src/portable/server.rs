@@ -1,0 +1,47 @@
+//! Memory, clocks and sockets of a node, without Linux-only calls. `linux/server.rs` documents the interface.
+
+use crate::{Remap, Resident};
+use nix::sys::resource::UsageWho;
+use rustix::time::ClockId;
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::net::SocketAddr;
+use sysinfo::{MemoryRefreshKind, System};
+
+/// On macOS, this clock continues while the machine sleeps: see clock_gettime(3).
+pub const STEADY_CLOCK: ClockId = ClockId::Monotonic;
+
+/// On macOS, a write fails with EPIPE after a reset as well as after an orderly close: see `sosendcheck` in XNU.
+pub const REPORTS_RESETS: bool = false;
+
+pub const THREAD_USAGE: Option<UsageWho> = None;
+pub const REMAP: Option<Remap> = None;
+pub const HUGE_PAGE_ADVICE: Option<libc::c_int> = None;
+
+/// Does nothing, because macOS has no transparent huge pages.
+pub fn disable_huge_pages() -> nix::Result<()> {
+    Ok(())
+}
+
+pub fn total_memory_bytes() -> Option<u64> {
+    let mut system = System::new();
+    system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
+    Some(system.total_memory()).filter(|&bytes| bytes > 0)
+}
+
+/// Counts mapped files as anonymous memory, because only the sum is available.
+pub fn resident() -> Resident {
+    // `sysinfo` would list all processes in each call.
+    let total_bytes = memory_stats::memory_stats().map_or(0, |stats| stats.physical_mem as u64);
+    Resident { total_bytes, anonymous_bytes: total_bytes }
+}
+
+/// Leaves the timing to the kernel. The final sync of the file writes the remaining pages.
+pub fn give_up_pages(_file: impl AsFd, _offset: i64, _len: i64) {}
+
+/// Does nothing, so the end of the stream follows in a separate packet.
+pub fn cork(_socket: &impl AsFd) {}
+
+pub fn abstract_address(_name: &str) -> io::Result<SocketAddr> {
+    Err(io::ErrorKind::Unsupported.into())
+}

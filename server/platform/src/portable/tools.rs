@@ -1,0 +1,93 @@
+//! Local processes and ports, without Linux-only calls. `linux/tools.rs` documents the interface.
+
+use nix::unistd::Pid;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+
+/// Binds the UDP port with the same number. Unlike a lock file, it is shared by all users and leaves nothing behind.
+pub fn lock_port(port: u16) -> Option<OwnedFd> {
+    UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok().map(OwnedFd::from)
+}
+
+/// Also tries to connect, because macOS can bind 127.0.0.1 while another program listens on all addresses.
+pub fn is_port_free(port: u16) -> bool {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let can_bind = TcpListener::bind(address).is_ok();
+    can_bind && TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err()
+}
+
+/// Does nothing. The cleaner of a temporary deployment has a pipe to the parent, and kills the nodes when it closes.
+pub fn die_with_parent() -> nix::Result<()> {
+    Ok(())
+}
+
+/// Tests whether a child survives the signal, because children inherit ignored signals. `sigaction` would need `unsafe`.
+pub fn is_ignored(signal: i32) -> bool {
+    let shell = Command::new("/bin/sh").args(["-c", &format!("kill -{signal} $$")]).output();
+    shell.is_ok_and(|shell| shell.status.success())
+}
+
+pub fn working_directory(pid: Pid) -> Option<PathBuf> {
+    let details = basics().with_cwd(UpdateKind::Always);
+    inspect(id(pid), details, |process| process.cwd().map(Path::to_owned))?
+}
+
+pub fn runs_in(pid: Pid, directory: &Path) -> bool {
+    working_directory(pid).is_some_and(|found| found == directory)
+}
+
+pub fn is_zombie(pid: Pid) -> Option<bool> {
+    all_threads_are(pid, ProcessStatus::Zombie)
+}
+
+pub fn is_paused(pid: Pid) -> bool {
+    all_threads_are(pid, ProcessStatus::Stop) == Some(true)
+}
+
+/// Finds nothing, because there is no portable way to get the former path of a deleted file.
+pub fn in_deleted_directories(_parent: &Path, _output: &str) -> Vec<(String, Pid)> {
+    Vec::new()
+}
+
+pub struct ProcessIdentity {
+    start_seconds: u64,
+}
+
+impl ProcessIdentity {
+    pub fn of(pid: Pid, _directory: &Path) -> Option<ProcessIdentity> {
+        inspect(id(pid), basics(), |process| ProcessIdentity { start_seconds: process.start_time() })
+    }
+
+    pub fn runs_as(&self, pid: Pid) -> bool {
+        inspect(id(pid), basics(), Process::start_time) == Some(self.start_seconds)
+            && is_zombie(pid) == Some(false)
+    }
+}
+
+/// macOS lists no threads here, and has one status for the whole process.
+fn all_threads_are(pid: Pid, wanted: ProcessStatus) -> Option<bool> {
+    inspect(id(pid), basics().with_tasks(), |process| {
+        let threads = process.tasks().into_iter().flatten();
+        let mut statuses = threads.filter_map(|&thread| inspect(thread, basics(), Process::status));
+        process.status() == wanted && statuses.all(|status| status == wanted)
+    })
+}
+
+fn inspect<T>(pid: sysinfo::Pid, details: ProcessRefreshKind, read: impl FnOnce(&Process) -> T) -> Option<T> {
+    // A `System` that is reused keeps outdated values.
+    let mut system = System::new();
+    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, details);
+    system.process(pid).map(read)
+}
+
+fn basics() -> ProcessRefreshKind {
+    ProcessRefreshKind::nothing().without_tasks()
+}
+
+fn id(pid: Pid) -> sysinfo::Pid {
+    sysinfo::Pid::from_u32(pid.as_raw().cast_unsigned())
+}
