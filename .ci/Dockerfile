@@ -1,4 +1,4 @@
-# The system in which the workflows run. tests/all installs the further tools that it needs.
+# The system in which the workflows run. tests/setup.sh installs the further tools that it needs.
 # The version of Rust is fixed, so that a new lint does not fail an unchanged commit.
 FROM rust:1.95-bookworm
 

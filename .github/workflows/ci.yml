@@ -23,3 +23,16 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/in-container .ci/run
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    # macOS support is experimental, so a failure does not block a change.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Add the loopback addresses that the tests use
+        run: for host in {2..9}; do sudo ifconfig lo0 alias "127.0.0.$host" up; done
+      - run: tests/run

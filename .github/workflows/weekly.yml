@@ -25,6 +25,8 @@ jobs:
             evidence: target/fuzz/failures
           - name: packages
             command: .ci/in-container .ci/packages
+          - name: macos-on-linux
+            command: .ci/in-container tests/macos
           - name: cargo-install
             command: .ci/in-container tests/install/run git crates
           - name: containers
