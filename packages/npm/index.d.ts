@@ -80,6 +80,8 @@ export abstract class Deployment {
   replicas(of?: Node): Promise<Node[]>;
   /** Waits until the running nodes serve all keys and agree about their roles. The default timeout is a minute. */
   waitReady(timeoutMs?: number): Promise<void>;
+  /** Advances the clock of TTLs, TIME and streams on all servers. Resolves when the expired keys are gone. */
+  advanceTime(ms: number): Promise<void>;
   /** Brings all nodes back to the state of their start, at the same addresses. */
   reset(): Promise<void>;
   /** Returns what the nodes have logged since the last reset. */

@@ -129,6 +129,12 @@ class Deployment {
     await this._control.change("wait_ready", { timeout_ms: timeoutMs });
   }
 
+  /** @param {number} ms */
+  async advanceTime(ms) {
+    if (!Number.isFinite(ms)) throw new BalasError("the time must be a finite number of milliseconds");
+    await this._control.request("advance_time", { ms });
+  }
+
   async reset() {
     await this._control.request("reset");
     this._control.onEntry(this.nodes[0].port);

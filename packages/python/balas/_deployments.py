@@ -1,9 +1,11 @@
 """The three kinds of deployment. Each method is one request to `balas cluster control`."""
 
 import json
+import math
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
 
@@ -103,6 +105,14 @@ class Deployment:
     def wait_ready(self, timeout: float = 60) -> None:
         """Waits until the running nodes serve all keys and agree about their roles. The timeout is in seconds."""
         self._control.change("wait_ready", timeout_ms=round(timeout * 1000))
+
+    def advance_time(self, seconds: float | timedelta) -> None:
+        """Advances the clock of TTLs, TIME and streams on all servers. Returns when the expired keys are gone."""
+        if isinstance(seconds, timedelta):
+            seconds = seconds.total_seconds()
+        if not math.isfinite(seconds):
+            raise BalasError(f"the time must be a finite number of seconds, not {seconds}")
+        self._control.request("advance_time", ms=float(seconds) * 1000)
 
     def reset(self) -> None:
         """Brings all nodes back to the state of their start, at the same addresses."""

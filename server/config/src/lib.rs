@@ -31,6 +31,7 @@ mod settings;
 mod types;
 mod value;
 mod directive;
+pub mod test_clock;
 
 pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;

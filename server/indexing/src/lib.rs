@@ -43,7 +43,7 @@ pub use question::{Place, Query, Question, Scope, pattern_options};
 
 use cluster::Cluster;
 use config::Config;
-use os::{Socket, Tls, clock};
+use os::{Socket, Tls, clock, data_clock};
 use peers::IdleConnections;
 use pool::Pool;
 use protocol::{Reply, Resp};
@@ -178,7 +178,7 @@ impl Searches {
     fn work_on(&self, index: &LiveIndex) -> bool {
         self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
-                && self.data.feed_index(index, Access::Background, clock::now_ms())
+                && self.data.feed_index(index, Access::Background, data_clock::now_ms())
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 

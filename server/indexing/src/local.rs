@@ -3,7 +3,7 @@
 use crate::question::{Query, Question, Scope, pattern_options};
 use crate::{Deadline, Reach, Result, SearchError, Searches, patterns};
 use config::Settings;
-use os::clock;
+use os::data_clock;
 use protocol::Slot;
 use search::{
     Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, Source, Stats, Visibility, limits,
@@ -119,7 +119,7 @@ impl Searches {
             let attempt = self.data.beside_commands(access, || {
                 let slot = self.data.lock_indexed(Slot::of(key))?;
                 Some(slot.get(key).and_then(|entry| {
-                    with_source(&query.index.definition, entry, clock::now_ms(), &mut read)
+                    with_source(&query.index.definition, entry, data_clock::now_ms(), &mut read)
                 }))
             });
             match attempt.flatten() {
@@ -220,7 +220,7 @@ impl Searches {
         access: Access,
         is_late: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
-        let (definition, now_ms) = (&query.index.definition, clock::now_ms());
+        let (definition, now_ms) = (&query.index.definition, data_clock::now_ms());
         let mut matches = Vec::with_capacity(hits.len());
         while matches.len() < hits.len() {
             let mut changed = Vec::new();

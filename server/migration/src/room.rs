@@ -5,7 +5,7 @@ use crate::Task;
 use crate::job::Failure;
 use crate::walk::walk;
 use keyspace::Entry;
-use os::clock;
+use os::data_clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
@@ -127,7 +127,7 @@ impl Task<'_> {
         // While a slow script runs, keys must not disappear.
         let Some(step) = self.enter().filter(|_| !data.busy().is_any()) else { return true };
         let (mut changes, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
-        store::make_room(data, &self.settings(), clock::now_ms(), &mut changes);
+        store::make_room(data, &self.settings(), data_clock::now_ms(), &mut changes);
         let has_more = data.eviction().is_unfinished() && data.eviction().evicted_keys() != evicted;
         data.send_invalidations(&mut changes);
         self.leave(step);

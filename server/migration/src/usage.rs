@@ -7,7 +7,7 @@ use crate::Task;
 use crate::walk::walk;
 use keyspace::access::{lfu_counter, lru_idle_ms};
 use keyspace::table::Item;
-use os::clock;
+use os::data_clock;
 use persistence::rdb::Usage;
 use protocol::number::parse_u64;
 use protocol::{Argv, Slot};
@@ -18,7 +18,7 @@ impl Task<'_> {
     pub(crate) fn usage_messages(&self) -> impl Iterator<Item = Vec<u8>> {
         let knobs = self.settings().lfu_knobs();
         walk(self.data, self.job.slots.iter(), move |db, entries| {
-            let (db, now_ms) = (db.to_string(), clock::now_ms());
+            let (db, now_ms) = (db.to_string(), data_clock::now_ms());
             let usages = Vec::from_iter(entries.map(|entry| {
                 let [.., a, b, c, d] = (lru_idle_ms(entry.access(), now_ms) / 1000).to_be_bytes();
                 (entry.key(), [lfu_counter(entry.access(), now_ms, knobs), a, b, c, d])
@@ -31,7 +31,7 @@ impl Task<'_> {
 
     /// Applies a USAGE message to the imported keys. Returns `None` if it is invalid.
     pub(crate) fn apply_usage(&self, argv: Argv<'_>) -> Option<()> {
-        let (policy, now_ms) = (self.settings().maxmemory_policy, clock::now_ms());
+        let (policy, now_ms) = (self.settings().maxmemory_policy, data_clock::now_ms());
         let mut words = argv.iter().skip(3);
         let db = self.data.keyspace().db(parse_u64(words.next()?)? as usize)?;
         while let Some(key) = words.next() {

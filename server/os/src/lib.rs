@@ -21,6 +21,7 @@ macro_rules! complain {
 
 pub mod clock;
 pub mod identity;
+pub mod data_clock;
 pub mod random;
 mod shrink;
 mod socket;

@@ -16,6 +16,7 @@ pub mod review;
 pub mod shutdown;
 mod signals;
 pub mod system_check;
+mod test_clock;
 
 pub use check::{check_aof, check_config};
 
@@ -173,6 +174,7 @@ fn run(config: Config, sentinel_conf: Option<sentinel::Conf>, users: &[Vec<Strin
     audit.map_err(failed("Can't open the audit log file"))?;
     server.audit.started();
     signals::handle(server.clone())?;
+    test_clock::start(server.clone()).map_err(failed("Can't start the test clock"))?;
     let pool = IoPool::start(&server)?;
     server.stats.startup_memory_bytes.store(memory::used_bytes(), Ordering::Relaxed);
     web::start_if_needed(&server)?;

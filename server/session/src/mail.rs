@@ -53,6 +53,8 @@ pub enum Mail {
     ServedBesideScript,
     /// Sent every second: check idle clients and output buffers.
     Sweep,
+    /// The thread drops this sender, which shows that it has read all earlier mail.
+    Barrier(std::sync::mpsc::Sender<()>),
     /// The thread must give its free memory back to the allocator. The purge starts when all threads have dropped
     /// this value.
     ReleaseMemory(Arc<dyn Send + Sync>),

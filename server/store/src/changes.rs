@@ -126,7 +126,7 @@ impl Dataset {
 
     /// Records that the keys have been loaded from a snapshot.
     pub fn record_load(&self, sole: &SoleAccess<'_>) {
-        self.record_dataset(sole, Change::Filled { now_ms: os::clock::now_ms() });
+        self.record_dataset(sole, Change::Filled { now_ms: os::data_clock::now_ms() });
     }
 
     /// Exchanges the keys with those of another keyspace.

@@ -8,7 +8,7 @@ use crate::budget::TimeBudget;
 use crate::effects::Effects;
 use keyspace::expire::{ExpireCycle, FieldCycle, Step, StreamCycle};
 use keyspace::{Db, Entry, SlotGuard};
-use os::clock;
+use os::data_clock;
 use stats::ExpirySample;
 use stats::latency::Event;
 use std::collections::BTreeSet;
@@ -139,15 +139,19 @@ impl Dataset {
     pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
         // The budget begins after this wait, or a series of scripts that run alone would leave no time for a step.
         let keys = if self.may_expire(&self.gate.enter_background()) {
-            self.expire_keys(cycles, clock::now_ms(), &TimeBudget::starting_now(length, self.gate.threads()))
+            self.expire_keys(
+                cycles,
+                data_clock::now_ms(),
+                &TimeBudget::starting_now(length, self.gate.threads()),
+            )
         } else {
             Turn::default()
         };
-        let are_fields_behind = self.expire_fields(clock::now_ms(), length);
+        let are_fields_behind = self.expire_fields(data_clock::now_ms(), length);
         self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| keys.is_behind), are_fields_behind);
         let own = self.expire_own(
             &mut cycles.own,
-            clock::now_ms(),
+            data_clock::now_ms(),
             &TimeBudget::starting_now(length, self.gate.threads()),
         );
         Turn {

@@ -10,7 +10,7 @@ use keyspace::table::Item;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::{Entry, SlotGuard};
-use os::{clock, memory};
+use os::{data_clock, memory};
 use persistence::index_catalog::Catalog;
 use protocol::Slot;
 use search::{Definition, Document, KeyType, Source};
@@ -133,10 +133,10 @@ impl Dataset {
             let entry = slot.get(key);
             let is_document = if effects.is_from_stream && self.defer_key(index, key) {
                 entry
-                    .and_then(|entry| with_source(&index.definition, entry, clock::now_ms(), |_| ()))
+                    .and_then(|entry| with_source(&index.definition, entry, data_clock::now_ms(), |_| ()))
                     .is_some()
             } else {
-                self.queue_key(index, key, entry, clock::now_ms(), effects.payer.clone()).is_some()
+                self.queue_key(index, key, entry, data_clock::now_ms(), effects.payer.clone()).is_some()
             };
             if !is_document || kind == ChangeKind::Written {
                 index.set_written(key, is_document && !effects.is_copying);
@@ -267,7 +267,7 @@ impl Dataset {
         let first = |from| index.queue.lock().first_stale(from, mark, is_wanted);
         let mut from = first(from)?.0.index();
         self.beside_commands(access, || {
-            let (now_ms, mut bytes) = (clock::now_ms(), 0);
+            let (now_ms, mut bytes) = (data_clock::now_ms(), 0);
             for _ in 0..STEP_KEYS {
                 // A key stays stale until it is in the queue, so that no search misses it meanwhile.
                 let Some((slot, key)) = first(from).filter(|_| bytes < STEP_BYTES) else { break };
@@ -284,7 +284,7 @@ impl Dataset {
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
             let slot = self.lock_indexed(Slot::of(&key))?;
-            self.queue_key(index, &key, slot.get(&key), now_ms.max(clock::now_ms()), Payer::default());
+            self.queue_key(index, &key, slot.get(&key), now_ms.max(data_clock::now_ms()), Payer::default());
             Some(())
         });
         true
@@ -359,7 +359,7 @@ impl Dataset {
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
         let mark = if let Access::Transaction { mark } = access { mark } else { stale_mark() };
-        let (now_ms, mut stale_from) = (clock::now_ms(), Some(0));
+        let (now_ms, mut stale_from) = (data_clock::now_ms(), Some(0));
         let feed = if fields == Fields::All { Dataset::feed_index } else { Dataset::feed_expired };
         let mut feed_stale = || {
             stale_from = stale_from.and_then(|from| self.feed_stale(index, access, (from, mark), is_wanted));

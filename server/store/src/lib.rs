@@ -35,6 +35,7 @@ mod removed;
 mod expire;
 mod expiry_help;
 mod own_expiry;
+mod expire_all;
 mod evict;
 mod room;
 mod index_feed;

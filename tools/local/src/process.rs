@@ -35,6 +35,8 @@ pub struct Launcher {
     role: Option<&'static str>,
     /// This binary, if nodes are started through [`exec_tied_to`].
     tie: Option<PathBuf>,
+    /// A test can advance the time of the nodes.
+    pub(crate) has_test_clock: bool,
 }
 
 /// A node that this process has started.
@@ -50,7 +52,12 @@ impl Launcher {
     pub fn new(role: Role, program: Option<&Path>) -> Result<Launcher, Error> {
         let Some(path) = program else {
             let word = if role == Role::Sentinel { "sentinel" } else { "server" };
-            return Ok(Launcher { program: this_program()?, role: Some(word), tie: None });
+            return Ok(Launcher {
+                program: this_program()?,
+                role: Some(word),
+                tie: None,
+                has_test_clock: false,
+            });
         };
         // The path must be absolute, because each node is started in its own folder. Symbolic links are not
         // resolved, because a server can depend on the name with which it is called.
@@ -59,6 +66,7 @@ impl Launcher {
             program: program.map_err(|error| Error::file("start", path, error))?,
             role: None,
             tie: None,
+            has_test_clock: false,
         })
     }
 
@@ -94,6 +102,7 @@ impl Launcher {
             .arg(node.pid_path())
             .args(if closes_http_port { &["--http-port", "0"][..] } else { &[] })
             .current_dir(&node.path)
+            .envs(self.has_test_clock.then_some((config::test_clock::VARIABLE, &node.path)))
             .stdin(Stdio::null())
             .stdout(output)
             .stderr(errors)

@@ -278,6 +278,7 @@ impl<'a> LocalDeployment<'a> {
 
 fn launcher(options: &Options, role: Role) -> Result<Launcher, Error> {
     let program = if role == Role::Sentinel { &options.sentinel } else { &options.server };
-    let launcher = Launcher::new(role, program.as_deref())?;
+    let mut launcher = Launcher::new(role, program.as_deref())?;
+    launcher.has_test_clock = options.starter == Starter::Control && role != Role::Sentinel;
     if options.starter == Starter::Up { Ok(launcher) } else { launcher.tied_to_this_thread() }
 }

@@ -89,16 +89,16 @@ fn parse_options(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Options, ReplyError
 
 fn start(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let hotkeys = &cx.server.stats.hotkeys;
-    if hotkeys.recording(cx.now_ms).as_ref().is_some_and(Recording::is_running) {
+    if hotkeys.recording(cx.real_ms()).as_ref().is_some_and(Recording::is_running) {
         return Err(ReplyError::fixed("ERR hotkey tracking session already in progress"));
     }
-    hotkeys.start(parse_options(cx, args)?, cx.now_ms, cx.keys.rng().u64(..));
+    hotkeys.start(parse_options(cx, args)?, cx.real_ms(), cx.keys.rng().u64(..));
     cx.reply.ok();
     Ok(())
 }
 
 fn stop(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    if cx.server.stats.hotkeys.stop(cx.now_ms) {
+    if cx.server.stats.hotkeys.stop(cx.real_ms()) {
         cx.reply.ok();
     } else {
         cx.reply.null();
@@ -107,7 +107,7 @@ fn stop(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    if !cx.server.stats.hotkeys.reset(cx.now_ms) {
+    if !cx.server.stats.hotkeys.reset(cx.real_ms()) {
         return Err(ReplyError::fixed("ERR hotkey tracking session in progress, stop tracking first"));
     }
     cx.reply.ok();
@@ -156,12 +156,12 @@ fn reply_top(reply: &mut Reply<'_>, name: &str, keys: &[(&[u8], u64)], unit: u64
 }
 
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let (guard, reply) = (cx.server.stats.hotkeys.recording(cx.now_ms), &mut cx.reply);
+    let (guard, reply) = (cx.server.stats.hotkeys.recording(cx.real_ms()), &mut cx.reply);
     let Some(recording) = guard.as_ref() else {
         reply.null();
         return Ok(());
     };
-    let (options, figures) = (&recording.options, figures(recording, cx.now_ms));
+    let (options, figures) = (&recording.options, figures(recording, cx.real_ms()));
     let mut own_slots = SlotSet::default();
     for slot in
         Slot::all().filter(|slot| cx.batch.routing.as_ref().is_none_or(|table| table.is_in_my_shard(*slot)))

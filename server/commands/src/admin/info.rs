@@ -89,7 +89,7 @@ pub(super) fn info<'a>(
     let source = Source {
         server: cx.server,
         settings: cx.settings,
-        now_ms: cx.now_ms,
+        now_ms: cx.real_ms(),
         loading: cx.batch.loading,
         reader,
     };

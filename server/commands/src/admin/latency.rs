@@ -60,7 +60,7 @@ fn graph(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let Some((event, series)) = found else {
         return Err(ReplyError::new([b"ERR No samples available for event '", name, b"'"].concat()));
     };
-    let text = draw(event, &series, cx.now_ms / 1000);
+    let text = draw(event, &series, cx.real_ms() / 1000);
     cx.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }

@@ -64,7 +64,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Returns the line that CLIENT LIST shows for this client.
 fn client_line(cx: &Cx<'_>) -> String {
-    os::log::client_line(&View::asking(cx.session, cx.argv).line(cx.now_ms))
+    os::log::client_line(&View::asking(cx.session, cx.argv).line(cx.real_ms()))
 }
 
 fn sync(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -210,7 +210,7 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.ok();
         return Ok(());
     }
-    let plan = failover_plan(args, cx.now_ms)?;
+    let plan = failover_plan(args, cx.real_ms())?;
     check_failover(&server.replication, &plan)?;
     server.replication.begin_failover(plan);
     server.replication.watched().inspect(|watched| watched.note_login(cx.session));
@@ -404,7 +404,7 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
     // A time in the future would silence the alert.
-    cx.server.replication.note_backup(unix_ms.min(cx.now_ms));
+    cx.server.replication.note_backup(unix_ms.min(cx.real_ms()));
     cx.reply.ok();
     Ok(())
 }
@@ -487,7 +487,7 @@ fn wait(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn wait_deadline_ms(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Option<i64>, ReplyError> {
     let timeout_ms = args.i64().map_err(|_| ReplyError::TIMEOUT_NOT_INTEGER)?;
-    deadline(timeout_ms, cx.now_ms)
+    deadline(timeout_ms, cx.real_ms())
 }
 
 fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<Disks>) {

@@ -3,7 +3,7 @@
 use crate::common::help::help;
 use crate::common::prelude::*;
 use config::{Access, bytes_of};
-use os::{SaveMode, ShutdownOptions, clock, identity};
+use os::{SaveMode, ShutdownOptions, data_clock, identity};
 use session::Wait;
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -14,9 +14,9 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn time(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let micros = if cx.in_transaction {
-        *cx.frozen_time_us.get_or_insert_with(clock::now_micros)
+        *cx.frozen_time_us.get_or_insert_with(data_clock::now_micros)
     } else {
-        clock::now_micros()
+        data_clock::now_micros()
     };
     cx.reply.array(2);
     cx.reply.bulk_integer(micros / 1_000_000);

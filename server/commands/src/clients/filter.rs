@@ -174,7 +174,7 @@ impl<'a> Filter<'a> {
             conditions.push((name, condition));
         }
         args.finish()?;
-        Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.now_ms })
+        Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.real_ms() })
     }
 
     /// Returns the filter for the clients with one address.
@@ -182,7 +182,7 @@ impl<'a> Filter<'a> {
         Filter {
             conditions: vec![("ADDR".to_owned(), Condition::Addr(addr))],
             skipped: None,
-            now_ms: cx.now_ms,
+            now_ms: cx.real_ms(),
         }
     }
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 fn info(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let mut line = String::new();
-    View::asking(cx.session, cx.argv).append_line(cx.now_ms, cx.settings.identity, &mut line);
+    View::asking(cx.session, cx.argv).append_line(cx.real_ms(), cx.settings.identity, &mut line);
     line.push('\n');
     cx.reply.verbatim("txt", line.as_bytes());
     Ok(())
@@ -23,7 +23,7 @@ struct Lines {
 
 impl Lines {
     fn of(cx: &mut Cx<'_>, is_wanted: impl Fn(&View<'_>) -> bool) -> Lines {
-        let (now_ms, identity) = (cx.now_ms, cx.settings.identity);
+        let (now_ms, identity) = (cx.real_ms(), cx.settings.identity);
         let (mut text, mut ranges) = (String::new(), Vec::new());
         cx.each_client(cx.proof(), |view| {
             if is_wanted(&view) {

@@ -4,7 +4,7 @@ use cluster::Routing;
 use command_table::{Command, Flags};
 use config::Settings;
 use node::{Server, Service};
-use os::clock;
+use os::{clock, data_clock};
 use protocol::reply::ReplyLimit;
 use session::{PauseScope, Session, SessionFlags};
 use std::cell::OnceCell;
@@ -41,6 +41,8 @@ bitflags::bitflags! {
 pub struct Batch {
     /// The time of the latest command.
     pub now_ms: i64,
+    /// The same moment on the wall clock, for anything but data. `now_ms` follows the [`data_clock`].
+    pub real_ms: i64,
     pub settings: Arc<Settings>,
     /// `None` outside cluster mode.
     pub routing: Option<Arc<Routing>>,
@@ -72,7 +74,8 @@ pub struct Batch {
 
 impl Batch {
     pub fn begin(server: &Server) -> Batch {
-        let now_ms = clock::now_ms();
+        let real_ms = clock::now_ms();
+        let now_ms = real_ms + data_clock::offset_ms();
         let settings = server.config.settings_shared();
         let (is_replica, loading) = (server.data.is_replica(), server.data.loading().get());
         let mut conditions = Conditions::empty();
@@ -94,6 +97,7 @@ impl Batch {
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
         let mut batch = Batch {
             now_ms,
+            real_ms,
             run_calls: super::timer::run_calls(&settings, &server.stats),
             has_snapshot: server.data.keyspace().is_snapshot_running(),
             access: AccessClock::new(&settings, now_ms),
@@ -126,8 +130,10 @@ impl Batch {
 
     /// Sets the time of the following commands.
     #[inline]
-    pub(super) fn set_time(&mut self, server: &Server, now_ms: i64) {
-        if now_ms != self.now_ms {
+    pub(super) fn set_time(&mut self, server: &Server, real_ms: i64) {
+        if real_ms != self.real_ms {
+            let now_ms = real_ms + data_clock::offset_ms();
+            self.real_ms = real_ms;
             (self.now_ms, self.access) = (now_ms, AccessClock::new(&self.settings, now_ms));
             self.update_conditions(server);
         }

@@ -126,7 +126,7 @@ fn record_time(
         let client = if is_anonymous { ("", "") } else { (cx.session.peer(), cx.session.name()) };
         cx.server.stats.commandlog.note(
             cx.settings,
-            cx.now_ms,
+            cx.real_ms(),
             (cx.command, argv),
             client,
             (LogKind::Slow, nanos / 1000),

@@ -5,7 +5,7 @@ use crate::exec::{Batch, Conditions, LaterBatches};
 use command_table::Command;
 use config::Settings;
 use node::Server;
-use os::clock;
+use os::data_clock;
 use protocol::{Argv, Reply, ReplyError};
 use session::{Conn, ExclusiveAccess, Session, SessionFlags, View, Wait};
 use stats::ThreadStats;
@@ -87,11 +87,16 @@ impl<'a> Cx<'a> {
         }
     }
 
+    /// Returns the time of the command on the wall clock, for anything but data. `now_ms` follows the [`data_clock`].
+    pub(crate) fn real_ms(&self) -> i64 {
+        self.now_ms - data_clock::offset_ms()
+    }
+
     /// Gives the command the present time, for a command that has waited for its slots after it was called.
     ///
     /// Requires: it has not looked at a key yet.
     pub(crate) fn read_clock(&mut self) {
-        self.now_ms = clock::now_ms();
+        self.now_ms = data_clock::now_ms();
         let access = AccessClock::new(self.settings, self.now_ms);
         self.keys.replace_rules(store::Rules { now_ms: self.now_ms, access, ..*self.keys.rules() });
     }

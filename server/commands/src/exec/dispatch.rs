@@ -369,9 +369,9 @@ impl Executor {
 
 #[inline(never)]
 fn read_clock(server: &Server, timer: &mut Timer, batch: &mut Batch) {
-    let (now_ms, valid_nanos) = clock::read_for_commands();
+    let (real_ms, valid_nanos) = clock::read_for_commands();
     timer.expire_time_in(valid_nanos);
-    batch.set_time(server, now_ms);
+    batch.set_time(server, real_ms);
     if batch.has_snapshot {
         clock::note_wait();
     }

@@ -85,8 +85,8 @@ pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
     session.close_after_reply();
     /// The time of the last warning.
     static WARNED_AT_MS: AtomicI64 = AtomicI64::new(0);
-    if batch.now_ms - WARNED_AT_MS.load(Ordering::Relaxed) > HTTP_WARNING_INTERVAL_MS {
-        WARNED_AT_MS.store(batch.now_ms, Ordering::Relaxed);
+    if batch.real_ms - WARNED_AT_MS.load(Ordering::Relaxed) > HTTP_WARNING_INTERVAL_MS {
+        WARNED_AT_MS.store(batch.real_ms, Ordering::Relaxed);
         os::log::warning(
             "Possible SECURITY ATTACK detected: somebody sends POST or Host: as commands, as a browser does that \
              a page has been made to misuse (cross protocol scripting). The connection is closed.",

@@ -88,7 +88,7 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
 
 /// Also drops the replies to earlier commands of a pipeline, and keeps later ones from running.
 fn disconnect(cx: &mut Cx<'_>) {
-    note_disconnection(cx.stats, &View::own(cx.session), cx.now_ms);
+    note_disconnection(cx.stats, &View::own(cx.session), cx.real_ms());
     cx.reply.out.clear();
     cx.session.take_request();
     cx.session.close_after_reply();

@@ -4,7 +4,7 @@ use crate::exec::checks::Checked;
 use cluster::{Routing, redirect_target};
 use cluster_bus::RouteNode;
 use command_table::{Command, DatabaseSpec, DbSlot, Flags, Target};
-use os::clock;
+use os::data_clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use session::SessionFlags;
@@ -210,7 +210,7 @@ fn count_keys(c: &Checked<'_>, slot: Slot, mut exists: Option<KeyExists<'_>>) ->
 
 fn is_stored(c: &Checked<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {
     let guard = lock_slot(&c.server.data, place, false)?;
-    Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > clock::now_ms())))
+    Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > data_clock::now_ms())))
 }
 
 /// Returns the database that a command names, if it exists.

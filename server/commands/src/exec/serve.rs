@@ -7,7 +7,7 @@ use super::timer::Timer;
 use crate::exec::{Batch, Cx, rights};
 use command_table::{DbSlot, Target};
 use node::Server;
-use os::clock;
+use os::data_clock;
 use protocol::{Reply, ReplyError, Slot};
 use session::{Mail, Session, SessionFlags, Ticket, Waiter};
 use stats::ThreadStats;
@@ -150,7 +150,7 @@ fn next(
         if keys.waiting_for(db, key).len() <= *at {
             return None;
         }
-        let found = keys.type_in(db, key, clock::now_ms());
+        let found = keys.type_in(db, key, data_clock::now_ms());
         // There can be thousands, so they are searched at once.
         let clients = keys.waiting_for(db, key).get(*at..)?;
         let (skipped, waiter) = waiters.first_met_by(clients, found)?;

@@ -48,7 +48,7 @@ figures! {
         hz: u64 = settings.hz => gauge("redis_hz");
         /// The directive hz.
         configured_hz: u64 = settings.hz => gauge("redis_configured_hz");
-        lru_clock: i64 = (now_ms / 1000) & 0xff_ffff;
+        lru_clock: i64 = ((now_ms + os::data_clock::offset_ms()) / 1000) & 0xff_ffff;
         executable: &'static str = &EXECUTABLE;
         config_file: String = text_of(server.config.file.as_deref());
         /// Whether several threads run commands.

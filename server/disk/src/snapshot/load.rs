@@ -5,7 +5,7 @@ use crate::{Disk, EntryError, LoadError};
 use config::VersionCheck;
 use keyspace::Keyspace;
 use keyspace::evict::Policy;
-use os::{clock, log};
+use os::{clock, data_clock, log};
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::format::RESTORE_FIELD;
 use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
@@ -62,7 +62,7 @@ impl<'s> DatasetLoader<'s> {
             keyspace,
             functions,
             db: 0,
-            now_ms: clock::now_ms(),
+            now_ms: data_clock::now_ms(),
             policy: disk.config.settings().maxmemory_policy,
             drops_expired: !disk.data.is_replica(),
             replaces: true,
@@ -229,7 +229,7 @@ impl Sink for Loading<'_, '_, '_, '_> {
                 let saved_s = text.parse().unwrap_or(0);
                 log::notice(&format!(
                     "RDB age {} seconds",
-                    (self.loader.now_ms / 1000).saturating_sub(saved_s).max(0)
+                    (clock::now_ms() / 1000).saturating_sub(saved_s).max(0)
                 ));
             }
             b"used-mem" => {

@@ -27,7 +27,7 @@ pub(super) enum KeyEncoder {
 impl KeyEncoder {
     /// Uses the format of an RDB file. As in Redis, it has idle times or frequencies only if the eviction policy needs them.
     pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
-        let now_ms = os::clock::now_ms();
+        let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
             policy if policy.is_lfu() => Access::Freq { now_ms, knobs: settings.lfu_knobs() },
             policy if policy.goes_by_access() => Access::Idle { now_ms },

@@ -74,7 +74,7 @@ impl Input {
         let counter = if conn.is_master() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
         counter.add(bytes as u64);
         stats.reads.add(1);
-        conn.note_received(bytes, turn.batch.now_ms);
+        conn.note_received(bytes, turn.batch.real_ms);
         turn.server.data.limits().note_input(bytes as u64);
         if conn.input().is_empty() {
             return Ok(bytes);

@@ -190,7 +190,7 @@ impl IoThread {
                 conn.note_peer_closed(None);
             }
             if turn.limits_user_of(conn) && !worker.meter.may_serve(conn) {
-                return if limits::is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
+                return if limits::is_abandoned(conn, turn.batch.real_ms) { Err(Closed) } else { Ok(()) };
             }
             if ready.writable && !conn.is_sent() {
                 worker.flush(turn, conn)?;
@@ -252,7 +252,7 @@ impl IoThread {
                 self.resume(turn, token, None);
             }
         }
-        let batch_ms = turn.batch.now_ms;
+        let batch_ms = turn.batch.real_ms;
         self.waits.delayed.begin_round();
         while let Some(client) = self.waits.delayed.pop() {
             if let Some(conn) = turn.state().get_mut(client)

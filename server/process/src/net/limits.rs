@@ -25,7 +25,7 @@ pub(super) fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
     if !conn.session().is(SessionFlags::AUTHENTICATED) && conn.output().len() > UNAUTHENTICATED_OUTPUT_BYTES {
         return true;
     }
-    conn.exceeds(limit_of(&batch.settings, conn), batch.now_ms)
+    conn.exceeds(limit_of(&batch.settings, conn), batch.real_ms)
 }
 
 /// Whether this much output exceeds the hard limit. Then none of it is sent.
@@ -37,7 +37,7 @@ pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bo
 /// Logs and counts the end of a client that does not read its replies fast enough.
 #[cold]
 pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
-    note_disconnection(stats, &View::of(conn), batch.now_ms);
+    note_disconnection(stats, &View::of(conn), batch.real_ms);
     Closed
 }
 
@@ -49,7 +49,7 @@ pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -
     let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
     log::warning(&format!(
         "Closing client that reached max query buffer length: {} (qbuf initial bytes: \"{}\")",
-        log::client_line(&View::of(conn).line(batch.now_ms)),
+        log::client_line(&View::of(conn).line(batch.real_ms)),
         log::user_data(&first.escape_ascii().to_string())
     ));
     Closed
@@ -69,9 +69,9 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
 /// Whether a client must be disconnected, because it has done nothing for too long.
 pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
-    is_idle(conn, batch.now_ms, idle_ms)
-        || is_in_the_way(conn, batch.now_ms, is_full)
-        || has_lingered(conn, batch.now_ms, is_full)
+    is_idle(conn, batch.real_ms, idle_ms)
+        || is_in_the_way(conn, batch.real_ms, is_full)
+        || has_lingered(conn, batch.real_ms, is_full)
 }
 
 /// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,

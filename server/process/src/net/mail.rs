@@ -55,7 +55,7 @@ impl IoThread {
         match message {
             Mail::Connection(conn) => self.open(turn, conn),
             Mail::Reassign(order) => self.plan = Plan::new(turn, order),
-            Mail::Wake => {}
+            Mail::Wake | Mail::Barrier(_) => {}
             Mail::Arrived { client } => self.adopt(turn, client),
             Mail::Deliver { delivery, served } => {
                 for &client in delivery.clients.iter().filter(|client| !served.contains(client)) {
@@ -201,7 +201,7 @@ impl IoThread {
     /// Disconnects clients that were idle or over the soft limit of their output buffer for too long, or that would
     /// wait for a node that is gone. Updates the memory of the others.
     fn sweep(&mut self, turn: &mut Turn<'_>) {
-        let (server, now_ms) = (turn.server, turn.batch.now_ms);
+        let (server, now_ms) = (turn.server, turn.batch.real_ms);
         let is_full = server.stats.connected.load(Relaxed) >= turn.batch.settings.maxclients as i64;
         self.worker.meter.report_usage();
         let is_gone = turn.batch.service == Service::Gone;

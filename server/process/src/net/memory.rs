@@ -77,7 +77,7 @@ impl ClientEviction {
     /// user's memory will try again.
     #[cold]
     fn enforce_user_limits(&mut self, turn: &mut Turn<'_>) {
-        let (server, now_ms) = (turn.server, turn.batch.now_ms);
+        let (server, now_ms) = (turn.server, turn.batch.real_ms);
         if now_ms < self.retry_users_ms {
             return self.over_memory.clear();
         }
@@ -98,7 +98,7 @@ impl ClientEviction {
     #[cold]
     fn enforce_client_limit(&mut self, turn: &mut Turn<'_>, limit_bytes: u64) {
         let is_new = limit_bytes != std::mem::replace(&mut self.bytes, limit_bytes);
-        let now_ms = turn.batch.now_ms;
+        let now_ms = turn.batch.real_ms;
         let is_due = turn.server.client_memory.is_over(limit_bytes) && now_ms >= self.retry_ms;
         if limit_bytes == 0 || !is_new && !is_due {
             return;

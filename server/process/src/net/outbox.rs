@@ -325,7 +325,7 @@ impl Outbox {
         }
         self.stats.writes.add(1);
         loop {
-            let written = conn.send(&mut self.replies.bytes, max_bytes, turn.batch.now_ms)?;
+            let written = conn.send(&mut self.replies.bytes, max_bytes, turn.batch.real_ms)?;
             self.spare.set(counted(self.replies.bytes.capacity()).saturating_sub(counted(REPLIES_BYTES)));
             self.stats.net_out_bytes.add(written as u64);
             if written < max_bytes || conn.output().is_empty() {

@@ -109,7 +109,7 @@ impl<'s> Turn<'s> {
     pub(super) fn feed_replicas(&self, stats: &ThreadStats) {
         let server = self.server;
         if server.replication.has_replicas() {
-            server.replication.feed(server.data.log(), &self.batch.settings, self.batch.now_ms, stats);
+            server.replication.feed(server.data.log(), &self.batch.settings, self.batch.real_ms, stats);
         }
     }
 }

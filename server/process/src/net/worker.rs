@@ -88,7 +88,7 @@ impl Worker {
     /// Continues an interrupted pipeline, or reads once from the client's socket and runs the commands that are complete.
     pub(super) fn read_and_run(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if input::is_suspended(conn) {
-            return if is_abandoned(conn, turn.batch.now_ms) { Err(Closed) } else { Ok(()) };
+            return if is_abandoned(conn, turn.batch.real_ms) { Err(Closed) } else { Ok(()) };
         }
         if turn.holds_for_receipt(conn) {
             // Further writes would make the replies wait for ever more messages.
@@ -97,7 +97,7 @@ impl Worker {
         }
         if conn.end_interruption() {
             self.input.unread.insert(conn.token());
-            conn.note_use(turn.batch.now_ms);
+            conn.note_use(turn.batch.real_ms);
             return self.run_kept_input(turn, conn);
         }
         if self.outbox.replies.bytes.capacity() == 0 {

@@ -4,7 +4,7 @@ use crate::net::IoPool;
 use config::Config;
 use keyspace::expire::StreamCycle;
 use node::Server;
-use os::clock;
+use os::{clock, data_clock};
 use session::Mail;
 use stats::ThreadStats;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if is_paused() {
             continue;
         }
-        let (began, now_ms) = (clock::monotonic(), clock::now_ms());
+        let (began, now_ms, data_ms) = (clock::monotonic(), clock::now_ms(), data_clock::now_ms());
         server.stats.sample(now_ms);
         server.stats.peak_memory_bytes.fetch_max(os::memory::used_bytes(), Ordering::Relaxed);
         if let Err(error) = web::start_if_needed(server) {
@@ -72,10 +72,10 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             server.data.send_invalidations(&mut given_up);
         }
         is_behind = expire(&server.config, &server.data, &mut expiry, period / 4, &stats);
-        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, now_ms, period / 4) {
+        if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, data_ms, period / 4) {
             idmp_second = second;
         }
-        server.data.retry_waiters(now_ms);
+        server.data.retry_waiters(data_ms);
         if !server.data.is_replica() && server.data.own_expiries().count() > 0 {
             server.data.own_expiries().forget();
         }

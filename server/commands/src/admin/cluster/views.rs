@@ -167,7 +167,7 @@ pub(super) fn replicas(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 pub(super) fn count_failure_reports(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let id = args.bytes()?;
-    let now_ms = cx.now_ms;
+    let now_ms = cx.real_ms();
     let count =
         require_cluster(cx)?.with(|machine, _| machine.count_failure_reports(now_ms, id)).map_err(refused)?;
     cx.reply.integer(count as i64);

@@ -3,12 +3,14 @@
 
 mod actions;
 mod baseline;
+mod clock;
 mod ready;
 mod status;
 
 use super::temporary::Temporary;
 use crate::args::control::Control;
 use baseline::Baseline;
+use clock::Clock;
 use common::print_line;
 use local::blueprint::Blueprint;
 use local::folder::{NodeFolder, Role};
@@ -41,6 +43,7 @@ enum Request {
     Failover { port: Option<u16> },
     MoveSlot { slot: SlotOrKey, port: Option<u16> },
     WaitReady { timeout_ms: Option<u64> },
+    AdvanceTime { ms: f64 },
     Reset,
     Logs,
 }
@@ -107,13 +110,15 @@ struct Session<'a> {
     has_paused: bool,
     /// The size of each node's log at the last reset.
     log_starts: Vec<u64>,
+    clock: Clock,
 }
 
 impl<'a> Session<'a> {
     fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
         let deployment = Temporary::start(blueprint, interrupt)?;
         let log_starts = vec![0; deployment.local.folder.nodes.len()];
-        let mut session = Session { deployment, baseline: None, has_paused: false, log_starts };
+        let mut session =
+            Session { deployment, baseline: None, has_paused: false, log_starts, clock: Clock::default() };
         session.take_baseline()?;
         Ok(session)
     }
@@ -163,11 +168,18 @@ impl<'a> Session<'a> {
             Request::MasterOf { slot } => status::master_of(&deployment.local, slot.number()?)?.into(),
             Request::Kill { port } => actions::kill(&self.node(port)?, &mut self.deployment)?.into(),
             Request::Pause { port } => actions::pause(&self.node(port)?, deployment)?.into(),
-            Request::Resume { port } => actions::resume(&self.node(port)?, deployment)?.into(),
-            Request::Restart { port } => actions::restart(&self.node(port)?, &mut self.deployment)?.into(),
+            Request::Resume { port } => {
+                actions::resume(&self.node(port)?, deployment)?;
+                self.clock.catch_up(&deployment.local)?.into()
+            }
+            Request::Restart { port } => {
+                actions::restart(&self.node(port)?, &mut self.deployment)?;
+                self.clock.catch_up(&self.deployment.local)?.into()
+            }
             Request::Failover { port } => actions::failover(port, deployment)?.into(),
             Request::MoveSlot { slot, port } => actions::move_slot(slot.number()?, port, deployment)?.into(),
             Request::WaitReady { timeout_ms } => ready::wait(deployment, timeout_ms)?.into(),
+            Request::AdvanceTime { ms } => self.clock.advance(ms, &deployment.local)?.into(),
             Request::Reset => self.reset()?.into(),
             Request::Logs => self.logs().into(),
         })
@@ -176,12 +188,17 @@ impl<'a> Session<'a> {
     /// Empties the nodes. If a test has changed more than their data, replaces them.
     fn reset(&mut self) -> Result<(), Error> {
         let is_restored = self.baseline.as_mut().is_some_and(|baseline| baseline.restore().is_ok());
-        if is_restored && !self.has_paused && self.refill().is_ok() {
+        if is_restored
+            && !self.has_paused
+            && self.clock.clear(&self.deployment.local).is_ok()
+            && self.refill().is_ok()
+        {
             self.log_starts = self.nodes().iter().map(process::log_len).collect();
             return Ok(());
         }
         (self.baseline, self.has_paused) = (None, false);
         self.log_starts.fill(0);
+        self.clock = Clock::default();
         self.deployment.renew()?;
         self.take_baseline()
     }

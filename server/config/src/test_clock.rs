@@ -1,0 +1,89 @@
+//! The files through which `balas cluster control` sets the data clock of its nodes.
+//!
+//! A server has a test clock only if it starts with [`VARIABLE`] in its environment. There is deliberately no command or
+//! directive for it, so no client can enable or move it.
+//!
+//! ```text
+//!  control                              server
+//!  writes a Request, sends SIGUSR2 ──▶  reads it (also at startup, before it loads data)
+//!                                       sets the clock, removes expired keys
+//!  polls for the same serial       ◀──  writes a Report
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The environment variable with the absolute path of the directory for both files.
+pub const VARIABLE: &str = "BALAS_TEST_CLOCK_DIR";
+
+/// 100 years. Up to this offset, the microseconds of TIME are exact as a number in Lua and JavaScript.
+pub const OFFSET_MAX_MS: u64 = 36_525 * 86_400_000;
+
+#[derive(Clone, Copy, Default)]
+pub struct Request {
+    pub serial: u64,
+    pub offset_ms: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Report {
+    /// The serial of the request that the server has applied.
+    pub serial: u64,
+    /// Expired keys remain because writes are on hold, so the request must be repeated.
+    pub is_held: bool,
+    /// The replication offset after the removal of expired keys.
+    pub repl_offset: u64,
+    /// The port of the master whose writes the server is applying, or 0.
+    pub master_port: u16,
+}
+
+impl Request {
+    pub fn path(dir: &Path) -> PathBuf {
+        dir.join("clock.request")
+    }
+
+    /// Without a file, the offset is 0.
+    pub fn read(dir: &Path) -> io::Result<Request> {
+        match read_numbers(&Request::path(dir)) {
+            Ok([serial, offset_ms @ ..=OFFSET_MAX_MS]) => Ok(Request { serial, offset_ms }),
+            Ok(_) => Err(io::ErrorKind::InvalidData.into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Request::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub fn write(self, dir: &Path) -> io::Result<()> {
+        write_numbers(&Request::path(dir), [self.serial, self.offset_ms])
+    }
+}
+
+impl Report {
+    pub fn path(dir: &Path) -> PathBuf {
+        dir.join("clock.report")
+    }
+
+    pub fn read(dir: &Path) -> io::Result<Report> {
+        let [serial, is_held, repl_offset, port] = read_numbers(&Report::path(dir))?;
+        let master_port = port.try_into().map_err(|_| io::ErrorKind::InvalidData)?;
+        Ok(Report { serial, is_held: is_held != 0, repl_offset, master_port })
+    }
+
+    pub fn write(self, dir: &Path) -> io::Result<()> {
+        let numbers = [self.serial, self.is_held.into(), self.repl_offset, self.master_port.into()];
+        write_numbers(&Report::path(dir), numbers)
+    }
+}
+
+fn read_numbers<const N: usize>(path: &Path) -> io::Result<[u64; N]> {
+    let text = fs::read_to_string(path)?;
+    let numbers: Option<Vec<u64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
+    numbers.and_then(|numbers| numbers.try_into().ok()).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// Replaces the file atomically, without waiting for the disk.
+fn write_numbers<const N: usize>(path: &Path, numbers: [u64; N]) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    fs::write(&temporary, numbers.map(|number| number.to_string()).join(" ") + "\n")?;
+    fs::rename(temporary, path)
+}

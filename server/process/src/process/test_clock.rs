@@ -1,0 +1,104 @@
+//! Sets the [data clock](os::data_clock) when `balas cluster control` [requests it](config::test_clock).
+
+use config::test_clock::{Report, Request, VARIABLE};
+use node::Server;
+use os::{clock, data_clock, log};
+use session::{HoldOwner, Mail};
+use signal_hook::consts::SIGUSR2;
+use signal_hook::iterator::Signals;
+use stats::ThreadStats;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use std::{io, thread};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// Does nothing unless the environment enables the test clock.
+///
+/// Requires: no data is loaded, and no command is running.
+pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
+    let Some(dir) = std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from) else {
+        return Ok(());
+    };
+    let mut signals = Signals::new([SIGUSR2])?;
+    set_offset(Request::read(&dir)?);
+    // This file shows that the signal is safe to send.
+    Report::default().write(&dir)?;
+    thread::Builder::new().name("test-clock".into()).spawn(move || {
+        let mut stats = None;
+        for _ in signals.forever() {
+            let stats = stats.get_or_insert_with(|| server.stats.thread());
+            if let Err(error) =
+                Request::read(&dir).and_then(|request| apply(&server, request, stats).write(&dir))
+            {
+                log::warning(&format!("Can't use the test clock in {}: {error}", dir.display()));
+            }
+        }
+    })?;
+    Ok(())
+}
+
+fn set_offset(request: Request) {
+    let offset_ms = request.offset_ms as i64;
+    if offset_ms != data_clock::offset_ms() {
+        data_clock::set_offset_ms(offset_ms);
+        log::notice(&format!("The test clock is {offset_ms} ms ahead of real time"));
+    }
+}
+
+fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
+    let Server { data, replication, .. } = server;
+    // A key is still alive in the last millisecond of its TTL. Advancing by exactly the TTL must expire it.
+    thread::sleep(MILLISECOND);
+    let now_ms = between_batches(server, || {
+        set_offset(request);
+        data_clock::now_ms()
+    });
+    let is_paused = data.holds().is_in_effect(HoldOwner::ClientPause);
+    // If the test has suspended expiry, expired keys are only hidden, as they would be after a real wait.
+    let is_suspended =
+        is_paused || server.config.switches.expiry_paused.load(Relaxed) || server.settings().import_mode;
+    let is_held = !is_suspended && expire(server, now_ms, stats);
+    data.retry_waiters(now_ms);
+    replication.feed(data.log(), &server.settings(), clock::now_ms(), stats);
+    let repl_offset = data.log().end();
+    deliver_mail(server);
+    let master = replication.master().filter(|_| !is_paused && !replication.is_link_down());
+    Report {
+        serial: request.serial,
+        is_held,
+        repl_offset,
+        master_port: master.map_or(0, |address| address.1),
+    }
+}
+
+/// Returns whether expired keys remain.
+fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
+    let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
+    let turn = server.data.expire_all(now_ms);
+    stats.expired.add(turn.expired_keys);
+    turn.is_behind
+}
+
+/// Waits until the IO threads have offered all earlier events to the sockets of their subscribers.
+fn deliver_mail(server: &Server) {
+    let (sender, all_dropped) = mpsc::channel();
+    server.mailboxes.post_all(move || Mail::Barrier(sender.clone()));
+    let _ = all_dropped.recv();
+    between_batches(server, || ());
+}
+
+/// Runs `f` with exclusive access. Stays out of the way of SCRIPT KILL while a slow script runs.
+fn between_batches<R>(server: &Server, f: impl FnOnce() -> R) -> R {
+    let is_busy = || server.data.busy().is_any();
+    loop {
+        if !is_busy()
+            && let Some(_exclusive) = server.gate.enter_exclusive_unless(is_busy)
+        {
+            return f();
+        }
+        thread::sleep(MILLISECOND);
+    }
+}

@@ -1,0 +1,114 @@
+//! Advances the time that data sees on all servers, through their [clock files](config::test_clock).
+//!
+//! No connection is involved, so passwords, ACLs and CLIENT PAUSE do not interfere, and a node that is stopped or paused
+//! finds the offset when it returns. Sentinels have no data, and keep real time.
+
+use super::status::{State, running};
+use config::test_clock::{OFFSET_MAX_MS, Report, Request};
+use local::folder::{NodeFolder, Role};
+use local::process;
+use local::up::LocalDeployment;
+use nix::sys::signal::Signal;
+use operations::steady::PATIENCE_MS;
+use std::collections::BTreeMap;
+use survey::Error;
+use survey::clock::wait_for;
+
+/// The last request to the servers.
+#[derive(Default)]
+pub(super) struct Clock(Request);
+
+/// The reports of the running servers, by port.
+type Reports = BTreeMap<u16, Report>;
+
+impl Clock {
+    /// Returns when no running server has expired keys.
+    pub(super) fn advance(&mut self, ms: f64, local: &LocalDeployment<'_>) -> Result<(), Error> {
+        if ms < 0.0 {
+            return Err(Error::Usage("time cannot move backward; a reset returns to real time".into()));
+        }
+        let offset_ms = self.0.offset_ms.saturating_add(ms.round() as u64);
+        if offset_ms > OFFSET_MAX_MS {
+            return Err(Error::Usage("time cannot advance by more than 100 years in total".into()));
+        }
+        // The signal would kill any other server.
+        if let Some(node) = servers(local).find(|node| !Report::path(&node.path).exists()) {
+            return Err(Error::refused(&node.address(), "does not support advancing time"));
+        }
+        self.0.offset_ms = offset_ms;
+        self.settle(local)
+    }
+
+    /// Brings a resumed or restarted node up to date.
+    pub(super) fn catch_up(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
+        if self.0.offset_ms == 0 {
+            return Ok(());
+        }
+        // While another node is away, a master may be unable to write.
+        let is_complete = running(local).count() == local.folder.nodes.len();
+        if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
+    }
+
+    /// Returns to real time. Requires: the servers are empty.
+    pub(super) fn clear(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
+        if std::mem::take(&mut self.0.offset_ms) == 0 { Ok(()) } else { self.send(local, |_| true).map(drop) }
+    }
+
+    /// Repeats the request until the masters have removed their expired keys, and their replicas have followed.
+    fn settle(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
+        let mut reports = self.send(local, |_| true)?;
+        let condition =
+            "expired keys to be removed (time has advanced, but a master cannot write or a replica lags)";
+        wait_for(condition, PATIENCE_MS, local.interrupt, || {
+            let ports = unfinished(&reports);
+            reports.retain(|port, _| !ports.contains(port));
+            reports.extend(self.send(local, |node| ports.contains(&node.port))?);
+            Ok(unfinished(&reports).is_empty().then_some(()))
+        })
+    }
+
+    /// Sends the offset to the selected servers, and waits for the running ones.
+    fn send(
+        &mut self,
+        local: &LocalDeployment<'_>,
+        is_selected: impl Fn(&NodeFolder) -> bool,
+    ) -> Result<Reports, Error> {
+        self.0.serial += 1;
+        let nodes: Vec<_> = servers(local).filter(|node| is_selected(node)).collect();
+        for node in &nodes {
+            self.0
+                .write(&node.path)
+                .map_err(|error| Error::file("write", Request::path(&node.path), error))?;
+        }
+        for node in &nodes {
+            // This fails for a stopped node, which reads the file at startup.
+            let _ = process::signal(node, Signal::SIGUSR2);
+        }
+        let mut reports = Reports::new();
+        for node in nodes {
+            let condition = format!("{} to finish its command or script and set its clock", node.address());
+            wait_for(&condition, PATIENCE_MS, local.interrupt, || {
+                let report = Report::read(&node.path)
+                    .map_err(|error| Error::file("read", Report::path(&node.path), error))?;
+                if report.serial == self.0.serial {
+                    reports.insert(node.port, report);
+                    return Ok(Some(()));
+                }
+                Ok((State::of(node) != State::Running).then_some(()))
+            })?;
+        }
+        Ok(reports)
+    }
+}
+
+fn servers<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeFolder> {
+    local.folder.nodes.iter().filter(|node| node.role != Role::Sentinel)
+}
+
+/// Returns the ports of the servers that may still have expired keys.
+fn unfinished(reports: &Reports) -> Vec<u16> {
+    let lags = |report: &Report| {
+        reports.get(&report.master_port).is_some_and(|master| report.repl_offset < master.repl_offset)
+    };
+    reports.iter().filter(|(_, report)| report.is_held || lags(report)).map(|(&port, _)| port).collect()
+}
