@@ -17,11 +17,16 @@ pub struct ForClients {
 pub struct ClientKind {
     pub uses_tls: bool,
     pub uses_ipv6: bool,
+    /// The client is in the network of the nodes, and has asked for the addresses that they use.
+    pub is_internal: bool,
 }
 
 impl ForClients {
     /// Returns the address of a node for a client. `own` is the one that other nodes use.
     pub fn address(&self, own: Address, client: ClientKind) -> Address {
+        if client.is_internal {
+            return own;
+        }
         let ip = if client.uses_ipv6 { self.ipv6 } else { self.ipv4 };
         let or = |announced: u16, own: u16| if announced == 0 { own } else { announced };
         Address {

@@ -41,13 +41,22 @@ pub fn endpoint<'n>(preferred: Endpoint, ip: &'n str, hostname: &'n str) -> Opti
 
 /// Returns how a client is connected.
 pub fn client_kind(session: &Session) -> ClientKind {
-    ClientKind { uses_tls: session.is(SessionFlags::TLS), uses_ipv6: session.peer().starts_with('[') }
+    ClientKind {
+        uses_tls: session.is(SessionFlags::TLS),
+        uses_ipv6: session.peer().starts_with('['),
+        is_internal: session.wants_internal_addresses(),
+    }
+}
+
+/// Returns how nodes are named for this client.
+pub fn preferred_endpoint(settings: &Settings, session: &Session) -> Endpoint {
+    if session.wants_internal_addresses() { Endpoint::Ip } else { settings.cluster_preferred_endpoint }
 }
 
 /// Returns the name and the port of a node in MOVED and ASK.
 pub fn redirect_target(settings: &Settings, session: &Session, node: &RouteNode) -> (String, u16) {
     let client = client_kind(session);
     let address = node.for_clients.address(node.address, client);
-    let host = endpoint(settings.cluster_preferred_endpoint, address.ip.as_str(), &node.hostname);
+    let host = endpoint(preferred_endpoint(settings, session), address.ip.as_str(), &node.hostname);
     (host.unwrap_or("").to_owned(), address.client_port(client.uses_tls))
 }

@@ -30,7 +30,7 @@ mod bus;
 pub use apply::{promise_to_settle, run as run_applier, settle};
 pub use bus::{bind as bind_bus, run as run_bus};
 pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
-pub use endpoint::{client_kind, endpoint, redirect_target};
+pub use endpoint::{client_kind, endpoint, preferred_endpoint, redirect_target};
 
 use apply::{Apply, Decisions};
 use arc_swap::ArcSwap;

@@ -161,6 +161,8 @@ pub struct Session {
     request: Option<Box<Request>>,
     /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller must take them.
     failures: Vec<Failure>,
+    /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies ignore what nodes announce only for clients.
+    wants_internal_addresses: bool,
 }
 
 /// The error of a command from the AOF, the master, a replica or the source of a migration.
@@ -211,6 +213,7 @@ impl Session {
     reader!(debugger: Option<&Debugger>);
     reader!(request: Option<&Request>);
     reader!(failures: &[Failure]);
+    reader!(wants_internal_addresses: bool);
 
     /// Creates a session without a user or a connection.
     pub fn new(id: u64, peer: String, local: String, now_ms: i64) -> Session {
@@ -244,6 +247,10 @@ impl Session {
         self.thread = thread;
     }
 
+    pub fn use_internal_addresses(&mut self) {
+        self.wants_internal_addresses = true;
+    }
+
     /// RESET. It changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and IMPORT-SOURCE.
     ///
     /// Requires: the client does not watch, track, subscribe or monitor.
@@ -274,6 +281,7 @@ impl Session {
             resp: self.resp,
             name: self.name.clone(),
             thread: self.thread,
+            wants_internal_addresses: self.wants_internal_addresses,
             ..Session::new(self.id, self.peer.clone(), self.local.clone(), self.created_ms)
         }
     }

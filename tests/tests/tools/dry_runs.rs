@@ -91,6 +91,8 @@ impl Examples {
         self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
         self.check("cluster restart --command false", "[6/6] Restart the master");
         self.check("cluster rebalance --roles", "Nothing is deleted");
+        let mappings = Vec::from_iter(self.ports.iter().map(|port| format!("{port}={port}"))).join(" ");
+        self.check(&format!("cluster announce localhost {mappings}"), &format!("as localhost:{port}."));
         self.check("cluster down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("cluster down"), 0, "Stopped 6");
         self.ports.clear();

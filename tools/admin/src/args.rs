@@ -3,6 +3,7 @@
 
 pub(crate) mod local;
 pub(crate) mod control;
+pub(crate) mod announce;
 pub(crate) mod change;
 pub(crate) mod resize;
 pub(crate) mod roles;
@@ -147,6 +148,8 @@ pub(crate) enum ClusterCommand {
     Test(Test),
     /// Kills a master of the cluster in DIR, measures the outage, and brings the node back
     FailoverTest(FailoverTest),
+    /// Redirects clients of the cluster in DIR to mapped ports, as with Testcontainers
+    Announce(announce::Announce),
 }
 
 #[derive(Args)]

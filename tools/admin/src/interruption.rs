@@ -44,6 +44,9 @@ fn of_cluster(command: &ClusterCommand) -> Option<&'static str> {
     Some(match command {
         ClusterCommand::Up(_) => UP,
         ClusterCommand::Down(_) => DOWN,
+        ClusterCommand::Announce(_) => {
+            "Some nodes may still announce their old addresses. Run the same command again to finish."
+        }
         ClusterCommand::Create(_) => {
             "The nodes are empty again, except those that could not be reset. Run the same command again to create the cluster."
         }

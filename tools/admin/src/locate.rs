@@ -89,8 +89,8 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
 }
 
 fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
+    use ClusterCommand::{Announce, Control, Run, Status, Test, TiedNode, Up};
     use ClusterCommand::{Check, CleanUp, Create, Down, Failover, FailoverTest, Recover, Resize, Restart};
-    use ClusterCommand::{Control, Run, Status, Test, TiedNode, Up};
     let seed = match command {
         Check(args) | Status(args) => return cluster_node(&mut args.seed, Effect::Reads),
         Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
@@ -104,6 +104,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
         Up(_)
         | Run(_)
         | Control(_)
+        | Announce(_)
         | CleanUp { .. }
         | TiedNode { .. }
         | Down(_)
@@ -238,10 +239,11 @@ pub(crate) fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
 
 /// Returns the first node of a folder, and makes its login the default.
 fn in_folder(folder: &DeploymentFolder, login: &mut Login) -> Result<Address, Error> {
-    let Auth { password, socket, .. } = folder.auth()?;
+    let Auth { password, socket, wants_internal_addresses, .. } = folder.auth()?;
     login.defaults.password = password;
     login.defaults.has_tls = Some(folder.has_tls());
     login.folder_tls = socket.tls;
+    login.wants_internal_addresses = wants_internal_addresses;
     Ok(first_in(folder).address())
 }
 

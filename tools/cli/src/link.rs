@@ -57,7 +57,7 @@ pub(crate) fn auth(server: &ServerOptions) -> Result<Auth> {
         preferred_family: Some(server.family),
     };
     let user = server.user.clone().filter(|_| server.password.is_some());
-    Ok(Auth { user, password: server.password.clone(), socket, known_nodes: None })
+    Ok(Auth { user, password: server.password.clone(), socket, ..Auth::default() })
 }
 
 impl Link {

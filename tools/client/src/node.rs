@@ -27,6 +27,9 @@ pub struct Auth {
     pub socket: SocketOptions,
     /// With this, each connection verifies which node it has reached.
     pub known_nodes: Option<KnownNodes>,
+    /// Asks Balas for the addresses that the nodes use among themselves. Those for clients are unreachable from inside a
+    /// container with mapped ports.
+    pub wants_internal_addresses: bool,
 }
 
 impl Auth {
@@ -183,6 +186,10 @@ impl Client {
                     if auth.user.is_none() && error.code() == "ERR" && !error.is_too_many_clients() => {}
                 other => drop(other?),
             }
+        }
+        if auth.wants_internal_addresses {
+            // A node that rejects this keeps naming the addresses for clients.
+            client.connection.call(&["CLIENT", "CAPA", "balas-internal-addresses"])?;
         }
         Ok(client)
     }

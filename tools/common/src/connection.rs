@@ -150,6 +150,9 @@ pub struct Login {
     /// The certificates of the folder, for use without `--tls`.
     #[arg(skip)]
     pub folder_tls: Option<Tls>,
+    /// Set for a folder whose nodes announce mapped ports.
+    #[arg(skip)]
+    pub wants_internal_addresses: bool,
     #[command(flatten)]
     tls: TlsArgs,
 }
@@ -200,7 +203,12 @@ impl Login {
         } else {
             None
         };
-        Ok(Auth { user: access.user, password: access.password, ..Auth::new(None, tls).verifying() })
+        Ok(Auth {
+            user: access.user,
+            password: access.password,
+            wants_internal_addresses: self.wants_internal_addresses,
+            ..Auth::new(None, tls).verifying()
+        })
     }
 }
 

@@ -395,7 +395,10 @@ impl DeploymentFolder {
     /// Returns the login of the user `default`.
     pub fn auth(&self) -> Result<Auth, Error> {
         let password = self.password().map(|password| bytes_of(&password).into_owned());
-        Ok(Auth { password, ..Auth::new(None, self.tls()?) })
+        let directives = self.nodes[0].directives();
+        let mapped_ports = ["cluster-announce-client-port", "cluster-announce-client-tls-port"];
+        let wants_internal_addresses = mapped_ports.iter().any(|name| directives.port(name).is_some());
+        Ok(Auth { password, wants_internal_addresses, ..Auth::new(None, self.tls()?) })
     }
 
     pub fn password(&self) -> Option<String> {

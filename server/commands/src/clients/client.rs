@@ -105,6 +105,8 @@ fn client_capa(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             cx.session.switch(ClientMode::FollowsRedirects, true);
         } else if name.eq_ignore_ascii_case(b"balas-peek") {
             cx.session.switch(ClientMode::Peeks, true);
+        } else if name.eq_ignore_ascii_case(b"balas-internal-addresses") {
+            cx.session.use_internal_addresses();
         }
     }
     cx.reply.ok();

@@ -100,7 +100,7 @@ impl Viewpoint {
                 reply_limit: Some(survey::REPLY_LIMIT),
                 ..SocketOptions::default()
             },
-            known_nodes: None,
+            ..Auth::default()
         }
     }
 }

@@ -126,6 +126,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
         &[
             local("cluster up", false, |world| up(world, "cluster")),
             local("cluster failover-test", true, failover_test),
+            local("cluster announce", false, announce),
             local("cluster down", true, |world| down(world, "cluster")),
             local("sentinel up", false, |world| up(world, "sentinel")),
             local("sentinel down", true, |world| down(world, "sentinel")),
@@ -463,6 +464,23 @@ fn failover_test(world: &mut World) -> Case {
     let roles = move || Vec::from_iter(ports.iter().map(|port| role_at(*port)));
     let before = roles();
     Case::new("cluster failover-test", 0, move |_| roles() != before && roles().iter().all(Option::is_some))
+}
+
+fn announce(world: &mut World) -> Case {
+    let ports = running(world, "cluster");
+    // The nodes swap their ports, differently in each round.
+    let mut mapped = ports.clone();
+    mapped.rotate_left(1 + world.round as usize % 5);
+    let pairs = Vec::from_iter(ports.iter().copied().zip(mapped));
+    let mappings = Vec::from_iter(pairs.iter().map(|(port, mapped)| format!("{port}={mapped}")));
+    Case::new(format!("cluster announce localhost {}", mappings.join(" ")), 0, move |_| {
+        let mut views = ports.iter().map(|port| Client::connect(*port).unwrap().ask(&["CLUSTER", "NODES"]));
+        views.all(|view| {
+            pairs
+                .iter()
+                .all(|(port, mapped)| view.contains(&format!(":{mapped}@{},localhost", port + 10_000)))
+        })
+    })
 }
 
 fn down(world: &mut World, kind: &'static str) -> Case {

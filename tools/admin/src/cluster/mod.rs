@@ -2,6 +2,7 @@
 
 mod change;
 mod align;
+mod announce;
 mod check;
 mod choose;
 mod cleaner;
@@ -45,6 +46,7 @@ pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
             args.consent,
             &Interrupt::catch_signals()?,
         ),
+        ClusterCommand::Announce(args) => announce::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
         ClusterCommand::Failover(args) => roles::failover(&args, &Interrupt::catch_signals()?),

@@ -2,7 +2,7 @@
 
 use super::machine::{refused, require_cluster, settled_for_reading};
 use crate::common::prelude::*;
-use cluster::{client_kind, endpoint};
+use cluster::{client_kind, endpoint, preferred_endpoint};
 use cluster_bus::NodeView;
 use config::{Endpoint, Identity};
 
@@ -49,7 +49,7 @@ pub(super) fn slots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn slots_node(cx: &mut Cx<'_>, node: &NodeView) {
     let client = client_kind(cx.session);
     let address = node.for_clients.address(node.address, client);
-    let preferred = cx.settings.cluster_preferred_endpoint;
+    let preferred = preferred_endpoint(cx.settings, cx.session);
     cx.reply.array(4);
     cx.reply.bulk_or_null(endpoint(preferred, address.ip.as_str(), &node.hostname).map(str::as_bytes));
     cx.reply.integer(i64::from(address.client_port(client.uses_tls)));
@@ -112,7 +112,7 @@ fn shard_node(cx: &mut Cx<'_>, node: &NodeView) {
     cx.reply.text("ip");
     cx.reply.text(address.ip.as_str());
     cx.reply.text("endpoint");
-    let preferred = cx.settings.cluster_preferred_endpoint;
+    let preferred = preferred_endpoint(cx.settings, cx.session);
     cx.reply.bulk_or_null(endpoint(preferred, address.ip.as_str(), &node.hostname).map(str::as_bytes));
     if has_hostname {
         cx.reply.text("hostname");

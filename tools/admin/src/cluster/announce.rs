@@ -1,0 +1,107 @@
+//! `announce`: makes a local cluster redirect its clients to mapped ports, such as the random ones of Testcontainers.
+//!
+//! The nodes keep using their own addresses among themselves. So do the tools that open the folder afterward, see
+//! [`Auth::wants_internal_addresses`].
+
+use crate::args::announce::{Announce, Mapping};
+use client::Auth;
+use common::approval::{Permit, Plan};
+use common::print_line;
+use local::folder::{Deployment, DeploymentFolder, Role};
+use operations::cluster::Member;
+use operations::steady::PATIENCE_MS;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use survey::clock::wait_for;
+use survey::{Error, Interrupt};
+
+pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
+    let (folder, host) = (DeploymentFolder::open(&args.dir, Deployment::Cluster)?, args.client_host.as_str());
+    if folder.nodes[0].role != Role::ClusterNode {
+        return Err(Error::Usage(
+            "a standalone server sends no redirects, so it needs no port mapping".into(),
+        ));
+    }
+    let ports = mapped_ports(&folder, &args.ports)?;
+    let auth = folder.auth()?;
+    // The result is checked with the replies that an application gets.
+    let auth = Auth { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
+    let members = folder.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
+    let mut members = members.collect::<Result<Vec<_>, _>>()?;
+    let steps = ports.iter().map(|(port, mapped)| format!("Announce port {port} as {host}:{mapped}."));
+    let Some(_) = Plan::of_steps(steps).approve_briefly(&Permit::default(), args.consent)? else {
+        return Ok(());
+    };
+
+    let port_directive =
+        if folder.has_tls() { "cluster-announce-client-tls-port" } else { "cluster-announce-client-port" };
+    // Some clients take the IP address from CLUSTER NODES, and ignore the hostname.
+    let ip = if host.parse::<Ipv4Addr>().is_ok() { host } else { "" };
+    let mut ports_by_id = BTreeMap::new();
+    for member in &mut members {
+        let mapped = ports[&member.client.address().port];
+        ports_by_id.insert(member.node.id.clone(), mapped);
+        set(
+            member,
+            &[
+                "cluster-announce-hostname",
+                host,
+                "cluster-announce-client-ipv4",
+                ip,
+                port_directive,
+                &mapped.to_string(),
+            ],
+        )?;
+    }
+    for member in &mut members {
+        wait_for("all nodes to learn the new addresses", PATIENCE_MS, interrupt, || {
+            member.refresh()?;
+            let is_known = |(id, &port): (&String, &u16)| {
+                member
+                    .view
+                    .by_id(id)
+                    .is_some_and(|node| node.address.port == port && node.hostname.as_deref() == Some(host))
+            };
+            Ok(ports_by_id.iter().all(is_known).then_some(()))
+        })?;
+        // Any earlier, the node would redirect clients to the host "?".
+        set(member, &["cluster-preferred-endpoint-type", "hostname"])?;
+    }
+    let addresses: Vec<String> = ports.values().map(|mapped| format!("{host}:{mapped}")).collect();
+    print_line!("Clients are redirected to {}.", addresses.join(", "));
+    Ok(())
+}
+
+/// Sets directives, and saves them so that they survive a restart of the node.
+fn set(member: &mut Member, pairs: &[&str]) -> Result<(), Error> {
+    member.request(&[&["CONFIG", "SET"], pairs].concat())?;
+    member.request(&["CONFIG", "REWRITE"]).map(drop)
+}
+
+/// Returns the mapped port for the port of each node.
+fn mapped_ports(folder: &DeploymentFolder, mappings: &[Mapping]) -> Result<BTreeMap<u16, u16>, Error> {
+    let invalid = |problem: String| {
+        let all: Vec<String> = folder.nodes.iter().map(|node| node.port.to_string()).collect();
+        Err(Error::Usage(format!(
+            "{problem}. Pass PORT=MAPPED once for each of these ports: {}",
+            all.join(", ")
+        )))
+    };
+    let mut ports = BTreeMap::new();
+    for &Mapping { port, mapped } in mappings {
+        if !folder.nodes.iter().any(|node| node.port == port) {
+            return invalid(format!("no node has port {port}"));
+        }
+        if ports.contains_key(&port) {
+            return invalid(format!("port {port} is mapped twice"));
+        }
+        if ports.values().any(|&other| other == mapped) {
+            return invalid(format!("two nodes are mapped to port {mapped}"));
+        }
+        ports.insert(port, mapped);
+    }
+    match folder.nodes.iter().find(|node| !ports.contains_key(&node.port)) {
+        Some(node) => invalid(format!("port {} is not mapped", node.port)),
+        None => Ok(ports),
+    }
+}
