@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { test } from "node:test";
 import { BalasError, Cluster, SentinelGroup, Server } from "balas";
+import Redis from "ioredis";
 
 test("a server", async () => {
   await assert.rejects(Server.start({ settings: { maxmemory: "much" } }), /maxmemory/);
@@ -39,4 +40,34 @@ test("a Sentinel group, which does not keep Node.js running", async () => {
   assert.equal(await group.failover(), group.nodes[1]);
   assert.equal(group.url, group.nodes[1].url);
   assert.equal(await group.master(), group.nodes[1]);
+});
+
+test("advancing time", async (t) => {
+  const hour = 3_600_000;
+  const oncePerHour = `
+    local now = tonumber(redis.call('TIME')[1])
+    if now < tonumber(redis.call('GET', KEYS[1]) or 0) then return 0 end
+    redis.call('SET', KEYS[1], now + 3600)
+    return 1`;
+  const cluster = await Cluster.start();
+  const client = new Redis.Cluster([cluster.url]);
+  t.after(() => client.disconnect());
+  t.after(() => cluster.stop());
+  const masters = await cluster.masters();
+  await client.set("session", "ada", "PX", hour);
+  assert.equal(await client.eval(oncePerHour, 1, "limit"), 1);
+  const job = await client.xadd("jobs", "*", "n", 1);
+  await client.xgroup("CREATE", "jobs", "workers", 0);
+  await client.xreadgroup("GROUP", "workers", "first", "STREAMS", "jobs", ">");
+
+  for (const expected of [["ada", 0, []], [null, 1, [job]]]) {
+    await cluster.advanceTime(hour / 2);
+    const [, claimed] = await client.xautoclaim("jobs", "workers", "second", hour, 0, "JUSTID");
+    assert.deepEqual([await client.get("session"), await client.eval(oncePerHour, 1, "limit"), claimed], expected);
+  }
+  await cluster.advanceTime(365 * 24 * hour);
+  await cluster.waitReady();
+  assert.deepEqual(await cluster.masters(), masters);
+  await assert.rejects(cluster.advanceTime(-1), /backward/);
+  await assert.rejects(cluster.advanceTime(NaN), /finite/);
 });
