@@ -9,7 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
 
-from ._control import Control
+from ._control import BalasError, Control
 
 Settings = Mapping[str, str | int | Path | Sequence[str]]
 File = str | Path

@@ -44,7 +44,7 @@ impl Request {
 
     /// Without a file, the offset is 0.
     pub fn read(dir: &Path) -> io::Result<Request> {
-        match read_numbers(&Request::path(dir)) {
+        match read_numbers::<2>(&Request::path(dir)) {
             Ok([serial, offset_ms @ ..=OFFSET_MAX_MS]) => Ok(Request { serial, offset_ms }),
             Ok(_) => Err(io::ErrorKind::InvalidData.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Request::default()),

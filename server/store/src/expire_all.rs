@@ -34,7 +34,7 @@ impl Dataset {
                 if db.is_hidden(slot) {
                     break;
                 }
-                let (mut guard, mut expired) = (db.lock(slot), Vec::new());
+                let (mut guard, mut expired) = (db.lock(slot), Vec::<Vec<u8>>::new());
                 for _ in 0..STEP {
                     let Some(position) = cursor else { break };
                     let following = guard.scan(position, |entry| {
@@ -46,7 +46,6 @@ impl Dataset {
                     return false;
                 }
                 expired.iter().for_each(|key| self.remove_expired_key(&mut guard, key, effects));
-                guard.unlock_fairly();
             }
             next = slot.index() + 1;
         }

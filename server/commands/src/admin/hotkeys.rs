@@ -156,12 +156,13 @@ fn reply_top(reply: &mut Reply<'_>, name: &str, keys: &[(&[u8], u64)], unit: u64
 }
 
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let (guard, reply) = (cx.server.stats.hotkeys.recording(cx.real_ms()), &mut cx.reply);
+    let now_ms = cx.real_ms();
+    let (guard, reply) = (cx.server.stats.hotkeys.recording(now_ms), &mut cx.reply);
     let Some(recording) = guard.as_ref() else {
         reply.null();
         return Ok(());
     };
-    let (options, figures) = (&recording.options, figures(recording, cx.real_ms()));
+    let (options, figures) = (&recording.options, figures(recording, now_ms));
     let mut own_slots = SlotSet::default();
     for slot in
         Slot::all().filter(|slot| cx.batch.routing.as_ref().is_none_or(|table| table.is_in_my_shard(*slot)))

@@ -195,7 +195,7 @@ impl MemoryMonitor<'_> {
                 return true;
             }
             let (mut told, evicted) = (Invalidations::default(), data.eviction().evicted_keys());
-            store::make_room(data, settings, data_clock::now_ms(), &mut told);
+            store::make_room(data, settings, os::data_clock::now_ms(), &mut told);
             data.send_invalidations(&mut told);
             if !store::exceeds(data.counted_bytes(), settings.maxmemory_bytes) {
                 data.eviction().set_unfinished(false);
