@@ -5,7 +5,7 @@ use client::secrets;
 use command_table::Mode;
 use config::{bytes_of, text_of};
 use os::{complain, say};
-use server::process::{self, cli as server_args};
+use server::process::{self, cli as server_args, config_file::ConfigError};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
@@ -73,7 +73,7 @@ fn run() -> ExitCode {
         ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
         ["check-config", ..] => {
             let (args, mode) = (without_sentinel_flag(rest), mode_of(rest, Mode::Server));
-            checked(Ok(process::check_config(&args, mode, secrets::hide)))
+            checked(Ok(process::check_config(&args, mode, describe)))
         }
         ["server", ..] => serve(rest, Mode::Server),
         ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
@@ -150,6 +150,14 @@ fn mode_of(args: &[String], default: Mode) -> Mode {
     if args.iter().any(|arg| arg == "--sentinel") { Mode::Sentinel } else { default }
 }
 
+/// Returns the text of an error without passwords, followed by a suggestion if a directive is mistyped.
+fn describe(error: &ConfigError) -> String {
+    let advice = error
+        .unknown_directive()
+        .and_then(|(word, is_argument)| admin::advice_for_directive(&word, is_argument));
+    secrets::hide(error) + &advice.map(|advice| format!("\n{advice}")).unwrap_or_default()
+}
+
 fn serve(args: &[String], mode: Mode) -> ExitCode {
     let result = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
         Ok(server_args::Asked::Version) => {
@@ -165,7 +173,7 @@ fn serve(args: &[String], mode: Mode) -> ExitCode {
         Ok(server_args::Asked::CheckSystem) => return process::system_check::run(),
         Ok(server_args::Asked::Serve(start)) => process::serve(*start),
         Err(error) => {
-            complain!("{}", secrets::hide(error));
+            complain!("{}", describe(&error));
             return ExitCode::FAILURE;
         }
     };

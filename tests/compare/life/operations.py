@@ -39,7 +39,7 @@ def _declares(line: str, key: Key) -> bool:
     """Whether a line of a plan says that the key is deleted or overwritten."""
     slots = parse_slots(line.partition(" in slots ")[2].partition("(")[0].split())
     return (
-        line.startswith(("Deletes on ", "Overwrites on "))
+        line.startswith(("Deletes on ", "Overwrites on ", "May lose "))
         and ("keys of all databases" in line or f"keys of database {key.database}" in line)
         and (not slots or any(key.slot in each for each in slots))
     )

@@ -200,7 +200,9 @@ fn a_waiting_master_names_the_cause_and_check_prints_the_command_that_ends_the_w
             assert_output(output.clone(), 1, &advice);
             output.1
         });
-        let command = output.split_once("run: balas ").unwrap().1.split_once(&advice).unwrap().0;
+        let command = output.split_once("run: ").unwrap().1.split_once(&advice).unwrap().0;
+        let command =
+            &command[command.find("cluster recover").or(command.find("sentinel recover")).unwrap()..];
         assert_output(balas(&format!("{command}{advice}")), 1, "nothing has changed");
         assert_output(balas(&format!("{command}{advice} --yes")), 0, &format!("{address} is the master"));
         shard.second.ok(&["SET", "{b}new", "1"]);

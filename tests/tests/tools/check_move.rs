@@ -98,7 +98,7 @@ fn a_server_that_refuses_replicas_cannot_move_live() {
 #[test]
 fn an_aof_needs_a_check_on_its_machine() {
     let server = Server::start(Kind::Stock, &["appendonly yes"]);
-    assert_output(check(&server, &[]), 0, "'balas check-config --load-data'");
+    assert_output(check(&server, &[]), 0, "balas check-config --load-data'");
 }
 
 #[test]

@@ -33,11 +33,10 @@ fn a_cluster_with_tls_accepts_the_printed_command() {
     for round in 0..2 {
         let (code, output) = if round == 0 { run(&up) } else { run(&["up", "--detach"]) };
         assert_eq!(code, Some(0), "{output}");
-        let connect =
-            output.lines().find_map(|line| line.strip_prefix("Connect: balas ")).expect("a command");
+        let connect = output.lines().find_map(|line| line.strip_prefix("Connect: ")).expect("a command");
         let cli = |command: &str| {
-            let line = format!("\"$0\" {connect} {command}");
-            text(Command::new("sh").args(["-c", &line]).arg(Kind::Balas.program()).output().expect("sh runs"))
+            let line = format!("{connect} {command}");
+            text(Command::new("sh").args(["-c", &line]).output().expect("sh runs"))
         };
         // The three keys belong to different nodes.
         for key in ["a", "b", "c"] {

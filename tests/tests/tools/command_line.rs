@@ -1,6 +1,6 @@
 //! The help, typos, the names of the programs of Redis, and how the tools find a local deployment.
 
-use super::manager::{balas, command};
+use super::manager::command;
 use balas_tests::folder::TempFolder;
 use balas_tests::missing;
 use balas_tests::output::{assert_output, text};
@@ -8,10 +8,12 @@ use balas_tests::server::{Kind, Server, free_ports};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
 
 /// Returns the commands that the help lists.
 pub(super) fn subcommands() -> BTreeSet<String> {
-    let (_, help) = balas("help");
+    let (_, help) = text(command(Kind::Balas, "help").env_remove("COLUMNS").output().unwrap());
     let lines = help.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
     lines.map(|(name, _)| name.to_owned()).filter(|name| name.starts_with(char::is_alphabetic)).collect()
 }
@@ -25,11 +27,13 @@ impl Shell {
     }
 
     fn run_as(&self, name: &str, line: &str) -> (Option<i32>, String) {
-        text(command(Kind::Balas, line).arg0(name).current_dir(&self.0).output().unwrap())
+        let mut command = command(Kind::Balas, line);
+        let installed = Path::new(command.get_program()).parent().unwrap().to_owned();
+        text(command.env("PATH", installed).arg0(name).current_dir(&self.0).output().unwrap())
     }
 
     fn stdout(&self, line: &str) -> String {
-        let output = command(Kind::Balas, line).current_dir(&self.0).output().unwrap();
+        let output = command(Kind::Balas, line).env("COLUMNS", "80").current_dir(&self.0).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
@@ -46,15 +50,24 @@ impl Drop for Shell {
     }
 }
 
+/// Examples are not wrapped, so that they can be copied.
+fn assert_fits(help: &str) {
+    for line in help.lines().filter(|line| !line.starts_with("  balas ")) {
+        assert!(line.chars().count() <= 80, "{line}");
+    }
+}
+
 #[test]
 fn each_command_has_help_and_a_man_page() {
     let (shell, names) = (Shell(TempFolder::new()), subcommands());
     assert!(names.len() > 40, "{names:?}");
     assert_eq!(shell.stdout("--help"), shell.stdout("help"));
+    assert_fits(&shell.stdout("help"));
     shell.stdout("man pages");
     for name in names {
         let help = shell.stdout(&format!("{name} --help"));
         assert!(help.contains(&format!("Examples:\n  balas {name}")), "{help}");
+        assert_fits(&help);
         assert_eq!(help, shell.stdout(&format!("help {name}")));
         assert!(shell.0.join(format!("pages/balas-{}.1", name.replace(' ', "-"))).exists(), "{name}");
     }
@@ -78,12 +91,71 @@ fn a_typo_gets_a_suggestion() {
         ("PING", "balas cli PING"),
         ("cli --bigkey", "--bigkeys?"),
         ("change save --dryrun", "--dry-run?"),
+        ("validate redis.conf", "mean:\n  balas check-config\n"),
+        ("-V", "wrong number of arguments\nDid you mean --version?"),
+        ("-p 7000", "Did you mean --port?"),
+        ("--config redis.conf", "first argument: balas redis.conf"),
+        ("--maxmemroy 1gb", "Did you mean --maxmemory?"),
+        ("check-config --maxmemroy 1gb", "Did you mean --maxmemory?"),
+        ("--maxmemory=1gb", "with a space: --maxmemory VALUE"),
+        ("--requirepass", ">>> 'requirepass'\nwrong number of arguments\n--requirepass has no value"),
+        ("--requirepass --port 0", "--requirepass has no value"),
+        ("backup saved localhost:7000", "balas backup localhost:7000 saved"),
         ("missing.conf", "can't open config file"),
     ] {
         assert_output(shell.run(line), 1, meant);
     }
     std::fs::write(shell.0.join("status"), "port nonsense").unwrap();
     assert_output(shell.run("status"), 1, "port nonsense");
+    std::fs::write(shell.0.join("typo.conf"), "apendonly yes").unwrap();
+    assert_output(shell.run("typo.conf"), 1, "Did you mean appendonly?");
+    let server = Server::start(Kind::Balas, &[]);
+    assert_eq!(
+        shell.run(&format!("change set maxmemroy 1gb {}", server.port)),
+        (
+            Some(1),
+            "balas: unknown directive 'maxmemroy'. Nothing has changed. Did you mean maxmemory?\n".into()
+        )
+    );
+}
+
+#[test]
+fn each_kind_of_tool_reaches_a_server_by_each_form_of_address() {
+    let (shell, server) =
+        (Shell(TempFolder::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
+    server.ok(&["SET", "a", "found"]);
+    let forms = [server.address(), server.port.to_string(), format!("redis://{}", server.address())];
+    for (at, node) in forms.iter().enumerate() {
+        for (line, code, expected) in [
+            (format!("cli {node} --raw get a"), 0, "found"),
+            (format!("benchmark {node} -n 1 -c 1 -q -t get"), 0, "GET"),
+            (format!("memory {node}"), 0, "1 key"),
+            (format!("backup {node} saved-{at}"), 0, "1 key"),
+            (format!("diff {node} saved-{at}"), 0, "are equal"),
+            (format!("restore saved-{at} {node} --merge --dry-run"), 0, "dry run"),
+            (format!("change set timeout 1 {node} --dry-run"), 0, &server.address()),
+            (format!("cluster status {node}"), 1, &server.address()),
+        ] {
+            assert_output(shell.run(&line), code, expected);
+        }
+    }
+}
+
+#[test]
+fn hints_work_as_typed_if_the_program_is_not_on_the_path() {
+    let shell = Shell(TempFolder::new());
+    let dir = shell.0.join("my build");
+    std::fs::create_dir(&dir).unwrap();
+    std::os::unix::fs::symlink(Kind::Balas.program(), dir.join("balas")).unwrap();
+    let typed = |line: &str| {
+        let mut sh = Command::new("/bin/sh");
+        text(sh.args(["-c", line]).env("PATH", "/nonexistent").current_dir(&shell.0).output().unwrap())
+    };
+    let (_, output) = typed("'my build/balas' cluster up --detach --standalone --port 0 -a secret");
+    let hint = |label| output.lines().find_map(|line| line.split_once(label)).expect(&output).1;
+    assert_output(typed(&format!("{} ping", hint("Connect: "))), 0, "PONG");
+    assert!(!shell.run("cli --version").1.contains("--dir"));
+    assert_output(typed(hint("Stop it: ")), 0, "Stopped 1 ");
 }
 
 #[test]

@@ -87,7 +87,12 @@ impl Examples {
         assert_output(self.run(&up), 0, "is ready");
         self.ports = (port..port + 6).collect();
         self.check("cluster test", "temporary keys");
-        self.check("cluster failover-test", "unreplicated writes to keys of all databases in slots 0-5460");
+        self.check(
+            "cluster failover-test",
+            &format!(
+                "May lose unreplicated writes on 127.0.0.1:{port}: keys of all databases in slots 0-5460"
+            ),
+        );
         self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
         self.check("cluster restart --command false", "[6/6] Restart the master");
         self.check("cluster rebalance --roles", "Nothing is deleted");
@@ -168,7 +173,7 @@ impl Examples {
         self.ports.remove(0);
         self.check(
             &format!("cluster recover {seed} --yes"),
-            &format!("Deletes on {master}: unreplicated writes"),
+            &format!("May lose unreplicated writes on {master}"),
         );
         cluster.nodes[3].kill();
         self.ports.remove(2);

@@ -98,7 +98,7 @@ fn recover_promotes_the_replicas_with_the_newest_data_after_a_confirmation() {
 
     assert_output(balas(&format!("check {seed}")), 1, "balas cluster recover");
     let mut fix = Tool::start(&mut command(&format!("fix {seed}")));
-    assert!(fix.line("Only 1 of 3 masters can vote").unwrap().contains("'balas cluster recover'"));
+    assert!(fix.line("Only 1 of 3 masters can vote").unwrap().contains("balas cluster recover'"));
     drop(fix);
 
     let recover = format!("recover {seed}");

@@ -235,7 +235,7 @@ fn ctrl_c_during_the_start_stops_all_nodes() {
 #[test]
 fn passwords_are_written_to_redis_conf_and_used() {
     let test = TestEnv::new();
-    test.up(&["--detach", "-a", "s3 \"cret"]).ok(&["-a PASSWORD"]);
+    test.up(&["--detach", "-a", "s3 \"cret"]).ok(&[" cli --dir "]);
     let seed = test.address(0);
     test.run(&["check", &seed]).fails(&["wants a password"]);
     test.run(&["check", &seed, "-a", "wrong"]).fails(&["does not accept this password"]);
@@ -245,7 +245,7 @@ fn passwords_are_written_to_redis_conf_and_used() {
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 6 nodes"]);
     test.run(&test.up_args(&["--detach", "-a", "other"])).fails(&["another password"]);
     // Without an argument, `up` uses the password in redis.conf.
-    test.run(&test.up_args(&["--detach"])).ok(&["-a PASSWORD"]);
+    test.run(&test.up_args(&["--detach"])).ok(&[" cli --dir "]);
 }
 
 #[test]

@@ -172,7 +172,7 @@ pub(crate) struct Test {
 #[derive(Args)]
 pub(crate) struct Create {
     /// All nodes of the new cluster
-    #[arg(required = true, value_name = "HOST:PORT")]
+    #[arg(required = true, value_name = "HOST:PORT", value_parser = connection::member_address)]
     pub nodes: Vec<Address>,
     /// Replicas of each master
     #[arg(long, default_value_t = 0)]

@@ -1,9 +1,10 @@
-//! Gives `balas cli` and `balas benchmark` the options that all other tools have: `--dir`, `--host`, `--port` and `--uri`.
+//! Gives `balas cli` and `balas benchmark` the options that all other tools have: `HOST:PORT`, `--dir`, `--host`, `--port` and `--uri`.
 //! They are translated here, so that the same programs stay exactly `redis-cli` and `redis-benchmark` under those names.
 
 use crate::locate;
 use crate::program::{self, stock, suggest};
 use clap::Command;
+use common::connection::address_or_uri;
 use common::print_error;
 use local::folder::Role;
 use std::ffi::{OsStr, OsString};
@@ -34,7 +35,7 @@ fn run(command: &Command, args: Vec<OsString>, client: impl FnOnce(Vec<OsString>
     let Ok(first) = first.inspect_err(|error| print_error!("balas: {error}")) else {
         return ExitCode::FAILURE;
     };
-    if line.dir.is_none() && !line.has_address {
+    if line.dir.is_none() && !line.has_address && !line.needs_no_server {
         locate::mention_default_folders();
     }
     // A password need not be UTF-8.
@@ -57,6 +58,7 @@ struct Line<'a> {
     dir: Option<PathBuf>,
     has_address: bool,
     asks_for_help: bool,
+    needs_no_server: bool,
     /// The option that is similar to the first unknown one.
     similar: Option<&'a str>,
 }
@@ -65,7 +67,19 @@ impl Line<'_> {
     /// Reads up to the first word of the command for the server. The client reports what is invalid.
     fn read(command: &Command, args: Vec<OsString>) -> Line<'_> {
         let (mut line, mut rest) = (Line::default(), args.into_iter().peekable());
-        while let Some(word) = rest.next_if(|word| word.as_bytes().starts_with(b"-")) {
+        // The words after --eval are keys, such as `visits:42`.
+        let mut has_script = false;
+        while let Some(word) = rest.next() {
+            if !word.as_bytes().starts_with(b"-") {
+                let Some(options) = address_options(&word).filter(|_| !line.has_address && !has_script)
+                else {
+                    line.args.push(word);
+                    break;
+                };
+                line.args.extend(options);
+                line.has_address = true;
+                continue;
+            }
             let mut parts = word.as_bytes().splitn(2, |&byte| byte == b'=').map(OsStr::from_bytes);
             let (name, attached) = (parts.next().unwrap_or_default().to_string_lossy(), parts.next());
             let option = command.get_arguments().find(|arg| match name.strip_prefix("--") {
@@ -77,6 +91,8 @@ impl Line<'_> {
             let short = option.and_then(|option| option.get_short());
             line.has_address |=
                 matches!(short, Some('h' | 'p' | 'u' | 's')) || name == "--cluster" && is_cli(command);
+            has_script |= name == "--eval";
+            line.needs_no_server |= matches!(&*name, "-v" | "--version" | "--intrinsic-latency");
             if option.is_none() {
                 line.similar =
                     line.similar.or(name.strip_prefix("--").and_then(|name| suggest::option(command, name)));
@@ -94,6 +110,20 @@ impl Line<'_> {
         line.args.extend(rest);
         line
     }
+}
+
+/// Returns the options that stand for `word`, if it is an address.
+fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
+    let text = word.to_str()?;
+    if text.contains("://") {
+        return Some(vec!["-u".into(), word.into()]);
+    }
+    let access = address_or_uri(text).ok()?;
+    let mut options = vec!["-h".into(), access.host?.into()];
+    if let Some(port) = access.port {
+        options.extend(["-p".into(), port.to_string().into()]);
+    }
+    Some(options)
 }
 
 /// Returns the options with which a client reaches all keys of a local deployment.
@@ -126,6 +156,10 @@ mod tests {
             ("--host a --port=1 ping", "-h a -p 1 ping", None),
             ("-c --dir d get --dir e", "-c get --dir e", Some("d")),
             ("-a --dir --pattern --help --dir=a=b", "-a --dir --pattern --help", Some("a=b")),
+            ("-c a:1 --raw get b:2", "-c -h a -p 1 --raw get b:2", None),
+            ("[::1] ping", "-h ::1 ping", None),
+            ("--eval f visits:42", "--eval f visits:42", None),
+            ("--cluster check a:1", "--cluster check a:1", None),
             ("- --raw=1 --dir", "- --raw=1 --dir", None),
         ] {
             let line = Line::read(&command, given.split(' ').map(OsString::from).collect());

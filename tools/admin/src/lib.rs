@@ -36,6 +36,7 @@ pub use check_move::Abilities;
 pub use clients::{run_benchmark, run_cli};
 pub use program::is_command;
 pub use program::reference::reference_page;
+pub use program::suggest::advice_for_directive;
 
 /// Runs a command or prints its help, and passes the arguments of `balas top` to `top`. `args` begin with the subcommand.
 ///

@@ -6,6 +6,7 @@ use client::topology::SlotRange;
 use common::approval::Consent;
 use common::connection::SentinelLogin;
 use common::connection::{Place, PlaceOptions, address_or_uri};
+use common::invocation::{program, shell_word};
 use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -109,7 +110,9 @@ impl Backup {
     /// Takes the subcommand and the directory from the arguments that are no options. Returns the place of the server.
     pub fn read_words(&mut self) -> Result<Place, Error> {
         let usage = || {
-            Error::Usage("give one directory, after HOST:PORT, a URI, list, verify, prune or release".into())
+            Error::Usage(
+                "expected HOST:PORT, list, verify, prune or release, followed by one directory".into(),
+            )
         };
         self.directory = self.words.pop().filter(|_| self.words.len() < 2).ok_or_else(usage)?;
         let mut address = None;
@@ -118,8 +121,17 @@ impl Backup {
             Some("verify") => self.verify = true,
             Some("prune") => self.prune = true,
             Some("release") => self.release = true,
-            Some(word) if word.contains(':') => address = Some(address_or_uri(word).map_err(Error::Usage)?),
-            Some(_) => return Err(usage()),
+            Some(word) => match address_or_uri(word) {
+                Ok(access) => address = Some(access),
+                Err(_) if Place::address_in(&self.directory).is_some() => {
+                    let [node, dir] = [&*self.directory.to_string_lossy(), word]
+                        .map(|word| shell_word(&client::secrets::hide(word)));
+                    let command = format!("{} backup {node} {dir}", program());
+                    return Err(Error::Usage(format!("the address comes before the directory: {command}")));
+                }
+                Err(error) if word.contains(':') => return Err(Error::Usage(error)),
+                Err(_) => return Err(usage()),
+            },
             None => {}
         }
         if address.is_some() && (self.list || self.verify || self.prune) {
@@ -141,9 +153,15 @@ impl Backup {
                 "note: this saves a backup in ./{name}. For the subcommand, give a directory after '{name}'."
             );
         }
+        let is_address = !place.is_given() && Place::address_in(&self.directory).is_some();
+        if is_address && !name.contains(':') {
+            common::print_error!(
+                "note: this saves a backup in ./{name}. To use '{name}' as the address, add a directory after it."
+            );
+        }
         let fault = if self.directory == Path::new("-") {
             "a backup is a directory. 'balas cli --rdb -' writes one node to stdout"
-        } else if !place.is_given() && Place::address_in(&self.directory).is_some() {
+        } else if is_address && name.contains(':') {
             "give a directory after the address"
         } else {
             return Ok(());

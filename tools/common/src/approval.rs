@@ -112,11 +112,14 @@ impl Loss {
 /// Writes a line such as `Deletes on 10.0.0.1:6379: keys of database 0 in slots 0-99 200 (up to 7)`.
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let verb = if self.effect == Effect::Delete { "Deletes" } else { "Overwrites" };
+        let verb = match (&self.data, self.effect) {
+            (Data::LastWrites(_), _) => "May lose unreplicated writes",
+            (_, Effect::Delete) => "Deletes",
+            (_, Effect::Overwrite) => "Overwrites",
+        };
         write!(f, "{verb} on {}: ", self.node)?;
         match &self.data {
-            Data::Keys(keys) => write!(f, "{keys}"),
-            Data::LastWrites(keys) => write!(f, "unreplicated writes to {keys}"),
+            Data::Keys(keys) | Data::LastWrites(keys) => write!(f, "{keys}"),
             Data::Copy => write!(f, "its copy of a master's keys"),
             Data::Duplicates => write!(f, "duplicates of keys that the owner of their slot has"),
             Data::Evicted => write!(f, "the keys that do not fit into maxmemory"),
@@ -126,7 +129,7 @@ impl fmt::Display for Loss {
                 write!(f, "the index '{}' of database {db}, with all its aliases", printable(name))
             }
         }?;
-        self.keys.map_or(Ok(()), |keys| write!(f, " (up to {keys})"))
+        self.keys.filter(|keys| *keys > 0).map_or(Ok(()), |keys| write!(f, " (up to {keys})"))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use client::{Access, Address, Auth, Tls, TlsFlags, Uri};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use survey::{Error, Logins};
 
@@ -108,15 +109,34 @@ pub fn environment_has_address() -> bool {
     access.add_environment().is_err() || access.host.is_some() || access.port.is_some()
 }
 
+/// Parses an address on the command line of any tool: `HOST:PORT`, a port of 127.0.0.1, `localhost`, an IP address or a URI.
+///
+/// Other host names need a port, because they cannot be told from a file, a command or a misplaced password.
 pub fn address_or_uri(text: &str) -> Result<Access, String> {
     let mut access = Access::default();
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if text.contains("://") {
         access.add_uri(text.parse::<Uri>().map_err(|error| error.to_string())?);
+    } else if text == "localhost" || text.parse::<Ipv4Addr>().is_ok() {
+        access.host = Some(text.to_owned());
+    } else if let Some(ip) = in_brackets.filter(|ip| ip.parse::<Ipv6Addr>().is_ok()) {
+        access.host = Some(ip.to_owned());
     } else {
-        let Address { host, port } = text.parse()?;
+        let Address { host, port } = match text.parse::<u16>() {
+            Ok(port @ 1..) => Address::local(port),
+            _ => text.parse().map_err(|error| format!("{error}, a port, an IP address or a URI"))?,
+        };
         (access.host, access.port) = (Some(host), Some(port));
     }
     Ok(access)
+}
+
+/// Like [`address_or_uri`], for a node that shares its login with the other nodes of the command.
+pub fn member_address(text: &str) -> Result<Address, String> {
+    if text.contains("://") {
+        return Err("expected HOST:PORT, not a URI. Pass credentials and TLS settings as options".into());
+    }
+    address_or_uri(text).map(|access| access.address())
 }
 
 #[derive(Args)]

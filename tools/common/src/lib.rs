@@ -16,10 +16,12 @@ macro_rules! print_line {
 macro_rules! print_error {
     ($($words:tt)*) => {{
         use std::io::Write;
-        let _ = writeln!(std::io::stderr(), "{}", client::secrets::hide(format_args!($($words)*)));
+        let message = client::secrets::hide(format_args!($($words)*));
+        let _ = writeln!(std::io::stderr(), "{}", $crate::invocation::in_hints(message));
     }};
 }
 
+pub mod invocation;
 pub mod approval;
 pub mod connection;
 pub mod output;

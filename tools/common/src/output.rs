@@ -1,5 +1,6 @@
 //! Keeps the plans and the progress of a command out of its JSON.
 
+use crate::invocation::in_hints;
 use std::fmt::{Arguments, Display};
 use std::io::{Write, stdout};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,6 @@ pub fn print_text(line: Arguments<'_>) {
     if is_json() {
         print_error!("{line}");
     } else {
-        let _ = writeln!(stdout(), "{line}");
+        let _ = writeln!(stdout(), "{}", in_hints(line.to_string()));
     }
 }

@@ -16,6 +16,8 @@ use crate::certificates::Certificates;
 use crate::directives::Directives;
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Tls};
+use common::invocation::{program, shell_word};
+use common::invocation::{program, shell_word};
 use config::{bytes_of, path_of};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use std::fs;
@@ -372,15 +374,18 @@ impl DeploymentFolder {
 
     /// Returns the command with which the user connects to a node.
     pub fn cli_command(&self, node: &NodeFolder, auth: &Auth) -> String {
+        if node.role != Role::Sentinel && self.password().is_some() {
+            return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
+        }
         let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
-        let mut options = format!("balas cli {cluster}-p {}", node.port);
+        let mut options = format!("{} cli {cluster}-p {}", program(), node.port);
         if self.has_tls() {
             options.push_str(" --tls");
             for (name, path) in node.files_for_clients() {
                 options.push_str(&format!(" --{name} {}", shell_word(&path)));
             }
         }
-        options + if auth.password.is_some() { " -a PASSWORD" } else { "" }
+        options + if auth.password.is_some() { " --askpass" } else { "" }
     }
 
     /// Returns the URL of a node, with the password.
@@ -414,12 +419,6 @@ fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeFolder> {
     };
     let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
     Some(NodeFolder { role, port, path })
-}
-
-/// Returns a word for the command line of a shell, in quotes if necessary.
-fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
-    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Creates a file that only the user can read, because it can contain a password.

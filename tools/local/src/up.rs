@@ -12,6 +12,7 @@ use crate::ports::ReservedPorts;
 use crate::process::{self, Launcher, Started};
 use client::{Access, Auth, Client, Info};
 use common::approval::{Consent, Permit, Plan};
+use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
 use config::bytes_of;
 use std::io::{IsTerminal, Write};
@@ -47,9 +48,9 @@ impl<'a> LocalDeployment<'a> {
         let mut ports = ReservedPorts::default();
         launcher(options, Role::Server).and(launcher(options, Role::Sentinel))?;
         if !down::orphans(dir).is_empty() {
-            let (tool, dir) = (deployment.words().tool, dir.display());
+            let (down, dir) = (down_command(deployment.words().tool, dir), dir.display());
             return Err(Error::Usage(format!(
-                "nodes of {dir} still run, although their files are deleted. Stop them: balas {tool} down --dir {dir}"
+                "the nodes in {dir} are still running, although their files were deleted. Stop them: {down}"
             )));
         }
         let folder = if let Some(folder) = DeploymentFolder::find(dir, deployment)? {
@@ -183,7 +184,7 @@ impl<'a> LocalDeployment<'a> {
     }
 
     fn down_command(&self) -> String {
-        format!("balas {} down --dir {}", self.words.tool, self.folder.path.display())
+        down_command(self.words.tool, &self.folder.path)
     }
 
     /// Starts the nodes of a role that do not run, and waits until they reply.
@@ -260,20 +261,24 @@ impl<'a> LocalDeployment<'a> {
         Ok(())
     }
 
-    /// Returns connections to the nodes that answer, and the load of the servers. The keys of replicas do not count.
+    /// Returns connections to the nodes that answer, and the load of the masters.
     fn ask_nodes(&self) -> (Vec<(Role, Client)>, String) {
         let (mut clients, mut infos) = (Vec::new(), Vec::new());
         for node in &self.folder.nodes {
             let Ok(mut client) = Client::connect(&node.address(), &self.auth) else { continue };
             let Ok(info) = client.info() else { continue };
             clients.push((node.role, client));
-            infos.extend((node.role != Role::Sentinel).then_some(info));
+            infos.extend((node.role != Role::Sentinel && info.is_master()).then_some(info));
         }
         let sum = |name| infos.iter().filter_map(|info| info.number(name)).sum::<u64>();
-        let keys: u64 = infos.iter().filter(|info| info.is_master()).map(Info::keys).sum();
+        let keys: u64 = infos.iter().map(Info::keys).sum();
         let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
         (clients, format!("{keys} keys, {memory}, {commands} commands/s"))
     }
+}
+
+fn down_command(tool: &str, dir: &Path) -> String {
+    format!("{} {tool} down --dir {}", invocation::program(), shell_word(&dir.to_string_lossy()))
 }
 
 fn launcher(options: &Options, role: Role) -> Result<Launcher, Error> {

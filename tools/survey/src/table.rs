@@ -52,6 +52,12 @@ impl fmt::Display for Table {
     }
 }
 
+/// Formats a count with a regular noun, such as `1 node` or `6 nodes`.
+pub fn plural(count: impl fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
 /// Formats a number of bytes, such as `512 B` or `1.5 MiB`.
 pub fn bytes(n: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];

@@ -54,11 +54,6 @@ pub(crate) fn time_of_day(unix_s: u64) -> String {
     format!("{:02}:{:02}:{:02}", unix_s / 3600 % 24, unix_s / 60 % 60, unix_s % 60)
 }
 
-/// Such as `1 node` or `6 nodes`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// Escapes control characters, and the invisible ones that can reorder or hide the text around them.
 pub(crate) fn visible(text: &str) -> String {
     let mut out = String::new();

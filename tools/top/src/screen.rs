@@ -20,6 +20,7 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Padding, Paragraph, Sparkline, Widget};
+use survey::table::plural;
 use survey::{KEY_TRACKING_S, Overview, Severity, Totals};
 
 /// The most changes that are shown below the nodes.
@@ -178,7 +179,7 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
         );
     }
     if serious.is_empty() {
-        let more = format!(" View 7 has {}.", format::counted(notes.len(), "note"));
+        let more = format!(" View 7 has {}.", plural(notes.len(), "note"));
         let text = format!("No problems.{}", if notes.is_empty() { "" } else { &more });
         lines.push(labelled(("OK", Style::new().green().bold()), &text));
     } else if shown < serious.len() && shown < most {
@@ -289,7 +290,7 @@ fn footer(app: &App, row_count: usize, width: usize) -> Line<'static> {
         let keys = if *is_typed { "Enter keeps the filter, Esc ends it" } else { "Esc ends the filter" };
         let line = Line::from(vec![
             filter.yellow().bold(),
-            format!("  {}. {keys}", format::counted(row_count, "row")).into(),
+            format!("  {}. {keys}", plural(row_count, "row")).into(),
         ]);
         return with_right(line, place.into(), width);
     }

@@ -14,7 +14,7 @@ mod resources;
 mod thinning;
 
 use super::cli::{self, Asked, Start};
-use super::config_file::Purpose;
+use super::config_file::{ConfigError, Purpose};
 use super::{enter_dir, limit_databases_in_cluster, load, seed_hash};
 use command_table::Mode;
 use config::{Config, Settings};
@@ -83,9 +83,9 @@ impl Failure {
     }
 }
 
-/// Runs `balas check-config`. `args` are those of a server, and `--load-data`. `hide` removes passwords from an error.
+/// Runs `balas check-config`. `args` are those of a server, and `--load-data`. `describe` formats an error without passwords.
 /// Returns the exit code.
-pub fn check_config(args: &[String], mode: Mode, hide: fn(String) -> String) -> i32 {
+pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> String) -> i32 {
     let loads = args.iter().any(|arg| arg == LOAD_OPTION);
     let args = Vec::from_iter(args.iter().filter(|arg| *arg != LOAD_OPTION).cloned());
     let result = match cli::parse_for(Purpose::Check, &args, mode) {
@@ -94,7 +94,7 @@ pub fn check_config(args: &[String], mode: Mode, hide: fn(String) -> String) -> 
             complain!("Usage: balas check-config [{LOAD_OPTION}] FILE [--DIRECTIVE VALUE]...");
             return EXIT_INCOMPLETE;
         }
-        Err(error) => Err(Failure::Start(hide(error.to_string().trim_start().to_owned()))),
+        Err(error) => Err(Failure::Start(describe(&error).trim_start().to_owned())),
     };
     let Err(failure) = result else { return EXIT_OK };
     let code = failure.exit_code();

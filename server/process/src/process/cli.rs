@@ -110,4 +110,5 @@ Usage: balas [/path/to/redis.conf] [options] [-]
        balas sentinel /path/to/sentinel.conf [options]
        balas <command> ...
 
-An option is a directive of redis.conf, as in: balas /etc/redis/6379.conf --port 7777 --loglevel verbose";
+Every redis.conf directive is also an option:
+       balas /etc/redis/6379.conf --port 7777 --loglevel verbose";

@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::path::Path;
 
 const BAD: &str = "Bad directive or wrong number of arguments";
+const COMMAND_LINE: &str = "(command line)";
 
 /// What a configuration is read for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +52,23 @@ pub struct ConfigError {
     reason: String,
 }
 
+impl ConfigError {
+    /// Returns the first word of the line if it is no directive, and whether it comes from the command line.
+    pub fn unknown_directive(&self) -> Option<(String, bool)> {
+        let Location::Line { source, line, .. } = &self.place else { return None };
+        let word = text_of(line).split_ascii_whitespace().next()?.to_owned();
+        (self.reason == BAD && row_of(&word).is_none()).then(|| (word, source == COMMAND_LINE))
+    }
+
+    /// Returns the name of an option that is the last argument, or is directly followed by another option.
+    fn option_without_value(&self) -> Option<String> {
+        let Location::Line { source, line, .. } = &self.place else { return None };
+        let line = text_of(line);
+        let name = line.split(" \"--").next()?;
+        (source == COMMAND_LINE && row_of(name).is_some()).then(|| name.to_owned())
+    }
+}
+
 impl From<Fault> for ConfigError {
     fn from(Fault { place, reason }: Fault) -> ConfigError {
         ConfigError { place, reason }
@@ -70,6 +88,12 @@ impl fmt::Display for ConfigError {
             writeln!(f, ">>> '{}'", redact::line(line))?;
         }
         write!(f, "{}", String::from_utf8_lossy(&identity::error_text(self.reason.as_bytes())))?;
+        if let Some(name) = self.option_without_value() {
+            write!(
+                f,
+                "\n--{name} has no value. If you passed an environment variable, check that it is set."
+            )?;
+        }
         match &self.place {
             Location::Line { line, .. } => {
                 Pitfall::of(line).map_or(Ok(()), |pitfall| write!(f, "\n{pitfall}"))
@@ -273,7 +297,7 @@ impl Loaded {
     /// Reads `--name value… --name value…` from the command line.
     pub fn read_args(&mut self, args: &[String]) -> Result<(), ConfigError> {
         for (i, Directive { words, .. }) in directives(args).into_iter().enumerate() {
-            let (source, line) = ("(command line)".into(), bytes_of(&quote_line(&words)).into_owned());
+            let (source, line) = (COMMAND_LINE.into(), bytes_of(&quote_line(&words)).into_owned());
             self.read_directive(&words, &Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
         }
         Ok(())

@@ -23,6 +23,9 @@ pub(super) fn line(line: &[u8]) -> String {
     let line = &*bytes_of(&line);
     let shown = String::from_utf8_lossy(line).into_owned();
     let Some(name) = shown.split_ascii_whitespace().next() else { return shown };
+    if row_of(shown.trim()).is_some() {
+        return shown;
+    }
     let has_rules = name.eq_ignore_ascii_case("user") || name.eq_ignore_ascii_case("role");
     // `sentinel auth-pass …` is the only directive whose second word says that a password follows.
     let is_sentinel = name.eq_ignore_ascii_case("sentinel");

@@ -4,6 +4,7 @@ use super::Seed;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
 use common::approval::Consent;
+use common::connection::member_address;
 
 #[derive(Subcommand)]
 pub(crate) enum ResizeCommand {
@@ -20,7 +21,7 @@ pub(crate) enum ResizeCommand {
 #[derive(Args)]
 pub(crate) struct AddNode {
     /// The new node
-    #[arg(value_name = "NEW_HOST:PORT")]
+    #[arg(value_name = "NEW_HOST:PORT", value_parser = member_address)]
     pub node: Address,
     /// Make it a replica of the master with the fewest replicas
     #[arg(long, group = "role")]

@@ -5,6 +5,7 @@ use super::{Place, SentinelLogin};
 use clap::{Args, Subcommand};
 use client::Address;
 use common::approval::Consent;
+use common::connection::member_address;
 
 #[derive(Subcommand)]
 pub(crate) enum SentinelCommand {
@@ -63,7 +64,7 @@ pub(crate) struct SentinelFailover {
 #[derive(Args)]
 pub(crate) struct SentinelRecover {
     /// The server whose data wins, at the address that Sentinels and replicas use for it
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = member_address)]
     pub data_from: Address,
     /// The name of the master [default: the only one, or the one that this server belongs to]
     #[arg(long, value_name = "NAME")]

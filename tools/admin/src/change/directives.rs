@@ -3,6 +3,7 @@
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
 use super::{stops, users};
+use crate::program::suggest;
 use backup::usable_bytes;
 use client::{Info, field, printable};
 use common::approval::{Data, Loss};
@@ -33,9 +34,10 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
     let is_secret =
         name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));
     let (mut steps, seen) = (Vec::new(), Rc::new(RefCell::new(BTreeSet::from([value.to_vec()]))));
-    let mut losses = Vec::new();
+    let (mut losses, mut is_known) = (Vec::new(), false);
     for (at, node) in nodes.chosen_mut() {
         let old = read(node, name)?;
+        is_known |= old.is_some();
         let mut text = match &old {
             None => "the directive is unknown".to_owned(),
             Some(old) if old == value => "no difference".to_owned(),
@@ -70,6 +72,11 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             }
             Ok(name != "appendonly" || has_complete_aof(node)?)
         }));
+    }
+    if !is_known && !steps.is_empty() {
+        let advice =
+            suggest::directive(name).map(|meant| format!(" Did you mean {meant}?")).unwrap_or_default();
+        return Err(Error::Usage(format!("unknown directive '{name}'. Nothing has changed.{advice}")));
     }
     let mut stage = Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps);
     stage.losses = losses;

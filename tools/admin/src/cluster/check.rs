@@ -9,6 +9,7 @@ use common::problems;
 use protocol::SLOT_COUNT;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::rules::cluster as rules;
+use survey::table::plural;
 use survey::{Error, Interrupt, Migration, Scope, Survey, by_text, table};
 
 pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
@@ -97,7 +98,7 @@ pub(super) fn print_migrations(survey: &Survey) {
         let mut parts = vec![state.clone()];
         parts.extend(migration.keys.map(|keys| match migration.keys_total {
             Some(total) => format!("{keys} of {total} keys"),
-            None => format!("{keys} keys"),
+            None => plural(keys, "key"),
         }));
         parts.extend(migration.keys_per_s.map(|speed| format!("{speed:.0} keys/s")));
         parts.extend(migration.bytes_per_s.map(|speed| format!("{}/s", table::bytes(speed as u64))));

@@ -4,6 +4,9 @@ use super::{about, full_name, guide};
 use clap::Command;
 use std::process::ExitCode;
 
+/// Help is wrapped to the terminal, but longer lines are hard to read.
+const WIDTH_MAX: usize = 100;
+
 pub(super) fn print(command: &Command) -> ExitCode {
     // Printing fails only if the output is closed.
     let _ = of(command).print_help();
@@ -13,20 +16,25 @@ pub(super) fn print(command: &Command) -> ExitCode {
 /// Returns a command whose help has the groups of its subcommands, and its examples.
 pub(super) fn of(command: &Command) -> Command {
     let style = command.get_styles().get_header();
-    let section =
-        |title: &str, lines: Vec<String>| format!("{style}{title}:{style:#}\n  {}\n\n", lines.join("\n  "));
-    let line = |inner: &Command| {
-        format!("{:<24}{}", &full_name(inner)[full_name(command).len() + 1..], about(inner))
+    let mut sections = format!("{style}Examples:{style:#}\n  {}\n\n", guide::examples(command).join("\n  "));
+    let row = |inner: &Command| {
+        Command::new(format!("{:<22}", &full_name(inner)[full_name(command).len() + 1..])).about(about(inner))
     };
-    let mut sections = section("Examples", guide::examples(command));
     for (title, commands) in guide::groups(command) {
-        sections += &section(title, commands.into_iter().map(line).collect());
+        // clap has one list of subcommands per command, so each group is laid out as a command of its own.
+        let mut group = Command::new(title)
+            .subcommands(commands.into_iter().map(row))
+            .disable_help_subcommand(true)
+            .max_term_width(WIDTH_MAX)
+            .help_template(format!("{style}{title}:{style:#}\n{{subcommands}}"));
+        sections += &format!("{}\n", group.render_help().ansi());
     }
     let template = ["{about}\n\n{usage-heading} {usage}\n\n", &sections, "{all-args}{after-help}"].concat();
     command
         .clone()
         .override_usage(usage(command))
         .mut_subcommands(|inner| inner.hide(true))
+        .max_term_width(WIDTH_MAX)
         .help_template(template)
 }
 

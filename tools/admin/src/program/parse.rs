@@ -5,6 +5,7 @@ use crate::args::Command;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use client::printable;
+use common::invocation::program;
 use common::print_error;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -101,6 +102,7 @@ fn unknown_command(
         text += ", and there is no config file of this name";
     }
     if !meant.is_empty() {
+        let meant = Vec::from_iter(meant.iter().map(|line| line.replacen("balas", program(), 1)));
         text += &format!("\n\nDid you mean:\n  {}", meant.join("\n  "));
     }
     format!("{text}\n\n'{name} --help' lists the commands.")

@@ -18,7 +18,7 @@ fn file(help: &'static str) -> Arg {
     Arg::new("FILE").value_hint(ValueHint::FilePath).help(help)
 }
 
-fn server() -> Command {
+pub(super) fn server() -> Command {
     Command::new("server")
         .about("Runs a server, like redis-server. So does balas without a command")
         .override_usage("balas server [FILE] [--DIRECTIVE VALUE]... [-]")
@@ -88,6 +88,7 @@ fn client(name: &'static str, usage: &'static str, command_help: &'static str) -
         _ => arg,
     });
     Command::new(name)
+        .override_usage(format!("balas {name} [HOST:PORT] [OPTIONS] [COMMAND]..."))
         .disable_help_flag(true)
         .arg(Arg::new("COMMAND").num_args(1..).trailing_var_arg(true).help(command_help))
         .arg(dir.value_hint(ValueHint::DirPath).help_heading("Connection"))
@@ -128,7 +129,7 @@ fn options_in(usage: &'static str) -> Vec<Arg> {
         }
         let mut help = Vec::from_iter(words.map(|(word, _)| word)).join(" ");
         while let Some(more) = lines.next_if(|line| line.starts_with("    ")) {
-            help = format!("{help}\n{}", more.trim());
+            help = format!("{help} {}", more.trim());
         }
         options.push(arg.help(help.trim().trim_end_matches('.').to_owned()));
     }

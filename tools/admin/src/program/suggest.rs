@@ -1,7 +1,8 @@
 //! Finds what a mistyped or guessed word can mean.
 
-use super::{full_name, walk};
+use super::{full_name, stock, walk};
 use clap::Command;
+use common::invocation::program;
 
 /// What other programs call our commands.
 const SYNONYMS: &[(&str, &[&str])] = &[
@@ -19,6 +20,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("restore", &["import"]),
     ("backup", &["export", "dump"]),
     ("list", &["ls"]),
+    ("check-config", &["validate", "configtest", "test-config", "lint"]),
 ];
 
 /// Returns the number of typing errors, or `None` if `word` is too different. An abbreviation counts as one.
@@ -53,4 +55,42 @@ pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
 pub(crate) fn option<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
     let names = command.get_arguments().filter_map(|arg| arg.get_long());
     closest(name, names.map(|name| (name, name))).first().copied()
+}
+
+/// Returns the directive that an unknown `name` can mean.
+pub(crate) fn directive(name: &str) -> Option<&'static str> {
+    let mut names = vec!["include", "loadmodule", "rename-command", "user", "role"];
+    names.extend(config::PARAMS.iter().flat_map(|param| param.alias.into_iter().chain([param.name])));
+    // An abbreviation is most likely that of the shortest name.
+    names.sort_by_key(|name| name.len());
+    let name = name.to_lowercase();
+    let names = names.into_iter().map(|name| (name, name));
+    closest(&name.replace('_', "-"), names).first().copied().filter(|meant| *meant != name)
+}
+
+/// Returns advice for a word that the server has rejected as a directive. An argument has lost its leading `--`.
+/// The advice never repeats the word, which may contain a password.
+pub fn advice_for_directive(word: &str, is_argument: bool) -> Option<String> {
+    let (name, dashes) = (word.split(['=', ':']).next()?, if is_argument { "--" } else { "" });
+    if name != word && config::row_of(name).is_some() {
+        return Some(format!("Separate the name and the value with a space: {dashes}{name} VALUE"));
+    }
+    let server = stock::server();
+    let meant = match name {
+        _ if !is_argument => directive(name)?,
+        "-c" | "-f" | "conf" | "config" | "config-file" => {
+            return Some(format!("Pass the config file as the first argument: {} redis.conf", program()));
+        }
+        "-t" | "check" | "check-config" | "test-config" | "validate" | "dry-run" => {
+            return Some(format!("To validate a config file, run: {} check-config redis.conf", program()));
+        }
+        "-V" => "version",
+        "-p" => "port",
+        "-a" | "pass" | "password" => "requirepass",
+        "-d" | "detach" => "daemonize yes",
+        "host" => "bind",
+        "cluster" => "cluster-enabled yes",
+        _ => directive(name).or_else(|| option(&server, name).filter(|meant| *meant != name))?,
+    };
+    Some(format!("Did you mean {dashes}{meant}?"))
 }

@@ -126,3 +126,21 @@ fn invalid_arguments_are_errors() {
     assert_eq!(error("cluster check -h h --jsn"), Some(ErrorKind::UnknownArgument));
     assert_eq!(error("cluster create -h h"), Some(ErrorKind::DisplayHelp));
 }
+
+#[test]
+fn all_commands_accept_each_form_of_address() {
+    let examples = Vec::from_iter(walk(&tree()).into_iter().flat_map(guide::examples));
+    let is_address =
+        |word: &OsString| word.to_str().is_some_and(|word| word.starts_with("10.") && word.contains(':'));
+    let lines =
+        Vec::from_iter(examples.iter().map(|line| words(line)).filter(|line| line.iter().any(is_address)));
+    assert!(lines.len() > 30, "{lines:?}");
+    for form in ["7000", "localhost", "10.0.0.1", "[::1]", "[::1]:7000", "cache-1:7000"] {
+        for line in &lines {
+            let line = Vec::from_iter(
+                line.iter().map(|word| if is_address(word) { form.into() } else { word.clone() }),
+            );
+            assert!(parse::try_parse(&line[1..]).is_ok(), "{line:?}");
+        }
+    }
+}

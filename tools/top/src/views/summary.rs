@@ -4,6 +4,7 @@ use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
+use survey::table::plural;
 use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 
 /// The width of the widest label of a problem.
@@ -25,7 +26,7 @@ pub(crate) fn deployment(overview: &Overview) -> String {
 
 fn size(overview: &Overview) -> String {
     let (shards, servers) = (overview.shards.len(), overview.servers().count());
-    let nodes = format::counted(servers, "node");
+    let nodes = plural(servers, "node");
     match overview.kind {
         Kind::Unknown => "no answer so far".to_owned(),
         Kind::Standalone => format!("standalone: {nodes}"),
@@ -33,12 +34,12 @@ fn size(overview: &Overview) -> String {
             let with_slots = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
             match with_slots {
                 0 => format!("cluster: {nodes}"),
-                _ => format!("cluster: {}, {nodes}", format::counted(with_slots, "shard")),
+                _ => format!("cluster: {}, {nodes}", plural(with_slots, "shard")),
             }
         }
         Kind::Sentinel => {
-            let sentinels = format::counted(overview.sentinels.len(), "Sentinel");
-            format!("{sentinels}: {}, {nodes}", format::counted(shards, "group"))
+            let sentinels = plural(overview.sentinels.len(), "Sentinel");
+            format!("{sentinels}: {}, {nodes}", plural(shards, "group"))
         }
     }
 }
@@ -79,12 +80,12 @@ pub(crate) const MIGRATION_LABEL: &str = "MOVING";
 /// Such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. A narrow screen cuts off the end.
 pub(crate) fn migration(migration: &Migration) -> String {
     let Migration { source, target, slots, state, .. } = migration;
-    let keys = || migration.keys.map(|keys| format!("{} keys", format::count(keys as f64)));
+    let keys = || migration.keys.map(|keys| plural(format::count(keys as f64), "key"));
     let parts = [
         migration.done().map(format::percent).or_else(keys),
         migration.keys_per_s.map(|speed| format!("{} keys/s", format::count(speed))),
         migration.bytes_per_s.map(|speed| format!("{}/s", format::bytes(speed))),
-        Some(format!("{} from {source} to {target}, {state}", format::counted(*slots, "slot"))),
+        Some(format!("{} from {source} to {target}, {state}", plural(*slots, "slot"))),
     ];
     format::visible(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }

@@ -1,0 +1,49 @@
+//! Spells this program so that the commands in hints work as typed, even if it is not on the PATH.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+const NAME: &str = "balas";
+
+/// Returns the shell word that runs this program: `balas` if the PATH leads to it, and otherwise its path.
+pub fn program() -> &'static str {
+    static WORD: LazyLock<Option<String>> = LazyLock::new(|| Some(shell_word(path_to_type()?.to_str()?)));
+    WORD.as_deref().unwrap_or(NAME)
+}
+
+fn path_to_type() -> Option<PathBuf> {
+    let own = env::current_exe().and_then(|path| path.canonicalize()).ok()?;
+    let is_own = |path: &Path| path.canonicalize().is_ok_and(|path| path == own);
+    let dirs = env::var_os("PATH").unwrap_or_default();
+    let on_path = env::split_paths(&dirs).map(|dir| dir.join(NAME)).find(|path| path.is_file());
+    if on_path.is_some_and(|path| is_own(&path)) {
+        return Some(NAME.into());
+    }
+    let typed = PathBuf::from(env::args_os().next()?);
+    Some(if typed.components().count() > 1 && typed.ends_with(NAME) && is_own(&typed) { typed } else { own })
+}
+
+/// Puts [`program`] into the hints of a message, which are written as `'balas cluster fix'` or `run: balas cluster fix`.
+/// This happens on output, because the dashboard and JSON reports show the same messages on other machines.
+pub fn in_hints(message: String) -> String {
+    // Messages also quote the names of keys.
+    const COMMANDS: [&str; 9] =
+        ["backup", "change ", "check-", "cli ", "cluster ", "copy-indexes", "restore", "sentinel ", "--help"];
+    let mut text = message.clone();
+    for (at, word) in message.rmatch_indices("balas ") {
+        let (before, after) = (&message[..at], &message[at + word.len()..]);
+        if (before.ends_with('\'') || before.ends_with("run: "))
+            && COMMANDS.iter().any(|command| after.starts_with(command))
+        {
+            text.replace_range(at..at + NAME.len(), program());
+        }
+    }
+    text
+}
+
+/// Returns a word for the command line of a shell, in quotes if necessary.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
+    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
