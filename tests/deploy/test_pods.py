@@ -123,7 +123,7 @@ class Pods(unittest.TestCase):
         def manage(*arguments: str) -> None:
             result = namespace.pods[0].execute("balas", "cluster", *arguments, namespace.pods[0].address)
             self.assertEqual(result.returncode, 0, result)
-            self.assertNotIn("refuses writes", result.stdout)
+            self.assertNotRegex(result.stdout, "rejects? writes")
 
         # In synchronous mode, a pause of a second could change the roles.
         config = f"{CONFIG}\nmin-replicas-to-write 1\ncluster-manual-failover-timeout 60000"
@@ -163,7 +163,7 @@ class Pods(unittest.TestCase):
         self.assertTrue(lost.process.stop())
         shutil.rmtree(lost.volume)
         lost.start()
-        self.assertIn("Leaving out a node: ", other.execute("balas", "cluster", "fix", other.address).stdout)
+        self.assertIn("Skipping a node: ", other.execute("balas", "cluster", "fix", other.address).stdout)
         self.assertIn("Give 16384 slots", lost.execute("balas", "cluster", "fix", lost.address).stdout)
         self.assertIn(f"Saved {len(KEYS)} keys", namespace.run_backup())
         namespace.run_job()

@@ -237,7 +237,7 @@ def test_a_fixture_can_change_the_url_until_the_reset(balas_server: Server) -> N
 def test_invalid_options_are_explained() -> None:
     with pytest.raises(BalasError, match="maxmemory"):
         Server(settings={"maxmemory": "much"})
-    with pytest.raises(BalasError, match="needs Sentinels"):
+    with pytest.raises(BalasError, match="requires Sentinels"):
         Server(settings={"sentinel parallel-syncs mymaster": 2})
-    with pytest.raises(BalasError, match="an odd number"):
+    with pytest.raises(BalasError, match="must be odd"):
         SentinelGroup(sentinels=2)

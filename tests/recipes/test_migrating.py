@@ -28,7 +28,7 @@ class Groups(GroupRecipe):
         ask, rehearse, restart, count, grow = section(PAGE, "From one server to a cluster")
         self.must("balas cli -e -n 1 set misplaced 1", first)
         code, output = self.shell(ask.commands[0], first)
-        self.assertEqual((code, "database 1 has 1 keys" in output), (1, True), output)
+        self.assertEqual((code, "database 1 has 1 key," in output), (1, True), output)
         self.must("balas cli -e -n 1 move misplaced 0 && balas cli -e config resetstat", first)
         self.must("balas cli -e mset one 1 two 2", first)
         self.assertEqual(self.shell(rehearse.commands[-1], first)[0], 1, "the AOF still selects database 1")

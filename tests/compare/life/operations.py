@@ -40,7 +40,7 @@ def _declares(line: str, key: Key) -> bool:
     slots = parse_slots(line.partition(" in slots ")[2].partition("(")[0].split())
     return (
         line.startswith(("Deletes on ", "Overwrites on ", "May lose "))
-        and ("keys of all databases" in line or f"keys of database {key.database}" in line)
+        and ("keys in all databases" in line or f"keys in database {key.database}" in line)
         and (not slots or any(key.slot in each for each in slots))
     )
 
@@ -125,7 +125,7 @@ class Operator:
             self._removed.append(host)
         self.shards -= 1
         # After a failover, a replica may have migrated away from the master of one that was about to leave.
-        if "then has no replica" in output:
+        if "will have no replica" in output:
             self._share_spare_replicas()
 
     def _share_spare_replicas(self) -> None:

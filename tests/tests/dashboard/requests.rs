@@ -276,7 +276,7 @@ fn with_tls_only_nodes_with_a_trusted_certificate_get_the_password() {
     trust(first, &authorities[0], ports[0]);
     trust(second, &authorities[1], ports[1]);
     let page = Page::log_in(open_port(first), "ada", "secret");
-    let refusal = "certificate is not signed by a trusted one";
+    let refusal = "certificate is not signed by a trusted CA";
     wait_until("the page refuses the second node", SOON, || page.get("/api/overview").body.contains(refusal));
     let mut top = Command::new(Kind::Balas.program());
     top.args(["top", &format!("127.0.0.1:{}", ports[0]), "-i", "0.5", "--user", "ada", "-a", "secret"]);

@@ -101,7 +101,7 @@ fn a_restore_deletes_nothing_in_a_balas_that_lacks_the_expiry_of_members() {
     server.ok(&["SET", "old", "1"]);
     let file = path("redis-8.12-sets");
     let output = run_ours(&["restore", "--replace", file.to_str().unwrap(), &server.address()]);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("needs a later release"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("requires a newer release"), "{output:?}");
     assert_eq!(server.ask(&["KEYS", "*"]), "old");
 }
 

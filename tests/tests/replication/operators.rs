@@ -227,7 +227,7 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
         );
         assert!(shard.first.is_master());
         for _ in 0..2 {
-            assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other nodes have copied it");
+            assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other node synced from it");
             assert!(shard.second.log().contains("An operator has chosen the dataset"));
             assert_eq!(shard.first.call(&["KEYS", "*"]).texts(), ["{b}old"]);
         }

@@ -110,7 +110,7 @@ fn copies_from_valkey_and_replaces_nothing() {
     assert_eq!(target.ask_line("FT._LIST"), "");
     assert_output(copy(&mock(VALKEY), &target, &[]), 0, "FT.CREATE idx");
     assert_output(copy(&mock(VALKEY), &target, &[]), 0, "already");
-    assert_output(copy(&mock(REDIS), &target, &[]), 1, "the target has another one");
+    assert_output(copy(&mock(REDIS), &target, &[]), 1, "the target has a different one");
     let definition = "STOPWORDS 1 the SCHEMA t TEXT NOSTEM SORTABLE c AS color TAG SEPARATOR | \
         v VECTOR HNSW 10 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2 M 8 EF_RUNTIME 30";
     assert_defined(&target, "idx", definition);

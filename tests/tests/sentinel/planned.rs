@@ -77,7 +77,7 @@ fn a_renamed_command_needs_its_new_name_in_each_sentinel() {
         for sentinel in &group.sentinels {
             sentinel.ok(&["SENTINEL", "SET", MASTER, "rename-command", "CONFIG", "wrong-name"]);
         }
-        wait_for_check(&group, 0, "not all commands of a failover are verified");
+        wait_for_check(&group, 0, "some failover commands could not be verified");
         group.sentinels[0].ok(&["SENTINEL", "FAILOVER", MASTER]);
         wait_for_log(&group.sentinels[0], "has refused CONFIG REWRITE: ERR unknown command\n");
     }

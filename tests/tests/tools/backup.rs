@@ -105,7 +105,7 @@ fn a_backup_under_writes_is_of_one_moment_and_fits_other_clusters() {
                 cluster.nodes[4].address(),
                 folder.file(&number.to_string())
             );
-            assert_output(balas(&line), 0, "All shards are of one moment");
+            assert_output(balas(&line), 0, "The snapshot is consistent across shards");
         }
     });
     assert!(cluster.nodes[3..].iter().any(|replica| replica.info_number("sync_full") > 0));
@@ -151,13 +151,13 @@ fn a_killed_backup_leaves_nothing_behind_and_a_failed_node_is_replaced() {
     assert_output(balas(&line), 1, "another backup is writing");
     drop(tool);
     cluster.nodes.iter().for_each(|node| wait_for(node, "rdb_bgsave_in_progress", "0"));
-    assert_output(balas(&format!("restore {directory} {seed} --replace")), 1, "no complete backup");
+    assert_output(balas(&format!("restore {directory} {seed} --replace")), 1, "not a complete backup");
     assert_same("the cluster", &expected, &cluster_dataset(&cluster));
 
     let tool = start_slowly(&cluster);
     cluster.nodes[1].ok(&["CONFIG", "SET", "rdb-key-save-delay", "0"]);
     cluster.nodes[4].kill();
-    assert_output(tool.finish(), 0, "All shards are of one moment");
+    assert_output(tool.finish(), 0, "The snapshot is consistent across shards");
     assert_same("the backup", &expected, &restored(&directory));
     assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 4);
     assert_output(balas(&line), 1, "already has manifest.json");
@@ -209,7 +209,7 @@ fn a_migration_gives_a_right_backup_or_an_error() {
     let (expected, [source, target]) = (fill_cluster(&cluster, 40), [&cluster.nodes[0], &cluster.nodes[1]]);
     let backup = |name: &str| balas(&format!("backup {} {} --wait 0", source.address(), folder.file(name)));
     start_migration(0, source, target);
-    assert_output(backup("open"), 1, "moves slots key by key");
+    assert_output(backup("open"), 1, "is migrating slots key by key");
     assert_eq!(std::fs::read_dir(folder.join("open")).unwrap().count(), 0);
     cluster.nodes.iter().for_each(|node| node.ok(&["CLUSTER", "SETSLOT", "0", "STABLE"]));
 
@@ -232,7 +232,7 @@ fn stock_clusters_and_sentinel_groups_are_saved() {
     let expected = fill_cluster(&cluster, 8);
     for (name, options) in [("together", ""), ("serial", " --one-by-one")] {
         let line = format!("backup {} {}{options}", cluster.nodes[0].address(), folder.file(name));
-        assert_output(balas(&line), 0, "Each shard is of its own moment");
+        assert_output(balas(&line), 0, "Each shard was saved at a different point in time");
         assert_same(name, &expected, &restored(&folder.file(name)));
     }
 
@@ -257,7 +257,7 @@ fn stock_clusters_and_sentinel_groups_are_saved() {
 fn a_backup_writes_no_file_on_a_stock_server_and_needs_a_directory() {
     let (server, folder) = (Server::start(Kind::Stock, &["repl-diskless-sync-delay 0"]), TempFolder::new());
     server.ok(&["SET", "key", "1"]);
-    assert_output(balas(&format!("backup {}", server.address())), 1, "give a directory after the address");
+    assert_output(balas(&format!("backup {}", server.address())), 1, "specify a directory after the address");
     assert_output(
         balas(&format!("backup -u redis://{} {}", server.address(), folder.file("b"))),
         0,
@@ -273,7 +273,11 @@ fn a_url_is_no_directory() {
         ["backup NODE gs://a/b", "backup NODE file:///b", "backup --verify gs://a", "restore gs://a/b NODE"]
     {
         let mut tool = command(Kind::Balas, &line.replace("NODE", &server.address()));
-        assert_output(text(tool.current_dir(folder.join("")).output().unwrap()), 1, "begins a URL");
+        assert_output(
+            text(tool.current_dir(folder.join("")).output().unwrap()),
+            1,
+            "not a URL that starts with",
+        );
     }
     assert_eq!(std::fs::read_dir(folder.join("")).unwrap().count(), 0);
 }
@@ -292,8 +296,8 @@ fn a_replica_without_its_master_is_saved_only_on_request() {
         balas(&format!("backup {} {} --wait 0{options}", node.address(), folder.file("b")))
     };
     assert_output(backup(&Server::start(Kind::Balas, &[&follows]), " --only-node"), 1, "NOMASTERLINK");
-    assert_output(backup(&replica, ""), 1, "With --only-node");
-    assert_output(backup(&replica, " --only-node"), 0, "can lack recent writes");
+    assert_output(backup(&replica, ""), 1, "Pass --only-node");
+    assert_output(backup(&replica, " --only-node"), 0, "may be missing recent writes");
     assert_same("the backup", &expected, &restored(&folder.file("b")));
 }
 

@@ -26,7 +26,7 @@ fn use_store(store: &MockStore, port: u16, timeout: &str) {
     let backup = format!("backup {node} s3://backups/all --dated");
     assert_output(run(&backup), 0, "Saved 1 key");
     server.ok(&["FLUSHALL"]);
-    assert_output(run(&format!("{backup} --keep 1")), 0, "before a loss of data");
+    assert_output(run(&format!("{backup} --keep 1")), 0, "before data loss");
     assert_output(run(&format!("restore s3://backups/all {node} --latest")), 0, "is complete");
     assert_eq!(server.ask_line("GET key"), value);
     assert_output(

@@ -114,7 +114,7 @@ fn a_cluster_goes_through_an_unreliable_store_into_other_shards() {
     let (expected, from, to) =
         (fill_cluster(&source, 12), source.nodes[0].address(), target.nodes[0].address());
     let line = format!("backup {from} s3://backups/ü+%20/a --max-pause 10000");
-    assert_output(run(&mut tool(store.unreliable(), &line)), 0, "All shards are of one moment");
+    assert_output(run(&mut tool(store.unreliable(), &line)), 0, "The snapshot is consistent across shards");
     assert_output(store.run(&line), 1, "already has manifest.json");
     let line = format!("restore s3://backups/ü+%20/a/ {to}");
     assert_output(run(&mut tool(store.unreliable(), &line)), 0, "The restore is complete");
@@ -161,7 +161,11 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
 
     assert_output(store.run("backup --list s3://backups/all"), 0, "has 1 backup.");
     assert_output(store.run("backup --list s3://backups/al"), 1, "nothing with this prefix");
-    assert_output(store.run(&format!("restore s3://backups/all {node} --replace")), 1, "no complete backup");
+    assert_output(
+        store.run(&format!("restore s3://backups/all {node} --replace")),
+        1,
+        "not a complete backup",
+    );
     assert_output(store.run(&format!("restore s3://backups/all {node} --replace --latest")), 0, "all/first");
     assert_eq!(server.ask_line("GET key"), "first");
     assert_output(store.run(&next), 0, "Deleted 1 backup, and kept 1");
@@ -182,7 +186,7 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
         }
         forward(port, head, body)
     });
-    assert_output(run(&mut tool(overtaken, &line)), 1, "another backup has been written there");
+    assert_output(run(&mut tool(overtaken, &line)), 1, "another backup was written there");
     assert_output(store.run("backup --verify s3://backups/contested"), 0, "intact");
 }
 
@@ -202,9 +206,9 @@ fn a_metadata_service_is_asked_only_on_request() {
         }
     });
     let mut list = tool(mock, "backup --list s3://backups");
-    assert_output(run(list.env("AWS_ACCESS_KEY_ID", "")), 1, "give --instance-credentials");
-    assert_output(run(list.env_remove("AWS_SECRET_ACCESS_KEY")), 1, "give --instance-credentials");
-    assert_output(run(list.env("AWS_ROLE_ARN", "without a token")), 1, "give --instance-credentials");
+    assert_output(run(list.env("AWS_ACCESS_KEY_ID", "")), 1, "pass --instance-credentials");
+    assert_output(run(list.env_remove("AWS_SECRET_ACCESS_KEY")), 1, "pass --instance-credentials");
+    assert_output(run(list.env("AWS_ROLE_ARN", "without a token")), 1, "pass --instance-credentials");
     assert_eq!(requests.try_iter().count(), 0);
     assert_output(run(list.arg("--instance-credentials")), 1, "s3://backups: No: Never (http");
     assert!(requests.try_iter().last().unwrap().contains("Credential=lent/"));

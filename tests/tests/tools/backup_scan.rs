@@ -34,7 +34,7 @@ fn a_scanned_backup_has_all_data_and_is_marked() {
         }
         run(&source, &["ACL SETUSER default -psync -sync -replconf -config -migrate"]);
         let backup = folder.file("backup");
-        assert_output(balas(&format!("backup {from} {backup}")), 1, "--scan saves it key by key");
+        assert_output(balas(&format!("backup {from} {backup}")), 1, "--scan to back it up key by key");
         for line in [
             format!("backup {from} {backup} --scan"),
             format!("backup verify {backup}"),
@@ -60,7 +60,11 @@ fn a_scan_that_is_refused_anything_saves_nothing() {
         assert_output(balas(&line), 1, expected);
         assert!(!folder.join("backup/manifest.json").exists());
     }
-    assert_output(balas(&format!("{line} --keys-only")), 0, "It lacks the functions and search indexes");
+    assert_output(
+        balas(&format!("{line} --keys-only")),
+        0,
+        "It does not include the source's functions and search indexes",
+    );
     let line = format!("diff {} {}", folder.file("backup"), server.address());
     assert_output(balas(&line), 2, "the backup was made without them");
 }

@@ -65,7 +65,7 @@ fn pruning_deletes_only_named_files_and_never_the_last_complete_backup() {
     assert_output(
         run(&format!("-p {} --dated --keep 1 --dry-run", server.port)),
         1,
-        "--dry-run needs --prune",
+        "--dry-run requires --prune",
     );
     assert_output(run("--prune --keep 1 --dry-run"), 0, "Deletes d, a backup of");
     for (options, left) in [
@@ -96,7 +96,7 @@ fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
     assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
     assert_output(run(1, "--only-node"), 0, "Deleted 0 backups, and kept 2");
     let restore = format!("restore {} {} --latest", folder.display(), cluster.nodes[0].address());
-    assert_output(balas(&restore), 1, "--latest can mean each of these");
+    assert_output(balas(&restore), 1, "--latest could refer to any of these");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_restore_maps_one_database_to_another() {
     assert_output(restore(&own, "--map-db 3:5"), 1, "the target has 2 keys");
     assert_output(restore(&own, "--map-db 4:5 --replace"), 1, "no keys of database 4");
     assert_output(restore(&own, "--map-db 3:99"), 1, "database 99");
-    assert_output(restore(&format!("redis://{own}/1"), "--map-db 3:2"), 1, "the URL names database 1");
+    assert_output(restore(&format!("redis://{own}/1"), "--map-db 3:2"), 1, "the URL selects database 1");
     assert_output(restore(&own, "--map-db 3:5 --replace"), 0, "Restored 2 keys");
     assert_output(restore(&own, "--map-db 0:7"), 0, "Restored 2 keys");
     assert_eq!([0, 3, 5, 7].map(|db| ask(db, "GET key")), ["0", "3", "3", "0"]);
@@ -174,10 +174,10 @@ fn the_backup_from_before_a_collapse_stays_until_it_is_released() {
     server.ok(&["DEBUG", "POPULATE", "100"]);
     save(&server, &folder.file("good"), 0);
     server.ok(&["FLUSHALL"]);
-    (0..2).for_each(|_| assert_output(backup("shop"), 0, "good is the last backup from before a loss"));
+    (0..2).for_each(|_| assert_output(backup("shop"), 0, "good is the last backup taken before data loss"));
     assert_output(restore(""), 0, "Restored 100 keys");
     (0..2).for_each(|_| assert_output(backup("shop"), 0, "Deleted 1 backup, and kept 2"));
-    assert_output(restore(""), 1, "good is the last backup from before a loss");
+    assert_output(restore(""), 1, "good is the last backup taken before data loss");
     let (code, text) = balas(&format!("backup --verify --latest {directory}"));
     assert_eq!((code, text.matches("intact: 100 keys").count()), (Some(0), 2), "{text}");
     assert_output(balas(&format!("backup --release {directory}")), 0, "Released 1 backup");

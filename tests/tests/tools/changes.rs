@@ -70,7 +70,7 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
         format!("the directive 'timeout': '900' on {odd}; '0' on"),
         format!("the function library 'shop': present only on {odd}"),
         format!(
-            "{odd} would lose unsaved changes of the user 'shop' and the directives 'masterauth', 'timeout'"
+            "{odd} would lose unsaved changes to the user 'shop' and the directives 'masterauth', 'timeout'"
         ),
         "'timeout', unless you have made them in the files too".to_owned(),
         format!("a new link from {odd} to"),
@@ -121,12 +121,12 @@ fn a_change_locks_nobody_out() {
         ("set-user link 'on >sesame2 +@all'", "would not let the links"),
         ("set-user link '-@all on +ping'", "run PSYNC"),
         ("set masteruser weak", "run PSYNC"),
-        ("set maxmemory 4096", "Give a unit"),
+        ("set maxmemory 4096", "Add a unit"),
         ("delete-user link", "would not let the links"),
-        ("set masterauth -", "would refuse"),
+        ("set masterauth -", "would reject"),
         ("set requirepass -", "add-password"),
         ("set maxclients 1", "undone"),
-        ("keep-password link", "lacks this password"),
+        ("keep-password link", "does not have this password"),
         ("add-password default", "needs no password"),
         ("add-password sesame", "has no such user"),
         ("add-password link sesame", "may be a password"),
@@ -159,7 +159,7 @@ fn a_role_is_replaced_saved_and_deleted_on_all_nodes() {
 
     group.servers[0].ok(&["ACL", "SETUSER", "shop", "role=reader"]);
     assert_eq!(group.servers[0].ask_line("ACL DRYRUN shop GET a"), "OK");
-    assert_output(change(&group, "delete-role reader"), 1, "gives this role to the user 'shop'");
+    assert_output(change(&group, "delete-role reader"), 1, "assigns this role to the user 'shop'");
     assert!(group.servers.iter().all(|node| node.call(&["ACL", "ROLES"]).texts() == ["reader"]));
     for line in ["delete-user shop", "delete-role reader", "delete-role reader"] {
         assert_output(change(&group, line), 0, "done on 2 of 2 nodes");
@@ -189,7 +189,7 @@ fn a_change_of_a_role_locks_nobody_out() {
         ("sync +ping", "run PSYNC"),
         ("sync '+psync >sesame'", "number 2"),
         ("a,b +get", "commas"),
-        ("'' +get", "one word"),
+        ("'' +get", "a single word"),
     ] {
         assert_output(set(line), 1, reason);
     }
@@ -233,7 +233,7 @@ fn a_node_knows_what_a_restart_would_lose() {
         let expected = format!("unsaved_directives:{directives}\r\nunsaved_users:{users}\r\n");
         assert!(server.ask(&["INFO", "setup"]).contains(&expected), "{line}");
     }
-    assert_output(run(&server, "change set maxmemory gb", ""), 1, "lacks its number");
+    assert_output(run(&server, "change set maxmemory gb", ""), 1, "is missing its number");
     assert_output(run(&server, "change set timeout 800", ""), 1, "from its command line");
     assert_output(run(&server, "change set timeout 800 --no-save", ""), 0, "until a node restarts");
 }
@@ -276,7 +276,11 @@ fn a_rotation_keeps_the_links_of_a_cluster() {
     };
     assert_output(step(&cluster, "keep-password"), 1, "'change add-password' first");
     cluster.nodes[2].kill();
-    assert_output(step(&cluster, "add-password"), 1, "Let the links use the new password: not begun");
+    assert_output(
+        step(&cluster, "add-password"),
+        1,
+        "Switch connections between nodes to the new password: not started",
+    );
     assert_output(step(&cluster, "keep-password"), 1, "nothing has changed");
     cluster.nodes[2].restart();
     for (name, accepts_old) in [("add-password", true), ("keep-password", false), ("keep-password", false)] {

@@ -74,9 +74,9 @@ fn a_refused_command_leaves_the_check_incomplete() {
 fn a_server_that_refuses_replicas_cannot_move_live() {
     const NOBODY: &str = "BLOCKS: no user may run PSYNC";
     for (directives, code, finding) in [
-        ("rename-command PSYNC ''", 1, "BLOCKS: it has no PSYNC"),
-        ("rename-command PSYNC secret", 1, "BLOCKS: it has no PSYNC"),
-        ("rename-command REPLCONF secret", 1, "BLOCKS: it has no REPLCONF"),
+        ("rename-command PSYNC ''", 1, "BLOCKS: it does not support PSYNC"),
+        ("rename-command PSYNC secret", 1, "BLOCKS: it does not support PSYNC"),
+        ("rename-command REPLCONF secret", 1, "BLOCKS: it does not support REPLCONF"),
         ("user default on nopass ~* +@all -psync -acl|dryrun", 1, NOBODY),
         (
             "user default on nopass ~* +@all -replconf\nuser locked on +@all\nuser gone off nopass +@all",
@@ -113,7 +113,7 @@ fn databases_and_commands_with_several_keys_matter_in_a_cluster() {
         client.call_line("MOVE a 2");
         let output = check(&server, &["--to-cluster"]);
         assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 keys");
-        assert_output(output, 1, "BLOCKS: commands for several databases are in use: MOVE");
+        assert_output(output, 1, "BLOCKS: multi-database commands are in use: MOVE");
         assert_eq!(check(&server, &[]).0, Some(0));
     }
 }

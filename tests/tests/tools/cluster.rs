@@ -44,7 +44,7 @@ fn a_cluster_with_tls_accepts_the_printed_command() {
             let value = if round == 0 { "kept" } else { "" };
             assert_output(cli(&format!("{command} {key} {value}")), 0, reply);
         }
-        assert_output(run(&["check", &seed]), 1, "if the node uses TLS, give --tls");
+        assert_output(run(&["check", &seed]), 1, "if the node uses TLS, pass --tls");
         assert_output(run(&["check", &seed, "--tls"]), 1, "--cacert");
         let check = run(&["check", &seed, "--tls", "--cacert", "balas-cluster/tls/ca.crt"]);
         // All nodes have proved their identity.

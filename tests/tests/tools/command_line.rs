@@ -271,13 +271,13 @@ fn without_an_address_only_commands_that_read_take_a_local_deployment() {
         for line in 'cli flushall' 'benchmark -n 1' 'change set timeout 1' 'restore saved --replace' \
             'backup all --dated --timeout 0' 'backup one --timeout 0' 'sentinel check' 'sentinel failover'; do
             "$0" $line 2>error && exit 1
-            grep 'give --dir ./balas-sentinel' error
+            grep 'pass --dir ./balas-sentinel' error
         done
         "$0" cli --dir balas-sentinel get a | grep kept
         "$0" server --repl-diskless-sync-delay 0 >log &
         until "$0" cli ping; do kill -0 $!; sleep 0.05; done
         "$0" check-move --json | grep :6379
-        "$0" backup release 2>&1 | grep "give a directory after 'release'"
+        "$0" backup release 2>&1 | grep "add a directory after 'release'"
         "$0" backup verify release
     "#;
     assert_output(isolated(script), 0, "Using the nodes in ./balas-sentinel.");

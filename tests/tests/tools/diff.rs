@@ -87,7 +87,7 @@ fn each_kind_of_difference_is_found_in_servers_and_files() {
         let (code, report) = report(&format!("{a} {b}"));
         assert_eq!((code, differences(&report)), (Some(1), expected.map(str::to_owned).to_vec()), "{a} {b}");
     }
-    assert_output(diff(&a, &b, "--limit 1"), 1, "22 more are not listed");
+    assert_output(diff(&a, &b, "--limit 1"), 1, "22 more not listed");
     assert_output(diff(&a, &b, "--match later --ttl-tolerance 501"), 0, "equal: 1 key.");
     assert_output(diff(&a, &b, "--map-db 3:4"), 0, "equal: 1 key.");
 }
@@ -177,7 +177,7 @@ fn what_cannot_be_read_is_not_equal() {
         server.call(&["FUNCTION", "LOAD", LIBRARY]);
     }
     let frequency = a.ask(&["OBJECT", "FREQ", "other"]);
-    assert_output(diff(&a, &b, "--rate 1000 --progress"), 0, "keys of both sides");
+    assert_output(diff(&a, &b, "--rate 1000 --progress"), 0, "keys from both sides");
     assert!(a.ask(&["OBJECT", "FREQ", "other"]) <= frequency);
 
     assert_output(diff(&a, &b, "--user some -a x"), 2, "NOT COMPARED: key 'other': on A, the user lacks");
@@ -235,13 +235,17 @@ fn clusters_are_compared_whatever_their_shards() {
     let all = format!("equal: {keys} keys.");
     assert_output(diff(node, &other.nodes[1], ""), 0, &all);
     assert_output(balas(&format!("diff {backup} {}", other.nodes[0].address())), 0, &all);
-    assert_output(balas(&format!("diff {backup}/shard-1.rdb {}", node.address())), 2, "A lacks the slot");
+    assert_output(
+        balas(&format!("diff {backup}/shard-1.rdb {}", node.address())),
+        2,
+        "A does not have the slot",
+    );
 
-    assert_output(diff(&cluster.nodes[1], node, ""), 0, "Only the slots 546");
+    assert_output(diff(&cluster.nodes[1], node, ""), 0, "Only slots 546");
     assert_output(diff(&cluster.nodes[0], node, ""), 2, "two nodes of the same shard");
 
     start_migration(0, &other.nodes[0], &other.nodes[1]);
-    assert_output(diff(node, &other.nodes[1], "--timeout 0"), 2, "moves slots key by key");
+    assert_output(diff(node, &other.nodes[1], "--timeout 0"), 2, "is migrating slots key by key");
     for node in &other.nodes {
         run(node, &["CLUSTER SETSLOT 0 STABLE", "CONFIG SET cluster-require-full-coverage no"]);
     }

@@ -90,7 +90,7 @@ impl Examples {
         self.check(
             "cluster failover-test",
             &format!(
-                "May lose unreplicated writes on 127.0.0.1:{port}: keys of all databases in slots 0-5460"
+                "May lose unreplicated writes on 127.0.0.1:{port}: keys in all databases, in slots 0-5460"
             ),
         );
         self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
@@ -100,7 +100,7 @@ impl Examples {
         assert_output(self.run("cluster down"), 0, "Stopped 6");
         self.ports.clear();
         self.check(&up, &format!("Start 127.0.0.1:{port}."));
-        assert_output(self.run("cluster down"), 0, "No node of");
+        assert_output(self.run("cluster down"), 0, "No node in");
 
         let port = free_ports(6);
         let up = format!("sentinel up --detach --port {port} --sentinel-port {}", port + 3);
@@ -111,7 +111,7 @@ impl Examples {
         self.check("sentinel failover --dir balas-sentinel", "Replace the master");
         self.check(
             &format!("sentinel recover --dir balas-sentinel --data-from 127.0.0.1:{}", port + 1),
-            "the master. It waits for no",
+            "the master, without waiting",
         );
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");
@@ -158,14 +158,17 @@ impl Examples {
         self.check(&format!("restore saved {seed} --replace"), &format!("Deletes on {other}: keys"));
         self.check(
             &format!("cluster restart {seed} --command false --allow-outage"),
-            &format!("Deletes on {other}: keys of all databases in slots 5462-10923 (up to 1)"),
+            &format!("Deletes on {other}: keys in all databases, in slots 5462-10923 (up to 1)"),
         );
 
         start_migration(16000, &cluster.nodes[2], &cluster.nodes[1]);
         self.check(&format!("cluster fix {seed}"), "Finish moving 1 slot");
         self.check(&format!("cluster add-node {new} {seed}"), &format!("from {master} to {new}"));
         self.check(&format!("cluster add-node {new} {seed} --replica"), "the function library 'own'");
-        self.check(&format!("cluster remove-node {master}"), &format!("Give its replica {replica} another"));
+        self.check(
+            &format!("cluster remove-node {master}"),
+            &format!("Move its replica {replica} to another"),
+        );
         self.check(&format!("cluster remove-node {replica}"), "its copy of a master's keys (up to 1)");
         self.check(&format!("cluster rebalance {seed} --weight {master}=0"), &format!("from {master} to"));
 
@@ -179,7 +182,7 @@ impl Examples {
         self.ports.remove(2);
         self.check(
             &format!("cluster fix {seed} --abandon-unreachable"),
-            &format!("Deletes on {master}: keys of all databases in slots 0-5461\n"),
+            &format!("Deletes on {master}: keys in all databases, in slots 0-5461\n"),
         );
     }
 }

@@ -77,14 +77,15 @@ fn a_backup_that_lacks_a_shard_is_not_called_intact() {
         (cluster.nodes[0].address(), folder.file("spoiled"), Server::start(Kind::Balas, &[]));
     assert_output(balas(&format!("backup {seed} {}", folder.file("good"))), 0, "Saved");
     assert_output(balas(&format!("backup {seed} {directory}")), 0, "Saved");
-    for (keeps_id, evidence) in [(true, "only keys of other slots"), (false, "the same shard as shard-2.rdb")]
+    for (keeps_id, evidence) in
+        [(true, "only keys from other slots"), (false, "the same shard as shard-2.rdb")]
     {
         spoil(Path::new(&directory), keeps_id);
         assert_output(balas(&format!("backup verify {directory}")), 1, evidence);
         assert_output(
             balas(&format!("restore {directory} {}", target.address())),
             1,
-            "lacks the keys of slots 0-5461",
+            "is missing the keys in slots 0-5461",
         );
     }
     assert_output(
@@ -122,7 +123,7 @@ fn an_unreadable_backup_hides_no_other() {
         });
         let run = |line: &str| run(&mut tool(port, &format!("backup {line} s3://backups/cache --timeout 0")));
         assert_output(run("list"), 0, "has 1 backup");
-        assert_output(run("prune --keep 1"), 0, "old is no usable backup");
+        assert_output(run("prune --keep 1"), 0, "old is not a usable backup");
         assert_output(run("verify --latest"), latest, code);
     }
 }

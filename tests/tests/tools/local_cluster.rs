@@ -44,7 +44,7 @@ fn run_gives_the_command_a_cluster_and_returns_its_exit_code() {
     assert_output(text(missing), 127, "cannot start ./missing");
     let too_few =
         balas(&folder, &["cluster", "run", "--nodes", "2", "--shards", "3", "--", "true"]).output().unwrap();
-    assert_output(text(too_few), 1, "too few for 3 masters");
+    assert_output(text(too_few), 1, "for 3 masters with");
     assert!(is_empty(&folder));
 }
 
@@ -72,7 +72,7 @@ fn all_tools_take_the_address_the_password_and_tls_in_the_same_ways() {
     let run =
         ["cluster", "run", "--nodes", "3", "--replicas", "0", "--tls", "-a", "se@cret", "--", "sh", "-c"];
     let output = balas(&folder, &run).arg(script).arg(program).output().unwrap();
-    assert_output(text(output), 1, "the options for TLS need --tls");
+    assert_output(text(output), 1, "the TLS options require --tls");
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn the_files_of_typical_deployments_start_and_resume() {
         project.write("redis.conf", file);
         let up = &format!("cluster up -d --shards 1 --config redis.conf -p {port}");
         assert_output(project.run(up), 0, &format!("replica of 127.0.0.1:{port}"));
-        assert_output(project.run(up), 0, "were running already");
+        assert_output(project.run(up), 0, "were already running");
         assert_output(project.run(&format!("{up} --set hz=11")), 1, "has its settings already");
         assert_output(project.run("cluster up -d --replicas 0"), 1, "in 1 shards");
     }

@@ -74,7 +74,7 @@ fn the_last_copy_of_a_shard_is_neither_removed_nor_overwritten() {
     assert_output(
         balas(&format!("cli --cluster del-node {seed} {id}")),
         1,
-        "No master that answers has these keys",
+        "No reachable master has these keys",
     );
     let mut fix =
         Terminal::start(&format!("cli --cluster fix {seed} --cluster-fix-with-unreachable-masters"));
@@ -94,7 +94,7 @@ fn a_removed_replica_stays_empty_after_a_crash() {
             let (seed, replica) = (cluster.nodes[0].address(), &mut cluster.nodes[3]);
             wait_until("the replica has saved", SOON, || replica.ask(&["SAVE"]) == "OK");
             let (code, output) = balas(&remove.replace("SEED", &seed).replace("ID", &replica.id()));
-            assert!(code == Some(0) && !output.contains("delete the data files"), "{output}");
+            assert!(code == Some(0) && !output.contains("delete the removed node's data files"), "{output}");
             replica.kill();
             replica.restart();
             assert_eq!(

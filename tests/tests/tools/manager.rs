@@ -99,7 +99,7 @@ fn fix_finishes_a_migration_and_keeps_what_clients_see() {
     assert_output(balas(&format!("cluster fix {seed} --dry-run")), 0, "Finish moving 1 slot (0)");
     assert_output(balas(&format!("cluster fix {seed}")), 0, r"Dropping the copy of '{3560}copied\x1b'");
     assert_eq!(target.call(&["MGET", &moved, &copied, &left]).texts(), ["old", "new", "old"]);
-    assert_output(balas(&format!("cluster fix {seed}")), 0, "No slot needs a repair.");
+    assert_output(balas(&format!("cluster fix {seed}")), 0, "No slots need repair.");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_node_keeps_its_id_if_add_node_is_run_again_during_the_handshake() {
     member.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-1"]);
     member.call(&["DEBUG", "CLUSTERLINK", "KILL", "TO", &handshake.id]);
     assert!(tool.wait_with_output().unwrap().status.success());
-    assert!(first.ends_with("is meeting the cluster"), "{first}");
+    assert!(first.ends_with("is joining the cluster"), "{first}");
     assert_eq!(new.id(), id);
     cluster.wait_until_all_have_met();
 }

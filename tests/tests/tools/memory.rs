@@ -155,7 +155,7 @@ fn a_sentinel_a_dump_and_a_backup_give_the_same_keys() {
         assert_output(balas(&["memory", source]), 0, r"\x1b[2J");
     }
     assert_eq!(outline(&report(&format!("redis://{}/3", master.address()), &[])["databases"]), "3=1");
-    assert_output(balas(&["memory", &sentinel, "--master", "other"]), 1, "monitors no master");
+    assert_output(balas(&["memory", &sentinel, "--master", "other"]), 1, "does not monitor a master");
     assert_output(balas(&["memory", &dir, "--latest"]), 0, "in 3 keys");
     std::fs::write(&dump, "REDIS0011").unwrap();
     assert_output(balas(&["memory", &dump]), 1, "dump.rdb");

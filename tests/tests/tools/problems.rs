@@ -79,7 +79,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
         write();
         let ([by_check, _], (overview, by_top)) = (check(node, write), top(node, write));
         for problems in [&by_check, &by_top] {
-            let parts = ["writes are refused", cause, &format!(" {code} errors/s")];
+            let parts = ["writes are rejected", cause, &format!(" {code} errors/s")];
             assert!(
                 problems.len() == 1 && parts.iter().all(|part| problems[0].contains(part)),
                 "{problems:?}"
@@ -93,7 +93,7 @@ fn refused_writes_are_a_problem_with_their_cause() {
     std::thread::scope(|scope| {
         for kind in both() {
             for (code, settings, cause) in [
-                ("OOM", "maxmemory 1 maxmemory-policy volatile-lru", "no key with an expiry time"),
+                ("OOM", "maxmemory 1 maxmemory-policy volatile-lru", "no keys with a TTL"),
                 ("NOREPLICAS", "min-replicas-to-write 1", "min-replicas-to-write"),
                 ("MISCONF", "stop-writes-on-bgsave-error yes", "snapshot could not be saved"),
             ] {
@@ -119,7 +119,7 @@ fn a_storm_of_evictions_is_a_warning_while_it_lasts() {
     };
     wait_until("there is a warning", SOON, || {
         let [problems, warnings] = check(node, &mut write);
-        problems.is_empty() && warnings.iter().any(|text| text.contains("storm of evictions"))
+        problems.is_empty() && warnings.iter().any(|text| text.contains("eviction rate is very high"))
     });
     assert_eq!(check(node, || ()), [[""; 0]; 2]);
 }
@@ -129,7 +129,7 @@ fn sentinel_check_finds_a_master_that_refuses_writes() {
     let group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[]);
     group.servers[0].ok(&["CONFIG", "SET", "min-replicas-to-write", "2"]);
     let (code, output) = run(&["sentinel", "check", &group.sentinels[0].address()], || ());
-    let expected = format!("PROBLEM: writes are refused on {}: fewer replicas", group.servers[0].address());
+    let expected = format!("PROBLEM: writes are rejected on {}: fewer replicas", group.servers[0].address());
     assert!(code == Some(1) && output.contains(&expected), "{output}");
 }
 

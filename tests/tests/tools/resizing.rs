@@ -176,7 +176,7 @@ fn an_empty_cache_takes_slots_that_barely_fit_or_do_not() {
             "maxmemory",
             &(target.info_number("used_memory") + room_bytes).to_string(),
         ]);
-        assert_output(balas(&format!("cluster remove-node {}", source.address())), 0, "Done with");
+        assert_output(balas(&format!("cluster remove-node {}", source.address())), 0, "Done:");
         assert!(migration_states(target).iter().all(|state| state == "success"));
     }
 }
@@ -220,7 +220,7 @@ fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
     let moved = rebalance("--by keys");
     assert_output(moved.clone(), 0, "The function library 'other' differs");
     assert_output(moved.clone(), 0, "key by key, because they cannot move atomically");
-    assert_output(moved, 0, "Done with 2 slots and 10 keys.");
+    assert_output(moved, 0, "Done: 2 slots, 10 keys.");
     assert_eq!(
         ["missing", "other"].map(|name| target.call(&["FCALL", name, "0"]).as_i64()),
         [Some(1), Some(3)]
@@ -233,7 +233,7 @@ fn rebalance_evens_out_a_load_and_says_what_is_in_its_way() {
     assert_output(rebalance(&drain), 1, "Ran out of memory");
     target.ok(&["CONFIG", "SET", "maxmemory", "0"]);
     assert_output(balas(&format!("cluster check {}", source.address())), 0, "healthy");
-    assert_output(rebalance(&drain), 0, "has given away its last slot, and has become a replica");
+    assert_output(rebalance(&drain), 0, "gave up its last slot and became a replica");
     assert_eq!(target.call(&["DBSIZE"]).as_i64(), Some(20));
 }
 

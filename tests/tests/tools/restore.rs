@@ -51,12 +51,12 @@ fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
     unchecked[intact.len() - 8..].fill(0);
     for (bytes, reason, plain_reason) in [
         (&changed[..], "wrong RDB checksum", Some("wrong RDB checksum")),
-        (&unchecked[..], "its SHA-256 is not that in the manifest", None),
-        (&intact[..intact.len() / 2], "and the manifest says", Some("unexpected end")),
+        (&unchecked[..], "its SHA-256 does not match the manifest", None),
+        (&intact[..intact.len() / 2], "but the manifest says", Some("unexpected end")),
         (
             &[&intact[..], b"*1\r\n$8\r\nFLUSHALL\r\n"].concat()[..],
-            "and the manifest says",
-            Some("more data follows"),
+            "but the manifest says",
+            Some("unexpected data follows"),
         ),
     ] {
         fs::write(&file, bytes).unwrap();
@@ -120,7 +120,7 @@ fn evicted_keys_are_an_error_and_expired_ones_are_none() {
     target.ok(&["CONFIG", "SET", "maxmemory", &(target.info_number("used_memory") - 3_000_000).to_string()]);
     assert_output(balas(&line), 1, "more than its maxmemory");
     run_all(&target, &[WITHOUT_STATE]);
-    assert_output(balas(&line), 1, "It has evicted them");
+    assert_output(balas(&line), 1, "They were evicted");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
     let line = format!("restore {} {}", files.join(" "), cluster.nodes[first].address());
     let continues = "Continuing an unfinished restore after 90 keys";
     for (event, expected) in
-        [("", continues), ("flush", continues), ("restart", "begins again"), ("mixed", continues)]
+        [("", continues), ("flush", continues), ("restart", "is starting over"), ("mixed", continues)]
     {
         cluster.nodes.iter().for_each(|node| node.ok(&["FLUSHALL"]));
         if event == "mixed" {
@@ -216,7 +216,7 @@ fn an_interrupted_restore_continues_unless_a_master_has_lost_its_keys() {
         assert_output(
             balas(&format!("{line} --match *")),
             1,
-            "an unfinished restore with other files or options",
+            "an unfinished restore with different files or options",
         );
         if event == "flush" {
             cluster.nodes[first].ok(&["FLUSHALL"]);
@@ -242,13 +242,13 @@ fn a_restore_is_not_complete_while_a_failover_would_undo_it() {
     master.ok(&["SET", "a", "damaged"]);
     replica.wait_until_in_sync(master);
     run_all(master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
-    assert_output(balas(&format!("{line} --wait 0")), 0, "has a replica that lacks the restored keys");
+    assert_output(balas(&format!("{line} --wait 0")), 0, "has a replica that is missing the restored keys");
 
     master.ok(&["SET", "a", "damaged"]);
     let tool = std::thread::spawn(move || balas(&line));
     wait_until("the key is restored", SOON, || master.ask_line("GET a") == "saved");
     replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-    assert_output(tool.join().unwrap(), 0, "begins again");
+    assert_output(tool.join().unwrap(), 0, "is starting over");
     assert_eq!(replica.ask_line("GET a"), "saved");
 }
 
@@ -258,17 +258,13 @@ fn a_target_that_cannot_take_all_keys_keeps_its_own() {
     run_all(&server, &["DEBUG POPULATE 5000 key 1000", "ACL SETUSER few on nopass ~* +@all -restore"]);
     run_all(&server, &["ACL SETUSER careful on nopass ~* +@all -flushall -config -restore-state"]);
     let line = format!("restore {} {} --replace", save(&server, &folder, "b"), server.address());
-    assert_output(
-        balas(&format!("restore {} --dry-run", folder.file("b"))),
-        1,
-        "give the address of the target",
-    );
+    assert_output(balas(&format!("restore {} --dry-run", folder.file("b"))), 1, "specify the target address");
     assert_output(balas(&format!("{line} --user few -a x")), 1, "RESTORE of the key");
     server.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
     assert_output(
         balas(&format!("{line} --user careful -a x")),
         1,
-        "Raise the limit until the restore has ended",
+        "Raise the limit until the restore finishes",
     );
     assert_eq!(server.ask_line("DBSIZE"), "5000");
     run_all(&server, &["CONFIG SET maxmemory 0", "SET new 1"]);

@@ -48,15 +48,15 @@ fn the_file_of_one_shard_changes_no_other_shard() {
         let (listed, plain) = (format!("{directory}/shard-1.rdb"), folder.file("dump.rdb"));
         fs::copy(&listed, &plain).unwrap();
         for (source, options, code, text, deletes) in [
-            (&listed, "--replace --dry-run", 0, "keys of all databases in slots 0-546", false),
+            (&listed, "--replace --dry-run", 0, "keys in all databases, in slots 0-546", false),
             (&listed, "--merge", 0, "Keeps the target's version of the function library 'shop'", false),
             (&listed, "--replace", 0, "is complete", true),
             (&plain, "--merge", 0, "is complete", false),
-            (&plain, "--replace", 1, "Name the slots to replace with --slots", false),
-            (&plain, "--replace --match new:*", 1, "Name the slots", false),
+            (&plain, "--replace", 1, "Specify the slots to replace with --slots", false),
+            (&plain, "--replace --match new:*", 1, "Specify the slots", false),
             (&plain, "--replace --slots 9000-9999", 1, "the files have no keys", false),
             (&plain, "--replace --slots 0-99,100-5460", 0, "is complete", true),
-            (&directory, "--replace --slots 0-5460", 0, "Leaves out", true),
+            (&directory, "--replace --slots 0-5460", 0, "Skips", true),
         ] {
             write(&cluster, "new");
             let mut expected = ask_all(&cluster, "DBSIZE");
@@ -74,7 +74,7 @@ fn the_file_of_one_shard_changes_no_other_shard() {
 
         let one_shard = formed(kind, 1);
         assert_output(restore(&directory, &one_shard.nodes[0], ""), 0, "has 300 keys");
-        assert_output(restore(&plain, &one_shard.nodes[0], "--replace"), 1, "Name the slots");
+        assert_output(restore(&plain, &one_shard.nodes[0], "--replace"), 1, "Specify the slots");
         assert_output(restore(&listed, &one_shard.nodes[0], "--replace"), 0, "is complete");
         assert_eq!(ask_all(&one_shard, "DBSIZE"), ["300"]);
 
@@ -101,7 +101,7 @@ fn no_shard_is_emptied_while_another_refuses_writes() {
         down.ok(&["CONFIG", "SET", "cluster-allow-reads-when-down", "yes"]);
         down.ok(&["CLUSTER", "DELSLOTS", "16383"]);
         wait_until("it is down", SOON, || down.ask_line("CLUSTER INFO").contains("cluster_state:fail"));
-        assert_output(restore(&directory, seed, "--replace --wait 0"), 1, "finds the cluster down");
+        assert_output(restore(&directory, seed, "--replace --wait 0"), 1, "considers the cluster down");
         assert_eq!(ask_all(&cluster, "DBSIZE"), saved);
     }
 }
@@ -128,7 +128,7 @@ fn a_sentinel_stands_for_its_shard_of_a_cluster() {
     let manifest = fs::read_to_string(&path).unwrap().replace(r#""cluster": true,"#, "");
     fs::write(&path, manifest.replace(" 8191\n", " 16383\n").replace("count\": 8192", "count\": 16384"))
         .unwrap();
-    assert_output(restore(&shard, &cluster.nodes[0], "--replace"), 1, "Name the slots");
+    assert_output(restore(&shard, &cluster.nodes[0], "--replace"), 1, "Specify the slots");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn only_replacing_all_documents_replaces_an_index() {
     run_all(seed, &["FT.CREATE later PREFIX 1 new: SCHEMA n TAG", "FT.ALIASADD live later"]);
     ask_all(&cluster, "ACL SETUSER plain on nopass ~* +@all -@admin");
     for (options, code, text, count) in [
-        ("", 1, "Give --replace to take the definitions", "0"),
+        ("", 1, "Pass --replace to use the definitions", "0"),
         ("--merge", 0, "Keeps the target's index 'items'", "0"),
         ("--replace --slots 0-8191", 0, "Keeps the target's index 'items'", "0"),
         ("--replace --dry-run", 0, "the index 'items' of database 0", "0"),
@@ -193,7 +193,7 @@ fn overwritten_and_deleted_keys_make_room() {
         let directory = save(&server, &folder, "b");
         for options in ["--merge", "--replace --match user:*"] {
             run_all(&server, &["DEL user:1"]);
-            assert_output(restore(&directory, &server, options), 0, "2499 keys of database 0");
+            assert_output(restore(&directory, &server, options), 0, "2499 keys in database 0");
         }
         run_all(&server, &["FLUSHALL SYNC", "DEBUG POPULATE 2500 user 1", "DEBUG POPULATE 2500 other 8000"]);
         assert_output(restore(&directory, &server, "--merge"), 1, "free (maxmemory)");
@@ -269,7 +269,7 @@ fn a_temporary_index_gets_no_keys_that_it_did_not_have() {
     run_all(&server, &["FT.DROPINDEX items"]);
     assert_eq!(server.ask_line("DBSIZE"), "1");
 
-    assert_output(restore(&temporary, &server, "--merge"), 0, "Leaves out the TEMPORARY index 'items'");
+    assert_output(restore(&temporary, &server, "--merge"), 0, "Skips the TEMPORARY index 'items'");
     assert!(server.call(&["FT._LIST"]).items().is_empty());
     assert_output(restore(&temporary, &server, "--replace"), 0, "is complete");
     assert_eq!(found(&server, "items"), "1");
@@ -292,7 +292,7 @@ fn a_temporary_index_deletes_no_restored_key_that_it_had_skipped() {
     assert_output(restore(&backup, &server, "--replace"), 0, "is complete");
     run_all(&server, &["FT.DROPINDEX items", "ACL SETUSER default -restore-state"]);
     assert_eq!(server.ask_line("DBSIZE"), "1");
-    assert_output(restore(&backup, &server, "--replace"), 0, "Leaves out the TEMPORARY index 'items'");
+    assert_output(restore(&backup, &server, "--replace"), 0, "Skips the TEMPORARY index 'items'");
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn indexes_that_the_user_cannot_list_stay() {
     run_all(&server, &["FT.CREATE items SCHEMA n TAG", "HSET a n 1"]);
     let directory = save(&server, &folder, "b");
     run_all(&server, &["FT.CREATE later SCHEMA n TAG"]);
-    for (rules, text) in [("-@admin", "Keeps any index"), ("-@admin -@search", "'items' is not created")] {
+    for (rules, text) in [("-@admin", "Keeps any index"), ("-@admin -@search", "'items' was not created")] {
         run_all(
             &server,
             &[&format!("ACL SETUSER plain on nopass ~* +@all {rules}"), "FT.DROPINDEX items", "HSET b n 1"],
@@ -335,7 +335,7 @@ fn a_dump_with_few_slots_replaces_functions_if_all_slots_are_named() {
     run_all(&single, &["SET a 1", "SAVE"]);
     let dump = single.folder.join("dump.rdb").display().to_string();
     for (options, text, version) in
-        [("--merge", "give --slots 0-16383", "old"), ("--merge --slots 0-16383", "library 'shop'", "new")]
+        [("--merge", "pass --slots 0-16383", "old"), ("--merge --slots 0-16383", "library 'shop'", "new")]
     {
         assert_output(restore(&dump, &cluster.nodes[0], options), 0, text);
         assert_eq!(ask_all(&cluster, "FCALL version 0"), [version; 2]);
@@ -358,7 +358,7 @@ fn a_replica_that_only_the_sentinel_knows_must_get_the_keys() {
     let backup = save(&sentinel, &folder, "b");
     assert!(!restore(&backup, &sentinel, "--replace").1.contains("Warning"));
     run_all(&master, &["ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica"]);
-    assert_output(restore(&backup, &sentinel, "--replace --wait 0"), 0, "lacks the restored keys");
+    assert_output(restore(&backup, &sentinel, "--replace --wait 0"), 0, "is missing the restored keys");
 }
 
 #[test]

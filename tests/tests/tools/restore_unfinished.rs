@@ -45,13 +45,17 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
         assert_output(
             balas(&format!("backup {} {} --only-node", second.address(), shard.file("b"))),
             0,
-            "can lack keys",
+            "may be missing keys",
         );
-        assert_output(balas(&format!("backup --list {}", shard.display())), 0, "b was made during a restore");
+        assert_output(
+            balas(&format!("backup --list {}", shard.display())),
+            0,
+            "b was taken during a restore",
+        );
         let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
-        assert_output(balas(&backup), 0, "is unfinished, so this backup can lack keys");
+        assert_output(balas(&backup), 0, "is unfinished, so this backup may be missing keys");
         assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
-        assert_output(balas(&restore), 1, "--latest can mean each of these");
+        assert_output(balas(&restore), 1, "--latest could refer to any of these");
         assert_output(
             balas(&format!("restore {source} {} {options}", first.address())),
             0,

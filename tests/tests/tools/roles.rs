@@ -105,7 +105,7 @@ fn recover_promotes_the_replicas_with_the_newest_data_after_a_confirmation() {
     let unconfirmed = balas(&recover);
     assert_output(unconfirmed.clone(), 1, &format!("Promote {newest}. Replication is asynchronous"));
     assert_output(unconfirmed, 1, "nothing has changed");
-    assert_output(balas(&format!("{recover} --promote {stale} --dry-run")), 0, "It lacks at least");
+    assert_output(balas(&format!("{recover} --promote {stale} --dry-run")), 0, "It is missing at least");
     assert_output(balas(&format!("{recover} --promote {stale} --promote {newest}")), 1, "names two replicas");
     let mut killed = Tool::start(&mut command(&recover));
     killed.line("Make sure").unwrap();
@@ -230,7 +230,7 @@ fn check_warns_about_machines_and_rebalance_spreads_the_masters() {
     let (seed, confined) = (cluster.nodes[0].address(), cluster.nodes[2].address());
     let check = balas(&format!("check {seed}"));
     assert_output(check.clone(), 0, "WARNING: 3 of 3 masters are on 127.0.0.1");
-    assert_output(check, 0, &format!("WARNING: all replicas of {confined} are on the machine"));
+    assert_output(check, 0, &format!("WARNING: all replicas of {confined} are on the same machine"));
 
     let rebalance = format!("rebalance {seed} --roles");
     let masters = || cluster.nodes.iter().map(Server::is_master).collect::<Vec<_>>();

@@ -39,7 +39,7 @@ impl Folder {
         let port = free_ports(6);
         let (master, sentinel) = (port.to_string(), (port + 3).to_string());
         let first = ["--port", &master, "--sentinel-port", &sentinel];
-        assert_output(self.resume(&[&first, more].concat()), 0, "Clients need the Sentinels");
+        assert_output(self.resume(&[&first, more].concat()), 0, "Configure clients with the Sentinels");
         (port, port + 3)
     }
 
@@ -71,18 +71,18 @@ fn fail_over_and_restart(kind: Kind) {
     let seed = local(sentinel);
     assert_output(folder.run(&["status", &seed]), 0, &format!("the master is {}", local(master)));
     assert_output(folder.run(&["check", &local(sentinel + 2)]), 0, "a failover is possible");
-    assert_output(folder.run(&["failover-test", &seed]), 1, "give --yes");
+    assert_output(folder.run(&["failover-test", &seed]), 1, "pass --yes");
     assert_output(folder.run(&["failover-test", &seed, "--yes", "--master", "other"]), 1, "mymaster");
     let test = folder.run(&["failover-test", &seed, "--yes", "--json"]);
     assert_output(test.clone(), 0, r#""passed":true"#);
-    assert_output(test, 0, &format!("has replaced {}", local(master)));
+    assert_output(test, 0, &format!(" replaced {}", local(master)));
     assert_output(folder.run(&["check", &seed]), 0, "a failover is possible");
 
     let (_, status) = folder.run(&["status", &seed]);
     let summary = status.lines().next().expect("a line about the master").to_owned();
     assert_output(folder.run(&["down"]), 0, "Stopped 6");
     assert_output(folder.resume(&["--replicas", "5"]), 1, "3 servers");
-    assert_output(folder.resume(&[]), 0, "Clients need the Sentinels");
+    assert_output(folder.resume(&[]), 0, "Configure clients with the Sentinels");
     assert_output(folder.run(&["status", &seed]), 0, &summary);
 }
 
@@ -118,13 +118,13 @@ fn passwords_and_tls_are_for_servers_and_sentinels() {
     let seed = local(sentinel);
     let tls = ["--tls", "--cacert", "balas-sentinel/tls/ca.crt"];
     let check = |more: &[&str]| folder.run(&[&["check", &seed], &tls[..], more].concat());
-    assert_output(folder.run(&["check", &seed]), 1, "give --tls");
-    assert_output(check(&[]), 1, "wants a password");
+    assert_output(folder.run(&["check", &seed]), 1, "pass --tls");
+    assert_output(check(&[]), 1, "requires a password");
     assert_output(check(&["-a", "s3 cret"]), 0, "a failover is possible");
     assert_output(check(&["-a", "s3 cret", "--user", "default"]), 0, "a failover is possible");
     assert_output(check(&["-a", "other", "--sentinel-pass", "s3 cret"]), 1, "does not accept this password");
     assert_output(folder.run(&["down"]), 0, "Stopped 6");
-    assert_output(folder.resume(&["-a", "other"]), 1, "another password");
+    assert_output(folder.resume(&["-a", "other"]), 1, "a different password");
 }
 
 /// Reads a file in `configs/sentinel`, and replaces the port at the end of `directive`.

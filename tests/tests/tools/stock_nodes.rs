@@ -136,14 +136,14 @@ fn all_commands_work_from_up_to_down() {
     test.run(&["status", &test.address(0)]).ok(&["hit rate", "State ok, 16384 of 16384"]);
     test.run(&["test", &test.address(4)]).ok(&["17 passed, 0 failed"]);
     // The same command again finds the running nodes.
-    test.run(&test.up_args(&["--detach"])).ok(&["6 nodes were running already"]);
+    test.run(&test.up_args(&["--detach"])).ok(&["6 nodes were already running"]);
     let failover = ["failover-test", "--dir", "a cluster", "--server", &test.server];
     test.run(&failover).ok(&["marked failed after", "The failover test passed"]);
     test.run(&["check", &test.address(0)]).ok(&["healthy"]);
     assert_eq!(test.redis_cli(&["SET", "kept", "1"]), "OK");
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 6 nodes"]);
     test.assert_nothing_runs();
-    test.run(&["down", "--dir", "a cluster"]).ok(&["No node of"]);
+    test.run(&["down", "--dir", "a cluster"]).ok(&["No node in"]);
     test.run(&["check", &test.address(0)]).fails(&["cannot connect"]);
     test.run(&test.up_args(&["--detach"])).ok(&["0-5460"]);
     assert_eq!(test.redis_cli(&["GET", "kept"]), "1");
@@ -180,7 +180,7 @@ fn the_folder_of_a_cluster_can_be_copied_and_renamed() {
     let up = |dir| test.run(&["up", "--dir", dir, "--server", &test.server, "--detach"]);
     up("copy").ok(&["A cluster of 3 nodes is ready"]);
     assert_eq!(test.redis_cli(&["SET", "k", "changed in the copy"]), "OK");
-    test.run(&["down", "--dir", "a cluster"]).ok(&["No node of"]);
+    test.run(&["down", "--dir", "a cluster"]).ok(&["No node in"]);
     test.run(&["down", "--dir", "copy"]).ok(&["Stopped 3 nodes"]);
     fs::rename(test.cluster_dir(), test.dir.join("renamed")).unwrap();
     up("renamed").ok(&["A cluster of 3 nodes is ready"]);
@@ -195,7 +195,7 @@ fn up_reports_a_missing_node_and_the_others_keep_running() {
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 3 nodes"]);
     let (node, elsewhere) = (test.cluster_dir().join((test.port + 1).to_string()), test.dir.join("node"));
     fs::rename(&node, &elsewhere).unwrap();
-    test.up(&["--detach"]).fails(&[&test.address(1), "has no folder here"]);
+    test.up(&["--detach"]).fails(&[&test.address(1), "has no directory here"]);
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 2 nodes"]);
     fs::rename(&elsewhere, &node).unwrap();
     fs::remove_file(node.join("nodes.conf")).unwrap();
@@ -237,13 +237,13 @@ fn passwords_are_written_to_redis_conf_and_used() {
     let test = TestEnv::new();
     test.up(&["--detach", "-a", "s3 \"cret"]).ok(&[" cli --dir "]);
     let seed = test.address(0);
-    test.run(&["check", &seed]).fails(&["wants a password"]);
+    test.run(&["check", &seed]).fails(&["requires a password"]);
     test.run(&["check", &seed, "-a", "wrong"]).fails(&["does not accept this password"]);
     test.run(&["check", &seed, "-a", "s3 \"cret"]).ok(&["healthy"]);
     let output = test.command(&["test", &seed]).env("REDISCLI_AUTH", "s3 \"cret").output().unwrap();
     CommandOutput::from(output, &["test"]).ok(&[" 0 failed"]);
     test.run(&["down", "--dir", "a cluster"]).ok(&["Stopped 6 nodes"]);
-    test.run(&test.up_args(&["--detach", "-a", "other"])).fails(&["another password"]);
+    test.run(&test.up_args(&["--detach", "-a", "other"])).fails(&["a different password"]);
     // Without an argument, `up` uses the password in redis.conf.
     test.run(&test.up_args(&["--detach"])).ok(&[" cli --dir "]);
 }
@@ -253,13 +253,13 @@ fn the_commands_work_with_tls() {
     let test = TestEnv::new();
     test.up(&["--detach", "--tls"]).ok(&["-c -p", " --tls --cacert '", "a cluster/tls/ca.crt'"]);
     let seed = test.address(0);
-    test.run(&["check", &seed]).fails(&["if the node uses TLS, give --tls"]);
+    test.run(&["check", &seed]).fails(&["if the node uses TLS, pass --tls"]);
     test.run(&["check", &seed, "--tls", "--cacert", "a cluster/tls/ca.crt"]).ok(&["healthy"]);
     test.run(&["check", &seed, "--tls", "--insecure"]).ok(&["healthy"]);
     let verifying = ["check", &seed, "--tls", "--cacert", "a cluster/tls/ca.crt", "--verify-hostname"];
     test.run(&verifying).ok(&["healthy"]);
     test.run(&[&verifying[..], &["--sni", "localhost"]].concat()).ok(&["healthy"]);
-    test.run(&[&verifying[..], &["--sni", "other.example"]].concat()).fails(&["is for another host"]);
+    test.run(&[&verifying[..], &["--sni", "other.example"]].concat()).fails(&["is for a different host"]);
     test.run(&["check", &seed, "--tls", "--cacert", "no.crt"]).fails(&["--cacert 'no.crt': "]);
     let failover = ["failover-test", "--dir", "a cluster", "--server", &test.server];
     test.run(&failover).ok(&["The failover test passed"]);
@@ -272,10 +272,10 @@ fn the_commands_work_with_tls() {
 fn up_creates_nothing_if_a_port_is_in_use() {
     let test = TestEnv::new();
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, test.port + 3)).unwrap();
-    test.up(&[]).fails(&[&format!("port {} is taken", test.port + 3)]);
+    test.up(&[]).fails(&[&format!("port {} is in use", test.port + 3)]);
     drop(taken);
     let bus = TcpListener::bind((Ipv4Addr::LOCALHOST, test.port + 10_002)).unwrap();
-    test.up(&[]).fails(&[&format!("port {} is taken", test.port + 10_002)]);
+    test.up(&[]).fails(&[&format!("port {} is in use", test.port + 10_002)]);
     drop(bus);
     assert!(!test.cluster_dir().exists());
 }
@@ -341,8 +341,8 @@ fn invalid_arguments_return_1() {
     test.run(&["check", "nowhere"]).fails(&["is not HOST:PORT"]);
     test.run(&["down", "--dir", "empty"]).fails(&["holds no cluster"]);
     test.run(&["failover-test", "--dir", "empty"]).fails(&["holds no cluster"]);
-    test.run(&["up", "--nodes", "4", "--shards", "5"]).fails(&["too few for 5 masters"]);
-    test.run(&["up", "--port", "60000"]).fails(&["ports go from 1 to 55535"]);
+    test.run(&["up", "--nodes", "4", "--shards", "5"]).fails(&["for 5 masters with"]);
+    test.run(&["up", "--port", "60000"]).fails(&["ports range from 1 to 55535"]);
     test.run(&["up", "--server", "no-such-program"]).fails(&["no-such-program"]);
     test.run(&["--help"]).ok(&["failover-test"]);
 }

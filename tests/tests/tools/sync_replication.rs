@@ -59,7 +59,7 @@ fn wait_for_status(node: &Server, status: &str) {
 #[test]
 fn up_waits_for_the_members_and_the_failover_test_loses_no_write() {
     let (tools, port) = (Tools::new(), free_ports(6));
-    assert_output(tools.run("cluster up --sync --min-sync-replicas 2"), 1, "needs at least --replicas 2");
+    assert_output(tools.run("cluster up --sync --min-sync-replicas 2"), 1, "requires at least --replicas 2");
     let statuses = |(code, output): (Option<i32>, String)| {
         assert_eq!(code, Some(0), "{output}");
         let report: Value = serde_json::from_str(output.lines().next().unwrap()).unwrap();
@@ -141,15 +141,11 @@ fn add_shard_with(directives: [&str; 2]) {
     let library = "#!lua name=lib\nredis.register_function('one', function() return 'one' end)";
     cluster.nodes[0].ask(&["FUNCTION", "LOAD", library]);
     assert_output(tools.run(&format!("cluster add-node {master} {seed}")), 0, "a master with 0 slots");
-    assert_output(
-        tools.run(&format!("cluster add-node {replica} {seed} --replica")),
-        0,
-        "Done with 4096 slots",
-    );
+    assert_output(tools.run(&format!("cluster add-node {replica} {seed} --replica")), 0, "Done: 4096 slots");
     assert_eq!(new.nodes[0].ask_line("FCALL one 0"), "one");
     let removal = tools.run(&format!("cluster remove-node {replica} --dry-run"));
-    assert_output(removal.clone(), 0, &format!("{master} then has no replica"));
-    assert_output(removal, 0, &format!("{master} then refuses writes"));
+    assert_output(removal.clone(), 0, &format!("{master} will have no replica"));
+    assert_output(removal, 0, &format!("{master} will then reject writes"));
 }
 
 #[test]
@@ -168,7 +164,7 @@ fn a_new_master_gets_its_replica_although_another_shard_lacks_one_for_a_moment()
     let has_waited = lines.any(|line| line.contains(&format!("{master} needs the replica")));
     cluster.nodes[3].restart();
     let rest: String = lines.collect();
-    assert_output((tool.wait().unwrap().code(), rest), 0, "Done with 4096 slots");
+    assert_output((tool.wait().unwrap().code(), rest), 0, "Done: 4096 slots");
     assert!(has_waited);
 }
 
@@ -179,7 +175,7 @@ fn the_tools_name_an_asynchronous_master_among_synchronous_ones() {
     let plan = tools.run(&format!("cluster add-node {master} {seed} --dry-run"));
     assert_output(plan, 0, &format!("Give {master} replication-mode 'sync'"));
     let added = tools.run(&format!("cluster add-node {master} {seed} --keep-settings"));
-    assert_output(added, 0, &format!("{master} lacks 'replication-mode sync'"));
+    assert_output(added, 0, &format!("{master} does not use 'replication-mode sync'"));
     tools.wait_for(&format!("cluster check {seed}"), 0, &format!("replication-mode is async on {master}"));
 }
 

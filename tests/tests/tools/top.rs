@@ -178,7 +178,7 @@ fn stock_servers_show_recent_figures_and_their_replicas() {
         top.wait("a p99 without the earlier commands", |screen| !has_slow_p99(screen));
         top.press("4").expect(&[&master, "DEBUG SLEEP 0.02"]);
         top.press("2").expect(&["COMMAND CALLS/S"]).expect(&["debug 0 0.0% - - 0 "]);
-        top.press("6").expect(&["does not have HOTKEYS GET"]).press("1");
+        top.press("6").expect(&["does not support HOTKEYS GET"]).press("1");
         servers[0].kill();
         top.expect(&[&format!("CRITICAL master {master} is down")]).expect(&[&replica, "NO LINK"]);
     }
@@ -283,7 +283,7 @@ fn without_a_terminal_it_prints_one_table_or_the_reason() {
     assert_eq!((&node["state"], &node["figures"]["ops_per_s"]), (&"up".into(), &0.0.into()), "{json}");
 
     for (address, options, reason) in [
-        (server.address(), &[][..], "wants a password"),
+        (server.address(), &[][..], "requires a password"),
         (server.address(), &["-a", "wrong"], "does not accept this password"),
         (format!("127.0.0.1:{}", free_port()), &[], "cannot connect"),
         (server.address(), &["--view", "all"], "invalid value"),

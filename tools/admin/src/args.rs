@@ -27,44 +27,44 @@ pub(crate) use sentinel::{
     name = "balas",
     about = "A memory-safe, drop-in Redis server, with the tools to run it",
     override_usage = "balas <COMMAND> [OPTIONS]\n       balas [redis.conf] [--DIRECTIVE VALUE]...",
-    after_help = "'balas help COMMAND' shows the options and examples of a command.",
+    after_help = "Run 'balas help COMMAND' for a command's options and examples.",
     disable_version_flag = true
 )]
 pub(crate) enum Command {
-    /// Makes, starts, looks at and tests clusters
+    /// Manages clusters
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Runs a Sentinel, like redis-sentinel, or a command for masters with Sentinels
+    /// Runs a Sentinel, like redis-sentinel, or manages a Sentinel group
     #[command(
         subcommand,
         override_usage = "balas sentinel FILE [--DIRECTIVE VALUE]...\n       balas sentinel <COMMAND>"
     )]
     Sentinel(SentinelCommand),
-    /// Changes a directive, a user, a password or a function library on all nodes
+    /// Changes a directive, user, password or function library on all nodes
     #[command(subcommand)]
     Change(change::ChangeCommand),
-    /// Shows a node, a cluster or a Sentinel group live: load, memory, lag, problems
+    /// Shows live load, memory usage, lag and problems for a server, cluster or Sentinel group
     Top(top::Top),
-    /// Shows which keys fill the memory of a deployment, a backup or a dump
+    /// Reports which keys use the most memory in a deployment, backup or RDB file
     Memory(memory::Memory),
-    /// Saves a server, a Sentinel group or a cluster to a directory or to S3
+    /// Backs up a server, Sentinel group or cluster to a directory or S3
     Backup(backup::args::Backup),
     /// Loads a backup or RDB files into a running server or cluster
     Restore(backup::args::Restore),
-    /// Compares the data of two servers, clusters, backups or RDB files. Only reads
+    /// Compares the data in two servers, clusters, backups or RDB files (read-only)
     Diff(Box<backup::diff::Args>),
-    /// Tells whether a running Redis or Valkey deployment can move to Balas. Only reads
+    /// Checks whether a running Redis or Valkey deployment can migrate to Balas (read-only)
     CheckMove(CheckMove),
-    /// Creates the search indexes of a running Redis or Valkey on Balas
+    /// Copies search index definitions from a running Redis or Valkey server to Balas
     CopyIndexes(CopyIndexes),
-    /// Prints the script that completes the commands of balas in a shell
+    /// Prints a shell completion script
     Completions {
-        /// The shell that reads the script
+        /// The shell to generate completions for
         shell: Shell,
     },
     /// Writes a man page for each command
     Man {
-        /// Where to write them. It is created if necessary
+        /// The output directory, created if it does not exist
         directory: PathBuf,
     },
 }
@@ -74,7 +74,7 @@ pub(crate) struct CheckMove {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
-    /// Also check what changes when a single server becomes a cluster: databases, and commands with several keys
+    /// Also check for obstacles to moving from a single server to a cluster: multiple databases and multi-key commands
     #[arg(long)]
     pub to_cluster: bool,
     /// Print one line of JSON
@@ -87,17 +87,15 @@ pub(crate) struct CheckMove {
 }
 
 #[derive(Args)]
-#[command(
-    after_help = "The options for the connection apply to both servers. For different logins, give URIs instead."
-)]
+#[command(after_help = "The connection options apply to both servers. Use URIs if their credentials differ.")]
 pub(crate) struct CopyIndexes {
-    /// Any node with the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
+    /// Any node that has the indexes: HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_parser = connection::address_or_uri)]
     pub source: Access,
-    /// Any master of Balas, in the same forms
+    /// Any Balas master, in the same formats
     #[arg(value_parser = connection::address_or_uri)]
     pub target: Access,
-    /// Also copy this alias. Redis lists aliases only from 8.10 on
+    /// Also copy this alias. Redis before 8.10 cannot list its aliases
     #[arg(long, value_name = "NAME")]
     pub alias: Vec<String>,
     /// Also copy this dictionary
@@ -111,11 +109,11 @@ pub(crate) struct CopyIndexes {
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Starts a whole cluster on this machine, or the one DIR already holds
+    /// Starts a local cluster, or resumes the one in DIR
     Up(Up),
-    /// Runs a command beside a temporary cluster on free ports, and returns its exit code
+    /// Runs a command against a temporary cluster on free ports and returns its exit code
     Run(Run),
-    /// Starts a temporary cluster, server or Sentinel group, which a test controls with lines of JSON
+    /// Starts a temporary cluster, server or Sentinel group that a test controls through JSON lines
     Control(control::Control),
     /// Removes the cluster of 'run' when the standard input ends or DIR is gone
     #[command(hide = true)]
@@ -129,23 +127,23 @@ pub(crate) enum ClusterCommand {
     },
     /// Stops the cluster in DIR
     Down(Folder),
-    /// Makes a cluster of empty nodes that are running already
+    /// Creates a cluster from running, empty nodes
     Create(Create),
     #[command(flatten)]
     Resize(resize::ResizeCommand),
-    /// Lets a replica take over from its running master, without losing a write
+    /// Promotes a replica in place of its running master, without losing writes
     Failover(roles::Failover),
-    /// Promotes replicas when masters are lost and no failover happens, or makes the data of one node win
+    /// Promotes replicas when masters are lost and automatic failover is stuck, or forces a shard to use one node's data
     Recover(roles::Recover),
-    /// Restarts or upgrades one node after the other with your command. Masters hand over first
+    /// Performs a rolling restart or upgrade with your command, failing over each master first
     Restart(roles::Restart),
-    /// Tells whether all slots are covered and all nodes agree
+    /// Checks that all slots are covered and all nodes agree
     Check(Inspect),
-    /// Shows each node: role, slots, memory, keys, hit rate, replication lag
+    /// Shows each node's role, slots, memory usage, keys, hit rate and replication lag
     Status(Inspect),
-    /// Tests the state, the slots, basic commands, the latency and the hit rate
+    /// Runs smoke tests: cluster state, slot coverage, basic commands, latency and hit rate
     Test(Test),
-    /// Kills a master of the cluster in DIR, measures the outage, and brings the node back
+    /// Kills a master of the cluster in DIR, measures the outage and restarts the node
     FailoverTest(FailoverTest),
 }
 
@@ -174,7 +172,7 @@ pub(crate) struct Create {
     /// All nodes of the new cluster
     #[arg(required = true, value_name = "HOST:PORT", value_parser = connection::member_address)]
     pub nodes: Vec<Address>,
-    /// Replicas of each master
+    /// Number of replicas per master
     #[arg(long, default_value_t = 0)]
     pub replicas: u16,
     #[command(flatten)]

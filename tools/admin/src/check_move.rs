@@ -23,7 +23,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
     while let Some(seed) = seeds.pop() {
         let (overview, doubt) = Survey::of_any(&seed, &logins)?;
         let is_empty = overview.servers().next().is_none();
-        let doubt = doubt.map(|problem| problem.text).or(is_empty.then(|| "it names no server".into()));
+        let doubt = doubt.map(|problem| problem.text).or(is_empty.then(|| "it lists no servers".into()));
         findings.extend(doubt.map(|text| ((Weight::Unknown, text), seed.to_string())));
         kinds.push(overview.kind);
         let new = overview.nodes().filter(|node| !nodes.contains_key(&node.address));
@@ -35,8 +35,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
                 seeds.extend(node.target.clone());
             }
             if overview.kind == Kind::Standalone && report.has_sentinels {
-                let text =
-                    "Sentinels monitor it: give the address of one, to check them and their other masters";
+                let text = "it is monitored by Sentinels: pass a Sentinel's address to check them and their other masters";
                 findings.push(((Weight::Note, text.into()), node.address.clone()));
                 kinds.push(Kind::Sentinel);
             }
@@ -95,11 +94,11 @@ fn print_next_step(kinds: &[Kind], to_cluster: bool) {
 fn verdict(worst: Option<Weight>) -> Result<(), Error> {
     let obstacle = match worst {
         Some(Weight::Blocker) => {
-            "the deployment cannot move as it is. Remove what blocks it, and check again. A command counts as used \
-             until CONFIG RESETSTAT or a restart"
+            "the deployment cannot be migrated as it is. Resolve the blockers and check again. A command counts \
+             as used until CONFIG RESETSTAT or a restart"
         }
         Some(Weight::Unknown) => {
-            "the check is incomplete. Repeat it when all nodes answer, as a user who may run these commands"
+            "the check is incomplete. Run it again when all nodes are reachable, as a user with permission to run these commands"
         }
         Some(Weight::Note) | None => return Ok(()),
     };

@@ -4,7 +4,7 @@ use client::{Address, Info};
 use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
 use common::print_line;
 use survey::Error;
-use survey::table::{Align, Table};
+use survey::table::{Align, Table, plural};
 
 /// How long the other nodes may take to copy the data.
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
@@ -32,7 +32,7 @@ pub(crate) fn approve(
     ]);
     let role = |info: &Info| if info.is_master() { "master" } else { "replica" }.to_owned();
     table.row([address.to_string(), role(info), info.keys().to_string(), "wins".to_owned()]);
-    let mut plan = Plan::of_steps([format!("Make {address} the master. It waits for no other node.")]);
+    let mut plan = Plan::of_steps([format!("Make {address} the master, without waiting for other nodes.")]);
     for (other, info) in others {
         table.row(match info {
             Some(info) => [other.to_string(), role(info), info.keys().to_string(), "is replaced".to_owned()],
@@ -48,30 +48,29 @@ pub(crate) fn approve(
     print_line!("{table}");
     if !others.is_empty() {
         plan.steps.push(
-            "The others copy it. A Balas node with other writes first sets its data files aside.".to_owned(),
+            "The other nodes resync from it. A Balas node with diverging writes sets its data files aside first.".to_owned(),
         );
     }
     if others.iter().any(|(_, info)| info.is_none()) {
         plan.steps.push(
-            "Make sure that the nodes without an answer do not run, or two masters can accept writes."
-                .to_owned(),
+            "Make sure that the unreachable nodes are stopped, or two masters may accept writes.".to_owned(),
         );
     }
     let permit = Permit::of(&plan.losses);
-    plan.approve_asking(Some(&format!("Use the data of {address}?")), &permit, consent)
+    plan.approve_asking(Some(&format!("Use the data on {address}?")), &permit, consent)
 }
 
 /// Returns why a node does not have the data of its master yet.
 pub(crate) fn lacks_copy(address: &Address, info: &Info, master: &Info) -> Option<String> {
     let has_copy = info.is_linked() && info.text("master_replid") == master.text("master_replid");
-    (!has_copy).then(|| format!("{address} has not copied the data"))
+    (!has_copy).then(|| format!("{address} has not finished syncing"))
 }
 
 pub(crate) fn report(address: &Address, info: &Info, others: &[Holder]) {
     let copies = others.iter().filter(|(_, info)| info.is_some()).count();
     print_line!(
-        "{address} is the master, with {} keys. {copies} of {} other nodes have copied it.",
-        info.keys(),
-        others.len()
+        "{address} is the master, with {}. {copies} of {} synced from it.",
+        plural(info.keys(), "key"),
+        plural(others.len(), "other node")
     );
 }

@@ -28,7 +28,7 @@ fn run(command: &Command, args: Vec<OsString>, client: impl FnOnce(Vec<OsString>
         return program::print_help(command);
     }
     let first = match &line.dir {
-        Some(_) if line.has_address => Err(Error::Usage("give either --dir or an address".into())),
+        Some(_) if line.has_address => Err(Error::Usage("pass either --dir or an address".into())),
         Some(dir) => options_for(dir, command),
         None => Ok(Vec::new()),
     };

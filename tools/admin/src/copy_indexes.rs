@@ -35,7 +35,8 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     copy.plan(&args.alias, &args.dictionary)?;
     if !copy.steps.is_empty() && !copy.target.info()?.is_master() {
         let reason =
-            "is no master. Copy the indexes before it follows the source, or after its promotion".into();
+            "is not a master. Copy the indexes before it replicates the source, or after its promotion"
+                .into();
         return Err(Error::Refused { address: copy.target.address().clone(), reason });
     }
     let plan = Plan::of_steps(
@@ -55,7 +56,7 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     if copy.failures.is_empty() {
         Ok(())
     } else {
-        Err(Error::Unhealthy("some definitions are not copied".into()))
+        Err(Error::Unhealthy("some definitions were not copied".into()))
     }
 }
 
@@ -87,15 +88,18 @@ impl Copier {
             }
         }
         let names = BTreeSet::from_iter(texts(&self.source.request(&["FT._LIST"])?));
-        self.notes.extend(names.is_empty().then(|| "The source has no index.".into()));
+        self.notes.extend(names.is_empty().then(|| "The source has no indexes.".into()));
         for name in &names {
             if let Err(reason) = self.index(name)? {
                 self.failures.push(format!("the index '{}': {}", printable(name), printable(reason)));
                 continue;
             }
             self.synonyms(name)?;
-            let listed =
-                self.read("FT.ALIASLIST", name, "The source does not list aliases. Name them with --alias.")?;
+            let listed = self.read(
+                "FT.ALIASLIST",
+                name,
+                "The source does not list aliases. Specify them with --alias.",
+            )?;
             let named = named.iter().filter(|(_, index)| index == name).map(|(alias, _)| alias.to_vec());
             BTreeSet::from_iter(named.chain(texts(&listed)))
                 .iter()
@@ -113,7 +117,7 @@ impl Copier {
                 .iter()
                 .try_fold(true, |all, command| Ok::<_, Error>(all && self.has_effect_of(command)?))?
             {
-                self.failures.push(format!("the target lacks the result of this step: {text}"));
+                self.failures.push(format!("this step did not take effect on the target: {text}"));
             }
         }
         Ok(())
@@ -152,10 +156,10 @@ impl Copier {
         };
         match ask(&mut self.target, &[&b"FT.INFO"[..], name])? {
             Ok(info) if !index_info::describes(&info, &definition) => {
-                return Ok(Err("the target has another one with this name".into()));
+                return Ok(Err("the target has a different one with this name".into()));
             }
             Ok(_) => {
-                _ = self.notes.insert(format!("The target has the index '{}' already.", printable(name)))
+                _ = self.notes.insert(format!("The target already has the index '{}'.", printable(name)))
             }
             Err(_) => {
                 let command = [vec!["FT.CREATE".into()], definition.arguments()].concat();
@@ -192,7 +196,7 @@ impl Copier {
             Some(index) if index == name => {}
             Some(_) => self
                 .failures
-                .push(format!("the alias '{}': the target has it for another index", printable(alias))),
+                .push(format!("the alias '{}': the target uses it for a different index", printable(alias))),
         }
         Ok(())
     }

@@ -4,9 +4,9 @@ use crate::args::resize::ResizeCommand;
 use crate::args::{ClusterCommand, Command, SentinelCommand};
 
 const UP: &str =
-    "The nodes that this command has started are stopped. Run the same command again to start them.";
-const DOWN: &str = "Some nodes may still run. Run the same command again to stop them.";
-const CHOSEN_DATA: &str = "The chosen node may be the master, and the others may be copying it. Run the same command again to finish.";
+    "The nodes that this command started have been stopped. Run the same command again to start them.";
+const DOWN: &str = "Some nodes may still be running. Run the same command again to stop them.";
+const CHOSEN_DATA: &str = "The chosen node may be the master, and the others may be syncing from it. Run the same command again to finish.";
 
 /// Returns `None` for a command that only reads, or for which a signal is the normal end.
 pub(crate) fn advice(command: &Command) -> Option<&'static str> {
@@ -14,7 +14,8 @@ pub(crate) fn advice(command: &Command) -> Option<&'static str> {
         Command::Cluster(command) => return of_cluster(command),
         Command::Sentinel(command) => return of_sentinel(command),
         Command::Change(_) => {
-            "Only some nodes may have the change. Run the same command again to finish it, or set the old value in the same way."
+            "The change may have reached only some nodes. Run the same command again to finish it, or set the old \
+             value in the same way."
         }
         Command::Backup(args) if args.list || args.verify => return None,
         Command::Backup(_) => "Run the same command again.",
@@ -22,11 +23,11 @@ pub(crate) fn advice(command: &Command) -> Option<&'static str> {
             "The restore may still be unfinished. Run the same command again."
         }
         Command::Restore(_) => {
-            "The restore is unfinished, so the target can lack keys, and Balas refuses to back it up. Run the same command again to finish \
-             it, or give it up with 'balas restore --abandon'."
+            "The restore is unfinished, so the target may be missing keys, and Balas refuses to back it up. Run \
+             the same command again to finish it, or abandon it with 'balas restore --abandon'."
         }
         Command::CopyIndexes(_) => {
-            "Only some definitions may be copied. Run the same command again to copy the others."
+            "Some definitions may not have been copied. Run the same command again to copy the rest."
         }
         Command::Top(_)
         | Command::Memory(_)
@@ -52,26 +53,28 @@ fn of_cluster(command: &ClusterCommand) -> Option<&'static str> {
              or undo it with 'balas cluster remove-node'."
         }
         ClusterCommand::Resize(ResizeCommand::RemoveNode(_)) => {
-            "The node may have given some slots away, and may still be a member. Run the same command again to finish, or undo \
-             it with 'balas cluster add-node'."
+            "The node may have handed over some slots and may still be a member. Run the same command again to \
+             finish, or undo it with 'balas cluster add-node'."
         }
         ClusterCommand::Resize(ResizeCommand::Rebalance(_) | ResizeCommand::Fix(_)) => {
             "Some slots or roles may have moved, and a slot may be open. Run the same command again to finish, or close open \
              slots with 'balas cluster fix'."
         }
         ClusterCommand::Failover(_) => {
-            "The nodes complete or abort the failover by themselves, and lose no write. 'balas cluster status' shows the master."
+            "The nodes complete or abort the failover on their own, without losing writes. 'balas cluster status' shows the master."
         }
         ClusterCommand::Recover(args) if args.data_from.is_some() => CHOSEN_DATA,
         ClusterCommand::Recover(_) => {
-            "Only some replicas may be promoted. Run the same command again to finish."
+            "Some replicas may not have been promoted. Run the same command again to finish."
         }
         ClusterCommand::Restart(_) => {
-            "Only some nodes are restarted, and a replica may have replaced its master. Your command keeps running. When \
-             'balas cluster check' passes, run the same command again with the --only that is shown above."
+            "Only some nodes were restarted, and a replica may have replaced its master. Your command keeps \
+             running. When 'balas cluster check' passes, run the same command again with the --only option shown \
+             above."
         }
         ClusterCommand::Test(_) => {
-            "Temporary keys named balas:test:* may remain, and expire within a minute. Run the same command again to repeat the tests."
+            "Temporary keys named balas:test:* may remain. They expire within a minute. Run the same command \
+             again to repeat the tests."
         }
         ClusterCommand::FailoverTest(_) => {
             "A replica may have replaced the master, and keys named balas:failover:* may remain. 'balas cluster status' shows \
@@ -86,7 +89,7 @@ fn of_sentinel(command: &SentinelCommand) -> Option<&'static str> {
         SentinelCommand::Up(_) => UP,
         SentinelCommand::Down(_) => DOWN,
         SentinelCommand::Failover(_) | SentinelCommand::FailoverTest(_) => {
-            "The Sentinels complete or abort the failover by themselves. 'balas sentinel status' shows the master."
+            "The Sentinels complete or abort the failover on their own. 'balas sentinel status' shows the master."
         }
         SentinelCommand::Recover(_) => CHOSEN_DATA,
         SentinelCommand::Status(_) | SentinelCommand::Check(_) => return None,

@@ -76,7 +76,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
             args.access.node = any_node(&place, &mut args.access.login.servers, Effect::Writes)?;
             // An empty variable of a script must not send a restore to the usual port.
             if !is_named(&place) {
-                return Err(Error::Usage("give the address of the target after the files".into()));
+                return Err(Error::Usage("specify the target address after the files".into()));
             }
         }
         Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
@@ -211,7 +211,7 @@ pub(crate) fn mention_default_folders() {
 
 fn mention(folders: &[(&str, DeploymentFolder)], port: u16) {
     for (dir, _) in folders.iter().filter(|_| is_unused(port)) {
-        print_error!("For the nodes that run in {dir}, give --dir {dir}");
+        print_error!("To use the nodes running in {dir}, pass --dir {dir}");
     }
 }
 
@@ -258,7 +258,7 @@ pub(crate) fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
     // Another deployment can have the ports by now.
     if process::pid_of(first).is_none() {
         let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
-        return Err(Error::Usage(format!("no {nodes} runs in {}", folder.path.display())));
+        return Err(Error::Usage(format!("no {nodes} is running in {}", folder.path.display())));
     }
     if first.role != Role::Sentinel {
         return Ok(first.address());
@@ -267,6 +267,6 @@ pub(crate) fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
     let group = Survey::of_sentinels(&first.address(), &logins, Scope::FirstSentinel)?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),
-        _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: give an address")),
+        _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: pass an address")),
     }
 }

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::PathBuf;
+use survey::table::plural;
 use survey::{Error, table};
 
 /// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
@@ -109,10 +110,10 @@ impl Archive {
         if let Some(remark) = manifest.scan_remark() {
             text += &format!(" It {remark}.");
         } else if !manifest.one_moment {
-            text += " Its shards are not of one moment.";
+            text += " It is not consistent across shards.";
         }
         if manifest.is_during_restore() {
-            text += " It was made during a restore, and can lack keys.";
+            text += " It was taken during a restore and may be missing keys.";
         }
         if manifest.slot_count < SLOT_COUNT {
             text += &format!(" It has only {} of the {SLOT_COUNT} slots.", manifest.slot_count);
@@ -167,7 +168,7 @@ impl RdbFile {
     fn listed_in(self, backup: &Location, manifest: &Manifest, listed: &Listed) -> Result<RdbFile, Error> {
         if listed.bytes != self.bytes {
             return Err(
-                self.fault(format!("it has {} bytes, and the manifest says {}", self.bytes, listed.bytes))
+                self.fault(format!("it has {} bytes, but the manifest says {}", self.bytes, listed.bytes))
             );
         }
         Ok(RdbFile {
@@ -193,15 +194,18 @@ impl RdbFile {
         let evidence = match (&self.original, listed.other_keys) {
             (Some(original), _) => format!("it comes from the same shard as {}", printable(original)),
             (None, Some(listed)) if listed != other_keys => {
-                format!("it has {other_keys} keys of other slots, and the manifest says {listed}")
+                format!(
+                    "it has {} from other slots, but the manifest says {listed}",
+                    plural(other_keys, "key")
+                )
             }
-            (None, None) if keys == 0 && other_keys > 0 => "it has only keys of other slots".to_owned(),
+            (None, None) if keys == 0 && other_keys > 0 => "it has only keys from other slots".to_owned(),
             _ => return Ok(()),
         };
         let slots = Vec::from_iter(listed.ranges().map(|range| range.to_string())).join(" ");
         Err(self.fault(format!(
-            "{evidence}, so the backup is incomplete: it lacks the keys of slots {slots}. Make a new backup. To restore the \
-             other slots, pass them with --slots"
+            "{evidence}, so the backup is incomplete: it is missing the keys in slots {slots}. Take a new backup. \
+             To restore the other slots, pass them with --slots"
         )))
     }
 
@@ -210,7 +214,7 @@ impl RdbFile {
         if [0, EOF_MARK_BYTES].contains(&(self.bytes - end.offset)) {
             return Ok(());
         }
-        Err(self.fault(format!("more data follows the end of the RDB file at offset {}", end.offset)))
+        Err(self.fault(format!("unexpected data follows the end of the RDB file at offset {}", end.offset)))
     }
 
     pub fn fault(&self, reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

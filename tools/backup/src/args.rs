@@ -18,14 +18,14 @@ pub const WAIT_S: u32 = 60;
 
 /// The subcommands of `backup`, each with its description and its own options. Each is also a flag.
 const VERBS: [(&str, &str, &[&str]); 4] = [
-    ("list", "Shows the complete backups in the subdirectories of DIRECTORY", &["json"]),
-    ("verify", "Checks a backup, without a server", &["latest", "json"]),
+    ("list", "Lists the complete backups in the subdirectories of DIRECTORY", &["json"]),
+    ("verify", "Verifies a backup without a server", &["latest", "json"]),
     (
         "prune",
-        "Deletes the backups that neither --keep nor --keep-for keeps. The newest always stays",
+        "Deletes backups not retained by --keep or --keep-for. The newest is always kept",
         &["keep", "keep_for", "dry_run", "yes", "release"],
     ),
-    ("release", "Accepts all losses of data so far, so that the backups from before them can be pruned", &[]),
+    ("release", "Acknowledges all data loss so far, so that the backups taken before it can be pruned", &[]),
 ];
 
 /// Adds the subcommands to the definition of `backup`, for the help. [`Backup::read_words`] parses them, because a
@@ -48,7 +48,8 @@ pub fn with_verbs(backup: Command) -> Command {
     override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <list|verify|prune|release> [OPTIONS] <DIRECTORY>"
 )]
 pub struct Backup {
-    /// Any node, also as a URI. Then a directory, or s3://BUCKET/PREFIX. Each backup needs its own, unless --dated is given
+    /// The address or URI of any node, followed by a directory or s3://BUCKET/PREFIX. Each backup needs its own directory unless you
+    /// pass --dated
     #[arg(required = true, value_name = "HOST:PORT|DIRECTORY")]
     words: Vec<PathBuf>,
     /// Set by [`Backup::read_words`].
@@ -56,25 +57,25 @@ pub struct Backup {
     pub directory: PathBuf,
     #[command(flatten)]
     place: PlaceOptions,
-    /// Write the backup to a new subdirectory, whose name is the present time
+    /// Write the backup to a new subdirectory named after the current time
     #[arg(long)]
     pub dated: bool,
-    /// The same as 'backup verify'
+    /// Same as 'backup verify'
     #[arg(long)]
     pub verify: bool,
-    /// Verify the backup that 'restore --latest' would load, or those that it offers after a loss of data
+    /// Verify the backup that 'restore --latest' would load, or the candidates it offers after data loss
     #[arg(long)]
     pub latest: bool,
-    /// The same as 'backup list'
+    /// Same as 'backup list'
     #[arg(long)]
     pub list: bool,
     /// Print the result of list or verify as JSON
     #[arg(long)]
     pub json: bool,
-    /// The same as 'backup prune'
+    /// Same as 'backup prune'
     #[arg(long)]
     pub prune: bool,
-    /// Do what 'backup release' does, before any pruning
+    /// Run 'backup release' before any pruning
     #[arg(long)]
     pub release: bool,
     #[command(flatten)]
@@ -87,19 +88,19 @@ pub struct Backup {
     /// Save only this node, even if it belongs to a cluster or has lost its master
     #[arg(long)]
     pub only_node: bool,
-    /// Save one shard after the other, without a pause of writes. They are then not of one moment
+    /// Save one shard at a time without pausing writes. The backup is then not consistent across shards
     #[arg(long)]
     pub one_by_one: bool,
     /// Read key by key with SCAN and DUMP, for a server that forbids PSYNC. Such a backup is not point-in-time
     #[arg(long)]
     pub scan: bool,
-    /// With --scan: read at most so many keys per second
+    /// With --scan: read at most this many keys per second
     #[arg(long, value_name = "KEYS", requires = "scan", value_parser = clap::value_parser!(u64).range(1..))]
     pub rate: Option<u64>,
-    /// With --scan: save no functions, for a server that forbids FUNCTION LIST
+    /// With --scan: skip functions, for a server that forbids FUNCTION LIST
     #[arg(long, requires = "scan")]
     pub keys_only: bool,
-    /// The longest pause of writes in which the snapshots of all shards must begin
+    /// The maximum time to pause writes while all shards start their snapshots
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub max_pause: u64,
     #[command(flatten)]
@@ -135,7 +136,7 @@ impl Backup {
             None => {}
         }
         if address.is_some() && (self.list || self.verify || self.prune) {
-            return Err(Error::Usage("list, verify and prune take no address".into()));
+            return Err(Error::Usage("list, verify and prune do not take an address".into()));
         }
         let place = Place::new(address, self.place.clone())?;
         if self.saves() {
@@ -150,7 +151,7 @@ impl Backup {
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);
         if is_verb && !self.dated && !place.is_given() {
             common::print_error!(
-                "note: this saves a backup in ./{name}. For the subcommand, give a directory after '{name}'."
+                "note: this saves a backup in ./{name}. For the subcommand, add a directory after '{name}'."
             );
         }
         let is_address = !place.is_given() && Place::address_in(&self.directory).is_some();
@@ -162,7 +163,7 @@ impl Backup {
         let fault = if self.directory == Path::new("-") {
             "a backup is a directory. 'balas cli --rdb -' writes one node to stdout"
         } else if is_address && name.contains(':') {
-            "give a directory after the address"
+            "specify a directory after the address"
         } else {
             return Ok(());
         };
@@ -181,15 +182,15 @@ impl Backup {
             [self.dated, self.list, self.verify, self.prune].into_iter().filter(|is_given| *is_given);
         let only_reads = self.list || self.verify || self.consent.dry_run;
         let faults = [
-            (actions.count() > 1, "give only one of --dated, list, verify and prune"),
+            (actions.count() > 1, "specify only one of --dated, list, verify and prune"),
             (self.release && only_reads, "release cannot be used with list, verify or --dry-run"),
             (self.scan && !self.saves(), "--scan cannot be used with list, verify, prune or release"),
-            (self.latest && !self.verify, "--latest needs --verify"),
-            (self.release && !self.dated && place.is_given(), "--release with a server needs --dated"),
-            (self.json && !self.list && !self.verify, "--json needs --list or --verify"),
-            (self.consent.dry_run && !self.prune, "--dry-run needs --prune"),
-            (self.prune && !has_retention, "--prune needs --keep or --keep-for"),
-            (has_retention && !self.prune && !self.dated, "--keep and --keep-for need --prune or --dated"),
+            (self.latest && !self.verify, "--latest requires --verify"),
+            (self.release && !self.dated && place.is_given(), "--release with a server requires --dated"),
+            (self.json && !self.list && !self.verify, "--json requires --list or --verify"),
+            (self.consent.dry_run && !self.prune, "--dry-run requires --prune"),
+            (self.prune && !has_retention, "--prune requires --keep or --keep-for"),
+            (has_retention && !self.prune && !self.dated, "--keep and --keep-for require --prune or --dated"),
         ];
         faults
             .into_iter()
@@ -200,10 +201,10 @@ impl Backup {
 
 #[derive(Args, Clone, Copy)]
 pub struct Retention {
-    /// With prune or --dated: keep so many of the newest backups
+    /// With prune or --dated: keep this many of the newest backups
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
-    /// With prune or --dated: keep the backups that are younger than this, such as 36h or 30d
+    /// With prune or --dated: keep backups newer than this, such as 36h or 30d
     #[arg(long, value_name = "AGE", value_parser = humantime::parse_duration)]
     pub keep_for: Option<Duration>,
 }
@@ -219,33 +220,34 @@ impl Retention {
     override_usage = "balas restore [OPTIONS] <DIRECTORY|FILE>... <HOST:PORT>\n       balas restore --abandon [OPTIONS] <HOST:PORT>"
 )]
 pub struct Restore {
-    /// The directory of a backup, or RDB files, also with gzip or as s3://BUCKET/PREFIX. Then a master, a Sentinel or any node of a cluster, also as a URI, which can name one database
+    /// A backup directory or RDB files (plain or gzipped, local or at s3://BUCKET/PREFIX), followed by the address or URI of a
+    /// master, Sentinel or cluster node. A URI can select a single database
     #[arg(required_unless_present = "abandon", value_name = "DIRECTORY|FILE")]
     pub sources: Vec<PathBuf>,
-    /// Give up an unfinished restore, so that backups work again. The keys stay as they are
+    /// Abandon an unfinished restore so that backups work again. Keys are left unchanged
     #[arg(long, conflicts_with_all = ["latest", "map_db", "replace", "merge", "pattern", "slots"])]
     pub abandon: bool,
-    /// Restore the newest complete backup in the subdirectories of DIRECTORY, or the one from before a loss of data
+    /// Restore the newest complete backup in the subdirectories of DIRECTORY, or the last one taken before data loss
     #[arg(long)]
     pub latest: bool,
-    /// Restore only the database FROM of the files, into the database TO of the target
+    /// Restore only database FROM in the files, into database TO on the target
     #[arg(long, value_name = "FROM:TO", value_parser = database_map)]
     pub map_db: Option<DatabaseMap>,
-    /// First delete the keys of the target in the slots of the files; with --match, only those that match
+    /// First delete the target's keys in the slots that the files cover. With --match, delete only matching keys
     #[arg(long)]
     pub replace: bool,
-    /// Keep the keys of the target, and overwrite those that the backup has, too
+    /// Keep the target's keys, overwriting those that are also in the backup
     #[arg(long, conflicts_with = "replace")]
     pub merge: bool,
-    /// Restore only the keys that match this glob-style pattern, and no functions
+    /// Restore only the keys that match this glob-style pattern, and skip functions
     #[arg(long = "match", value_name = "PATTERN")]
     pub pattern: Option<OsString>,
-    /// Restore and replace only these slots, such as 0-5460,6000 [default: those of the files]
+    /// Restore and replace only these slots, such as 0-5460,6000 [default: the slots that the files cover]
     #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
     pub slots: Vec<SlotRange>,
     #[command(flatten)]
     pub consent: Consent,
-    /// Begin even if the keys seem too large for the free memory
+    /// Proceed even if the keys may not fit in free memory
     #[arg(long)]
     pub no_memory_check: bool,
     #[command(flatten)]
@@ -262,12 +264,12 @@ pub(crate) fn database_map(text: &str) -> Result<DatabaseMap, &'static str> {
     let map = text
         .split_once(':')
         .and_then(|(from, to)| Some(DatabaseMap { from: from.parse().ok()?, to: to.parse().ok()? }));
-    map.ok_or("expected the numbers of two databases, such as 3:0")
+    map.ok_or("expected two database numbers, such as 3:0")
 }
 
 #[derive(Args, Clone, Copy, Default)]
 pub struct Storage {
-    /// For s3:// without AWS_ACCESS_KEY_ID: ask the metadata service of this machine or container for credentials
+    /// For s3:// without AWS_ACCESS_KEY_ID: get credentials from the instance or container metadata service
     #[arg(long)]
     pub instance_credentials: bool,
 }
@@ -278,13 +280,13 @@ pub struct Access {
     /// Set when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
-    /// The name of the master, if HOST:PORT is a Sentinel [default: the only one]
+    /// The master name, if HOST:PORT is a Sentinel [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
-    /// The series that a new backup belongs to, or the one to use if a directory has several [default: found by addresses]
+    /// The series that a new backup belongs to, or the one to use if a directory has several [default: detected from node addresses]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub series: Option<String>,
-    /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
+    /// How long to wait for a failover, a migration, or an unresponsive node or S3 store
     #[arg(long = "timeout", visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S)]
     pub wait: u32,
     #[command(flatten)]

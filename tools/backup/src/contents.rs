@@ -17,6 +17,7 @@ use ring::digest::{Context, SHA256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use survey::Error;
+use survey::table::plural;
 
 /// The number of a file in its archive, and the offset of a value in it.
 pub(crate) type Position = (usize, u64);
@@ -101,12 +102,12 @@ impl Contents {
                 Record::Library(code) => self.add_library(code),
                 Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
                 Record::UnfinishedRestore => {
-                    self.notes.insert("A file was saved during a restore, and can lack keys.".into());
+                    self.notes.insert("A file was saved during a restore and may be missing keys.".into());
                 }
                 Record::ModuleData(name) => {
                     self.has_stock_indexes |= index_catalog::is_of_stock(&name);
                     self.notes.insert(format!(
-                        "The data of the module '{name}' that belongs to no key is left out."
+                        "Skipping auxiliary data of the module '{name}' that belongs to no key."
                     ));
                 }
             }
@@ -117,16 +118,19 @@ impl Contents {
         let sha256 = hex(input.hash.finish().as_ref());
         match &file.listed {
             Some(listed) if listed.sha256 != sha256 => {
-                return Err(file.fault("its SHA-256 is not that in the manifest"));
+                return Err(file.fault("its SHA-256 does not match the manifest"));
             }
             Some(listed) if listed.keys.is_some_and(|listed| listed != keys) => {
-                return Err(
-                    file.fault(format!("its slots have {keys} keys, and the manifest has another number"))
-                );
+                return Err(file.fault(format!(
+                    "its slots have {}, which does not match the manifest",
+                    plural(keys, "key")
+                )));
             }
             None if end.checksum != Checksum::Ok => {
-                self.notes
-                    .insert(format!("{} has no checksum, so damage can go unnoticed.", file.path.display()));
+                self.notes.insert(format!(
+                    "{} has no checksum, so corruption may go unnoticed.",
+                    file.path.display()
+                ));
             }
             _ => {}
         }
@@ -185,7 +189,7 @@ impl Contents {
         if *self.libraries.entry(name.clone()).or_insert_with(|| code.clone()) != code {
             let name = printable(name);
             self.notes.insert(format!(
-                "The function library '{name}' differs between the files. The first one counts."
+                "The function library '{name}' differs between the files. The first one is used."
             ));
         }
     }

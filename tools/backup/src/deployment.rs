@@ -94,7 +94,7 @@ impl Deployment {
         let kind = kind.map_or(Kind::Server, |(_, kind)| kind);
         if master_name.is_some() && kind != Kind::Sentinel {
             return Err(Error::Usage(format!(
-                "--master needs the address of a Sentinel, and {seed} is none"
+                "--master requires a Sentinel address, but {seed} is not a Sentinel"
             )));
         }
         Ok(Deployment {
@@ -146,7 +146,7 @@ impl Deployment {
             {
                 return Err(Error::refused(
                     &self.seed,
-                    "has begun to lead to an unrelated server. Pass the server's own address",
+                    "now leads to an unrelated server. Pass the server's own address",
                 ));
             }
         }
@@ -193,7 +193,7 @@ impl Deployment {
             let names: Vec<String> = masters.iter().map(|master| printable(master.text("name"))).collect();
             Error::Usage(match names.is_empty() {
                 true => format!("{} monitors no master", self.seed),
-                false => format!("give --master with one of these names: {}", names.join(", ")),
+                false => format!("pass --master with one of these names: {}", names.join(", ")),
             })
         })
     }
@@ -230,7 +230,7 @@ pub(crate) fn check_no_open_slot(address: &Address, view: &View) -> Result<(), E
     match view.myself().and_then(|node| node.open_slots.first()) {
         Some(_) => Err(Error::not_ready(
             address,
-            "moves slots key by key. If no tool is at work, run 'balas cluster fix'",
+            "is migrating slots key by key. If no tool is running, run 'balas cluster fix'",
         )),
         None => Ok(()),
     }

@@ -31,7 +31,7 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
             .map_err(|error| location.error("unpack", error))?;
         if number == 0 && !persistence::rdb::has_magic(&piece) {
             return Err(
-                location.error("use", io::Error::other("it is compressed with gzip, but has no RDB file"))
+                location.error("use", io::Error::other("it is gzipped but does not contain an RDB file"))
             );
         }
         if piece.is_empty() {

@@ -42,6 +42,7 @@ use records::Selection;
 use std::path::Path;
 pub use storage::Location;
 use survey::Error;
+use survey::table::plural;
 
 pub use contents::check_value;
 pub use records::Record;
@@ -93,7 +94,8 @@ fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
     if let Some(manifest) = archive.manifest.as_ref().filter(|manifest| manifest.lacks_slots()) {
         let missing = protocol::SLOT_COUNT - manifest.slot_count;
         return Err(Error::Unhealthy(format!(
-            "the files are intact, but the backup is incomplete: it lacks {missing} slots"
+            "the files are intact, but the backup is incomplete: it is missing {}",
+            plural(missing, "slot")
         )));
     }
     if is_json {

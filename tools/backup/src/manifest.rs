@@ -99,9 +99,9 @@ impl Manifest {
     /// Returns the predicate of a sentence about a backup that was made with `--scan`.
     pub fn scan_remark(&self) -> Option<String> {
         let lacking = match (self.lacks_functions, self.lacks_indexes) {
-            (true, true) => ". It lacks the functions and search indexes of its source",
-            (true, false) => ". It lacks the functions of its source",
-            (false, true) => ". It lacks the search indexes of its source",
+            (true, true) => ". It does not include the source's functions and search indexes",
+            (true, false) => ". It does not include the source's functions",
+            (false, true) => ". It does not include the source's search indexes",
             (false, false) => "",
         };
         self.is_scanned().then(|| format!("{SCANNED}{lacking}"))
@@ -130,8 +130,8 @@ impl Manifest {
         let file = directory.join(NAME);
         let text = text_in(directory).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if directory.list().is_ok() => Error::Usage(format!(
-                "{} has no {NAME}, so it is no complete backup. If it holds several backups, name one, or give --latest. To restore plain \
-                 RDB files, name each of them",
+                "{} has no {NAME}, so it is not a complete backup. If it holds several backups, specify one or \
+                 pass --latest. To restore plain RDB files, list each of them",
                 directory.path.display()
             )),
             _ => file.error("read", error),
@@ -171,7 +171,7 @@ impl Manifest {
         let Version { format } = serde_json::from_slice(text)?;
         if format != FORMAT {
             return Err(io::Error::other(format!(
-                "it has format {format}, which needs a newer release of Balas"
+                "it uses format {format}, which requires a newer release of Balas"
             )));
         }
         let manifest: Manifest = serde_json::from_slice(text)?;
@@ -180,18 +180,18 @@ impl Manifest {
 
     fn fault(&self) -> Option<&'static str> {
         if self.files.iter().any(|file| file.name.contains(['/', '\0'])) {
-            return Some("it names a file in another directory");
+            return Some("it refers to a file in another directory");
         }
         let mut ranges: Vec<SlotRange> = self.files.iter().flat_map(Listed::ranges).collect();
         ranges.sort();
         if ranges.iter().any(|range| range.first > range.last || usize::from(range.last) >= SLOT_COUNT)
             || ranges.windows(2).any(|pair| pair[0].last >= pair[1].first)
         {
-            return Some("its slots are invalid, or in two files");
+            return Some("its slots are invalid or appear in two files");
         }
         let count: usize = ranges.iter().map(|range| range.len()).sum();
         (count != self.slot_count || self.files.is_empty())
-            .then_some("its files do not have all of its slots")
+            .then_some("its files do not cover all of its slots")
     }
 }
 
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn a_damaged_or_newer_manifest_is_refused() {
         for (from, to, error) in [
-            (r#""format": 1"#, r#""format": 2"#, "needs a newer release"),
+            (r#""format": 1"#, r#""format": 2"#, "requires a newer release"),
             ("shard-2", "../shard-2", "another directory"),
             ("[100, 199]", "[99, 198]", "in two files"),
             ("[100, 199]", "[199, 100]", "invalid"),

@@ -29,13 +29,13 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
         return Ok(());
     }
     if !old.is_empty() && !consent.yes && prompt::is_interactive() && !prompt::confirm("Continue?") {
-        return Err(Error::Usage("no backup was deleted. Answer 'yes', or give --yes".into()));
+        return Err(Error::Usage("no backup was deleted. Answer 'yes' or pass --yes".into()));
     }
     for entry in entries().filter(|entry| entry.is_held && !entry.files.contains_key(HELD)) {
         entry.location.mark(HELD)?;
     }
     let (mut deleted, mut kept) = (0, entries().filter(|entry| entry.is_complete()).count());
-    aftermath::set("Some old backups may remain, or lack files. 'balas backup prune' deletes them.");
+    aftermath::set("Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.");
     let mut failures = Vec::new();
     for entry in old {
         patience::check_signal()?;
@@ -45,7 +45,7 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
             Err(error) => failures.push(error),
         }
     }
-    print_line!("Deleted {}, and kept {kept}.", counted(deleted, "backup", "backups"));
+    print_line!("Deleted {} and kept {kept}.", counted(deleted, "backup", "backups"));
     let last = failures.pop();
     failures.iter().for_each(|error| print_error!("balas: {error}"));
     last.map_or(Ok(()), Err)
@@ -63,7 +63,7 @@ fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error>
     };
     let files = list()?;
     if files.keys().any(|name| lease::end_ms(name) > Some(unix_ms())) {
-        print_line!("Keeps {}, because a restore from it has begun.", printable(name));
+        print_line!("Keeps {} because a restore from it has started.", printable(name));
         return Ok(false);
     }
     let names = files.keys().map(String::as_str);
@@ -82,7 +82,7 @@ fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error>
 pub(crate) fn release(mut all: Vec<Series>) -> Result<(), Error> {
     all.retain(|series| series.0.iter().any(|entry| entry.is_held));
     if all.len() > 1 {
-        return Err(Error::Usage(format!("give --series with one of these names: {}", series::names(&all))));
+        return Err(Error::Usage(format!("pass --series with one of these names: {}", series::names(&all))));
     }
     let entries = all.first().map_or(&[][..], |series| &series.0);
     if let Some(newest) = entries.iter().rfind(|entry| entry.counts(unix_ms())) {

@@ -39,7 +39,7 @@ impl Node {
         auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
         let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;
         if info.text("master_sync_in_progress") == "1" {
-            return Err(Error::not_ready(&shard.master, "is copying its master"));
+            return Err(Error::not_ready(&shard.master, "is syncing from its master"));
         }
         let (slots, age) = (SlotSet::of(shard.slots.iter().copied()), Stopwatch::start());
         Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age })
@@ -66,7 +66,7 @@ impl Node {
         let all = [
             (
                 !self.reader.is_untouching,
-                "lacks or refuses CLIENT NO-TOUCH, so reading a key counts as a use for LRU and LFU",
+                "does not support or allow CLIENT NO-TOUCH, so reading a key counts as an access for LRU and LFU",
             ),
             (self.info.link() == Some(MasterLink::Down), "is a replica without a link to its master"),
         ];
@@ -81,7 +81,7 @@ impl Node {
         }
         let info = self.reader.client.info()?;
         if info.text("run_id") != self.info.text("run_id") || info.is_loading() {
-            return Err(Error::not_ready(self.address(), "was replaced, or loads other data"));
+            return Err(Error::not_ready(self.address(), "was replaced or is loading different data"));
         }
         // A proxy may not list its keys.
         let mut all = [0].into_iter().chain(info.databases().map(|(db, _)| db));
@@ -170,5 +170,5 @@ pub(crate) fn check_layout(nodes: &[Node], layout: &Layout, seed: &Address) -> R
     if nodes.len() == layout.shards.len() && nodes.iter().zip(&layout.shards).all(is_same) {
         return Ok(());
     }
-    Err(Error::not_ready(seed, "names other masters or slots than before the scan"))
+    Err(Error::not_ready(seed, "reports different masters or slots than before the scan"))
 }

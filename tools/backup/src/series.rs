@@ -102,7 +102,7 @@ pub(crate) fn names(all: &[Series]) -> String {
 }
 
 fn note_unusable(location: &Location, reason: &str) {
-    print_error!("{}", printable(format!("{} is no usable backup: {reason}.", location.path.display())));
+    print_error!("{}", printable(format!("{} is not a usable backup: {reason}.", location.path.display())));
 }
 
 fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) -> io::Result<Option<Entry>> {
@@ -117,7 +117,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
     let (name, files) = (name.to_owned(), files.clone());
     let entry = Entry { name, location: location.clone(), manifest, files, is_held: false };
     if !entry.is_complete() {
-        note_unusable(location, "a file is missing, or has the wrong length");
+        note_unusable(location, "a file is missing or has the wrong size");
     }
     Ok(Some(entry))
 }
@@ -125,11 +125,11 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
 /// Returns sentences about a backup that is not like the others.
 pub(crate) fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
-        "is the last backup from before a loss of data. It is kept until you run 'balas backup release'"
+        "is the last backup taken before data loss. It is kept until you run 'balas backup release'"
     } else if entry.manifest.lacks_shard() {
-        "is incomplete: it has one shard twice, and lacks another"
+        "is incomplete: it has one shard twice and is missing another"
     } else if entry.manifest.is_during_restore() {
-        "was made during a restore, and can lack keys"
+        "was taken during a restore and may be missing keys"
     } else if entry.is_in_use(unix_ms()) {
         "is the source of an unfinished restore"
     } else {
@@ -199,7 +199,7 @@ fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
         [] => Err(Error::Usage(format!("{path} has no complete backup"))),
         [(_, entry)] => Ok(announce(entry)),
         several => Err(Error::Usage(format!(
-            "--latest can mean each of these backups:\n{}\nGive {path}/NAME without --latest{}",
+            "--latest could refer to any of these backups:\n{}\nPass {path}/NAME without --latest{}",
             describe(several),
             if all.len() > 1 { ", or choose with --series" } else { "" }
         ))),
@@ -209,10 +209,10 @@ fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
 /// Opens the sources, or else the latest backup in the only one.
 pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Result<Archive, Error> {
     match sources {
-        _ if !takes_latest && name.is_some() => Err(Error::Usage("--series needs --latest".into())),
+        _ if !takes_latest && name.is_some() => Err(Error::Usage("--series requires --latest".into())),
         _ if !takes_latest => Archive::open(sources),
         [directory] => Archive::of_backup(&latest(directory, &read_for_latest(directory, name)?)?),
-        _ => Err(Error::Usage("--latest needs one directory".into())),
+        _ => Err(Error::Usage("--latest requires a single directory".into())),
     }
 }
 

@@ -94,7 +94,7 @@ impl Connection {
                 None => {}
             }
             if bytes > limit.bytes {
-                let reason = format!("a reply has more than {} bytes", limit.bytes);
+                let reason = format!("a reply exceeds {} bytes", limit.bytes);
                 return Err(ClientError::Lost(io::Error::new(io::ErrorKind::InvalidData, reason)));
             }
             if clock::now() >= deadline {
@@ -177,7 +177,7 @@ mod tests {
         for (first, more) in
             [(&b"$99999999999\r\n"[..], &b"x"[..]), (b"*99999999\r\n", b":1\r\n"), (b"", b">1\r\n:1\r\n")]
         {
-            assert!(endless(first, more, small).to_string().ends_with("more than 1000 bytes"));
+            assert!(endless(first, more, small).to_string().ends_with("exceeds 1000 bytes"));
         }
         let short = ReplyLimit { bytes: usize::MAX, time: Duration::from_millis(20) };
         assert!(matches!(endless(b"$99999999999\r\n", b"x", short), ClientError::NoAnswer { .. }));

@@ -88,15 +88,15 @@ impl fmt::Display for ClientError {
             }
             ClientError::Lost(error) => write!(f, "connection lost: {}", tls::describe(error)),
             ClientError::NoReply(error) => {
-                write!(f, "no reply ({error}): if the node uses TLS, give --tls")
+                write!(f, "no reply ({error}): if the node uses TLS, pass --tls")
             }
-            ClientError::RedirectLoop(slot) => write!(f, "the nodes redirect slot {slot} in a circle"),
+            ClientError::RedirectLoop(slot) => write!(f, "the nodes redirect slot {slot} in a loop"),
             ClientError::OtherNode => f.write_str(
-                "another node answers here than expected: the node was restarted or replaced, or this is a load balancer",
+                "an unexpected node answers at this address: the node was restarted or replaced, or this is a load balancer",
             ),
             ClientError::Protocol(invalid) => write!(f, "not a Redis node: it sent {invalid}"),
             ClientError::Reply(_) if self.code() == "NOAUTH" => {
-                f.write_str("the node wants a password: give it with -a, or in REDISCLI_AUTH")
+                f.write_str("the node requires a password: pass -a or set REDISCLI_AUTH")
             }
             ClientError::Reply(_) if self.code() == "WRONGPASS" => {
                 f.write_str("the node does not accept this password")

@@ -85,7 +85,7 @@ impl fmt::Display for TlsFlagsError {
             _ => "--cacert",
         };
         match &self.0 {
-            TlsError::Missing(_) => write!(f, "this system trusts no certificates: give {option}"),
+            TlsError::Missing(_) => write!(f, "this system has no trusted CA certificates: pass {option}"),
             TlsError::File { path: value, reason, .. } | TlsError::Value { value, reason, .. } => {
                 write!(f, "{option} '{value}': {reason}")
             }
@@ -103,16 +103,16 @@ pub fn describe(error: &io::Error) -> String {
     };
     let text = match fault {
         Fault::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "the node's certificate is not signed by a trusted one: give the right one with --cacert"
+            "the node's certificate is not signed by a trusted CA: pass the CA certificate with --cacert"
         }
         Fault::InvalidCertificate(CertificateError::Expired) => "the node's certificate has expired",
         Fault::InvalidCertificate(CertificateError::NotValidYet) => "the node's certificate is not valid yet",
         Fault::InvalidCertificate(CertificateError::NotValidForName) => {
-            "the node's certificate is for another host. If all nodes share one name, give it with --sni"
+            "the node's certificate is for a different host. If all nodes share one name, pass it with --sni"
         }
         Fault::InvalidMessage(_) => "the node does not use TLS on this port",
         Fault::AlertReceived(AlertDescription::CertificateRequired) => {
-            "the node wants a certificate: give --cert and --key"
+            "the node requires a client certificate: pass --cert and --key"
         }
         Fault::AlertReceived(AlertDescription::UnknownCA | AlertDescription::BadCertificate) => {
             "the node does not accept the certificate in --cert"

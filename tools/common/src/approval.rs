@@ -121,12 +121,12 @@ impl fmt::Display for Loss {
         match &self.data {
             Data::Keys(keys) | Data::LastWrites(keys) => write!(f, "{keys}"),
             Data::Copy => write!(f, "its copy of a master's keys"),
-            Data::Duplicates => write!(f, "duplicates of keys that the owner of their slot has"),
-            Data::Evicted => write!(f, "the keys that do not fit into maxmemory"),
+            Data::Duplicates => write!(f, "duplicates of keys that also exist on the slot's owner"),
+            Data::Evicted => write!(f, "the keys that do not fit within maxmemory"),
             Data::Library(name) => write!(f, "the function library '{}'", printable(name)),
             Data::Alias(name) => write!(f, "the alias '{}'", printable(name)),
             Data::Index { db, name } => {
-                write!(f, "the index '{}' of database {db}, with all its aliases", printable(name))
+                write!(f, "the index '{}' in database {db}, with all its aliases", printable(name))
             }
         }?;
         self.keys.filter(|keys| *keys > 0).map_or(Ok(()), |keys| write!(f, " (up to {keys})"))
@@ -136,14 +136,14 @@ impl fmt::Display for Loss {
 impl fmt::Display for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.db {
-            Some(db) => write!(f, "keys of database {db}")?,
-            None => write!(f, "keys of all databases")?,
+            Some(db) => write!(f, "keys in database {db}")?,
+            None => write!(f, "keys in all databases")?,
         }
         if self.slots.len() < SLOT_COUNT {
-            write!(f, " in slots")?;
+            write!(f, ", in slots")?;
             SlotRange::join(self.slots.iter().copied()).iter().try_for_each(|range| write!(f, " {range}"))?;
         }
-        self.pattern.as_ref().map_or(Ok(()), |pattern| write!(f, " that match '{}'", printable(pattern)))
+        self.pattern.as_ref().map_or(Ok(()), |pattern| write!(f, ", matching '{}'", printable(pattern)))
     }
 }
 
@@ -186,7 +186,7 @@ impl Permit {
 // The options of a command that changes a deployment. A doc comment would replace the help text of that command.
 #[derive(Args, Clone, Copy, Default)]
 pub struct Consent {
-    /// Show the plan with all that it deletes or overwrites, and change nothing
+    /// Show the plan, including everything it would delete or overwrite, without making changes
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask for confirmation
@@ -266,7 +266,7 @@ impl Approval {
     /// Fails unless the plan has declared these losses. A step calls this with what it is about to destroy, because the
     /// deployment can have changed since the plan. Nodes are not compared: after a failover, another one has the data.
     pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
-        Permit { advice: "The plan has not said so. Run the command again", ..Permit::of(&self.losses) }
+        Permit { advice: "This was not in the plan. Run the command again", ..Permit::of(&self.losses) }
             .check(losses)
     }
 }
@@ -298,7 +298,7 @@ mod tests {
     fn a_loss_names_its_keys() {
         assert_eq!(
             loss(Effect::Delete, some_keys()).to_string(),
-            "Deletes on a:1: keys of database 1 in slots 1-2 9 that match 'a*' (up to 7)"
+            "Deletes on a:1: keys in database 1, in slots 1-2 9, matching 'a*' (up to 7)"
         );
     }
 }

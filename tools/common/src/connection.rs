@@ -22,7 +22,7 @@ pub struct Seed {
 
 #[derive(Args)]
 pub struct Place {
-    /// Any node, also as a URI: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
+    /// Any node: HOST:PORT, a local port, an IP address, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
     seed_address: Option<Access>,
     #[command(flatten)]
@@ -32,16 +32,16 @@ pub struct Place {
 /// The ways to name a node with options.
 #[derive(Args, Clone)]
 pub struct PlaceOptions {
-    /// The host of the node, also as -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
+    /// The node's host. Short form: -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
     #[arg(long, help_heading = HEADING)]
     host: Option<String>,
-    /// The port of the node [default: BALASCLI_PORT, or 6379]
+    /// The node's port [default: BALASCLI_PORT, or 6379]
     #[arg(short, long, help_heading = HEADING)]
     port: Option<u16>,
-    /// The node as a URI
+    /// The node's URI
     #[arg(short, long, help_heading = HEADING)]
     uri: Option<Uri>,
-    /// Use the nodes that 'up' has made in DIR, with their password and certificates
+    /// Use the nodes that 'up' created in DIR, with their password and certificates
     #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["host", "port", "uri"], help_heading = HEADING)]
     pub nodes_dir: Option<PathBuf>,
 }
@@ -50,7 +50,7 @@ impl Place {
     pub fn new(address: Option<Access>, options: PlaceOptions) -> Result<Place, Error> {
         let place = Place { seed_address: None, options };
         if address.is_some() && place.is_given() {
-            return Err(Error::Usage("the address is given twice".into()));
+            return Err(Error::Usage("the address was specified twice".into()));
         }
         Ok(Place { seed_address: address, ..place })
     }
@@ -69,7 +69,7 @@ impl Place {
         let place = Place { seed_address: None, options };
         match paths {
             [] => Ok(Some(place)),
-            _ if place.is_given() => Err(Error::Usage("give either one address or files".into())),
+            _ if place.is_given() => Err(Error::Usage("specify either one address or files".into())),
             [only] => {
                 Ok(Place::address_in(only).map(|address| Place { seed_address: Some(address), ..place }))
             }
@@ -161,7 +161,7 @@ impl Password {
 pub struct Login {
     #[command(flatten)]
     password: Password,
-    /// The ACL user of the nodes [default: BALASCLI_USER, or default]
+    /// The ACL user for the nodes [default: BALASCLI_USER, or default]
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     user: Option<String>,
     /// What a URI or the folder of the nodes says. Options replace it, and it replaces the environment.
@@ -216,7 +216,7 @@ impl Login {
         } else if access.uses_tls() {
             Some(access.tls.load().map_err(|error| Error::Usage(error.to_string()))?)
         } else if has_tls_options {
-            return Err(Error::Usage("the options for TLS need --tls".into()));
+            return Err(Error::Usage("the TLS options require --tls".into()));
         } else {
             None
         };
@@ -227,10 +227,10 @@ impl Login {
 /// How to connect to Sentinels, and to the servers that they monitor.
 #[derive(Args)]
 pub struct SentinelLogin {
-    /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or that of the nodes]
+    /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or the nodes' password]
     #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
     sentinel_pass: Option<String>,
-    /// The ACL user of the Sentinels [default: default]
+    /// The ACL user for the Sentinels [default: default]
     #[arg(long, value_name = "NAME", help_heading = "Connection")]
     sentinel_user: Option<String>,
     // The last field, because the options that follow it would be under its heading for TLS.
@@ -264,31 +264,31 @@ struct TlsArgs {
     /// Connect with TLS [default: BALASCLI_TLS]
     #[arg(long)]
     tls: bool,
-    /// The certificates that may sign those of the nodes [default: BALASCLI_CACERT, or those that this system trusts]
+    /// The CA certificates to trust [default: BALASCLI_CACERT, or the system trust store]
     #[arg(long, value_name = "FILE")]
     cacert: Option<String>,
-    /// The same, as a directory that was prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
+    /// A directory of trusted CA certificates, prepared with 'openssl rehash' [default: BALASCLI_CACERTDIR]
     #[arg(long, value_name = "DIR")]
     cacertdir: Option<String>,
-    /// Accept every certificate
+    /// Skip certificate verification
     #[arg(long)]
     insecure: bool,
-    /// Require that a certificate names the host of its node, or that of --sni [default: BALASCLI_VERIFY_HOSTNAME]
+    /// Require each certificate to match its node's host, or the --sni name [default: BALASCLI_VERIFY_HOSTNAME]
     #[arg(long, conflicts_with = "insecure")]
     verify_hostname: bool,
-    /// The certificate of this client, for nodes that require one [default: BALASCLI_CERT]
+    /// The client certificate, for nodes that require one [default: BALASCLI_CERT]
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<String>,
-    /// The private key of --cert [default: BALASCLI_KEY]
+    /// The private key for --cert [default: BALASCLI_KEY]
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<String>,
-    /// The cipher suites for TLS 1.2, as a list of OpenSSL
+    /// The cipher suites for TLS 1.2, in OpenSSL list format
     #[arg(long, value_name = "LIST")]
     tls_ciphers: Option<String>,
     /// The cipher suites for TLS 1.3
     #[arg(long, value_name = "LIST")]
     tls_ciphersuites: Option<String>,
-    /// The host name to ask for (SNI), for nodes behind a proxy
+    /// The server name to send (SNI), for nodes behind a proxy
     #[arg(long, value_name = "HOST")]
     sni: Option<String>,
 }

@@ -134,7 +134,7 @@ impl<'a> Blueprint<'a> {
     fn place_output_files(&mut self) -> Result<(), Error> {
         const IS_MANAGED: &str = "this command starts and stops the processes";
         if Path::new(self.servers.dir()) != Path::new(".") {
-            self.reject("dir", "each node has a directory of its own. --data loads a dump")?;
+            self.reject("dir", "each node has its own directory. Use --data to load an RDB file")?;
         }
         self.servers.remove("dir");
         self.reject("pidfile", IS_MANAGED)?;
@@ -144,7 +144,7 @@ impl<'a> Blueprint<'a> {
             if self.servers.value(name).is_some_and(|path| path.trim_start_matches("./").contains('/')) {
                 self.reject(
                     name,
-                    "each node has this file in its own directory. Give a name without a path",
+                    "each node keeps this file in its own directory. Use a name without a path",
                 )?;
             }
         }
@@ -157,30 +157,32 @@ impl<'a> Blueprint<'a> {
     fn choose_roles(&mut self) -> Result<(), Error> {
         let Options { shape, starter, sync, min_sync_replicas, .. } = *self.options;
         match shape {
-            Shape::Cluster => {
-                self.require("cluster-enabled", "yes", "this is a cluster. --standalone starts one server")?
-            }
+            Shape::Cluster => self.require(
+                "cluster-enabled",
+                "yes",
+                "this is a cluster. Pass --standalone for a single server",
+            )?,
             // A test may form a cluster of single servers.
             Shape::Server if starter != Starter::Up => {}
-            _ => self.require("cluster-enabled", "no", "this is no cluster")?,
+            _ => self.require("cluster-enabled", "no", "this is not a cluster")?,
         }
         if shape != Shape::Server {
             self.reject("replicaof", "this command chooses the masters")?;
         }
         if shape != Shape::SentinelGroup && !self.for_sentinels.is_empty() {
-            return Err(Error::Usage("a setting that begins with 'sentinel' needs Sentinels".into()));
+            return Err(Error::Usage("a setting that starts with 'sentinel' requires Sentinels".into()));
         }
         if shape == Shape::SentinelGroup && self.servers.is("replica-priority", "0") {
-            self.reject("replica-priority", "with 0 on all replicas, there can be no failover")?;
+            self.reject("replica-priority", "with 0 on all replicas, failover is impossible")?;
         }
         if shape == Shape::SentinelGroup && self.servers.is("replica-announced", "no") {
             self.reject("replica-announced", "the Sentinels must list the replicas")?;
         }
         if sync {
-            self.require("replication-mode", "sync", "--sync replaces it")?;
+            self.require("replication-mode", "sync", "--sync overrides it")?;
         }
         if let Some(count) = min_sync_replicas {
-            self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas replaces it")?;
+            self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas overrides it")?;
         }
         // The default waits five seconds for more replicas.
         self.servers.set_default("repl-diskless-sync-delay", "0");
@@ -191,8 +193,8 @@ impl<'a> Blueprint<'a> {
     fn choose_password(&mut self) -> Result<(), Error> {
         let replicates_as_default = self.servers.value("masteruser").is_none_or(|user| user == "default");
         let (password, reason) = match (&self.options.password, self.password_of_rules()) {
-            (Some(password), _) => (password.clone(), "--pass replaces it"),
-            (None, Some(password)) => (password, "the line 'user default' has another password"),
+            (Some(password), _) => (password.clone(), "--pass overrides it"),
+            (None, Some(password)) => (password, "the 'user default' line has a different password"),
             (None, None) => (self.servers.value("requirepass").unwrap_or_default(), ""),
         };
         if password.is_empty() {
@@ -203,7 +205,7 @@ impl<'a> Blueprint<'a> {
         }
         if replicates_as_default && self.options.shape != Shape::Server && !self.is_from_option("masterauth")
         {
-            self.require("masterauth", &password, "the replicas log in with the password of their master")?;
+            self.require("masterauth", &password, "the replicas authenticate with their master's password")?;
         }
         self.servers.set_default("masterauth", &password);
         self.require("requirepass", &password, reason)
@@ -242,14 +244,15 @@ impl<'a> Blueprint<'a> {
         let is_foreign =
             |name: &str| name.parse().is_ok_and(|ip: IpAddr| TcpListener::bind((ip, 0)).is_err());
         if self.servers.value("bind").is_some_and(|bind| bind.split_whitespace().any(is_foreign)) {
-            self.reject("bind", "it names an address that this machine does not have")?;
+            self.reject("bind", "it specifies an address that this machine does not have")?;
         }
         self.sentinels_share_bind = self.is_from_option("bind") && !is_setting_of_test;
         if let Some(bind) = self.servers.value("bind").filter(|bind| !is_loopback(bind))
             && !self.is_from_option("bind")
         {
-            self.notes
-                .push(format!("'bind {bind}' lets other machines connect. --bind 127.0.0.1 keeps them out"));
+            self.notes.push(format!(
+                "'bind {bind}' lets other machines connect. Pass --bind 127.0.0.1 to prevent this"
+            ));
         }
         // The bus listens on the same addresses, and does not ask for the password.
         let opens_bus =
@@ -277,7 +280,7 @@ impl<'a> Blueprint<'a> {
             if self.options.shape != Shape::Server
                 && self.servers.value(name).is_some_and(|host| !is_own(&host))
             {
-                self.reject(name, "the nodes do not listen on this address. --announce names a host for the clients of a cluster")?;
+                self.reject(name, "the nodes do not listen on this address. Use --announce to set the host that cluster clients see")?;
             }
         }
         Ok(())
@@ -292,7 +295,7 @@ impl<'a> Blueprint<'a> {
             tls || has_tls_port && (self.servers.is("port", "0") || self.servers.is(links[0], "yes"));
         let name = if self.uses_tls && has_tls_port { "tls-port" } else { "port" };
         if port.is_some() && port != self.servers.port(name) && !self.servers.is(name, "0") {
-            self.reject(name, "--port replaces it")?;
+            self.reject(name, "--port overrides it")?;
         }
         if !self.uses_tls && self.servers.is("port", "0") {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
@@ -302,12 +305,15 @@ impl<'a> Blueprint<'a> {
         let takes_port_of_file = (starter, shape) == (Starter::Up, Shape::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
         if differs && !takes_port_of_file && !self.is_from_option(name) {
-            self.reject(name, "it is the port of one real server. --port chooses that of the first node")?;
+            self.reject(
+                name,
+                "it is the port of a single existing server. Use --port to set the first node's port",
+            )?;
         }
         self.first_port = port.or(self.servers.port(name)).or(usual).filter(|&port| port != 0);
         self.servers.remove(name);
         if tls {
-            self.require("port", "0", "--tls allows no connection without TLS")?;
+            self.require("port", "0", "--tls does not allow unencrypted connections")?;
         }
         if self.uses_tls {
             self.servers.set_default("port", "0");

@@ -96,7 +96,7 @@ impl Certificates {
         }
         if context.server_certificate.is_none_or(|node| days_left(node.expires) < RENEW_DAYS) {
             self.sign_node()?;
-            print_line!("Renewed the certificate of the nodes for a year.");
+            print_line!("Renewed the nodes' certificate for one year.");
         }
         Ok(())
     }

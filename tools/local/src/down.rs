@@ -1,6 +1,6 @@
 //! `down`: stops the nodes of a folder, also after that folder has been deleted.
 
-use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role, Words};
+use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role};
 use crate::process;
 use client::{Address, Client, Info};
 use common::approval::{Consent, Data, Keys, Loss, Permit, Plan};
@@ -39,19 +39,19 @@ pub fn run(
             nodes.iter().filter(|node| node.role != Role::Sentinel).map(|node| loss(node.port)).collect();
     }
     for &(port, _) in &orphans {
-        plan.steps.push(format!("Kill {}, whose directory is deleted.", Address::local(port)));
+        plan.steps.push(format!("Kill {}, whose directory was deleted.", Address::local(port)));
         plan.losses.push(loss(port));
     }
     let Some(_) = plan.approve_briefly(&Permit::to_delete([Data::Keys(Keys::all())]), consent)? else {
         return Ok(());
     };
     match process::stop_all(nodes, interrupt)? + kill_orphans(dir)? {
-        0 => print_line!("{no_node} {} was running.", path.display()),
-        stopped => print_line!("Stopped {stopped} {noun} of {}.", path.display()),
+        0 => print_line!("{} {} was running.", words.no_node, path.display()),
+        stopped => print_line!("Stopped {} in {}.", words.count(stopped), path.display()),
     }
     if let Some(folder) = folder.filter(|_| removes) {
         folder.remove()?;
-        print_line!("Removed the files of {} {noun}.", folder.nodes.len());
+        print_line!("Removed the files of {}.", words.count(folder.nodes.len()));
     }
     Ok(())
 }
@@ -114,7 +114,7 @@ pub(crate) fn kill_orphans(dir: &Path) -> Result<usize, Error> {
     let runs = |pid| {
         fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| !process::is_zombie(&status))
     };
-    wait_for("the nodes to end", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &Interrupt::default(), || {
         Ok((!orphans.iter().any(|&(_, pid)| runs(pid))).then_some(orphans.len()))
     })
 }

@@ -18,6 +18,8 @@ use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Tls};
 use common::invocation::{program, shell_word};
 use common::invocation::{program, shell_word};
+use common::progress::counted;
+use common::progress::counted;
 use config::{bytes_of, path_of};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use std::fs;
@@ -57,12 +59,19 @@ pub struct Words {
     pub has_its: &'static str,
 }
 
+impl Words {
+    /// Such as `1 node` or `5 servers and Sentinels`.
+    pub(crate) fn count(&self, nodes: usize) -> String {
+        counted(nodes as u64, "node", self.nodes)
+    }
+}
+
 impl Deployment {
     #[rustfmt::skip]
     pub fn words(self) -> Words {
         match self {
             Deployment::Cluster => Words {
-                tool: "cluster", noun: "cluster", nodes: "nodes", no_node: "No node of",
+                tool: "cluster", noun: "cluster", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
@@ -215,7 +224,7 @@ impl DeploymentFolder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::file("open", path, error)),
         };
-        let entries = fs::read_dir(&path).map_err(|error| Error::file("read the folder", &path, error))?;
+        let entries = fs::read_dir(&path).map_err(|error| Error::file("read the directory", &path, error))?;
         let mut nodes: Vec<NodeFolder> =
             entries.filter_map(|entry| node_in(entry.ok()?.path(), wanted)).collect();
         nodes.sort_by_key(|node| (node.role, node.port));
@@ -231,7 +240,7 @@ impl DeploymentFolder {
         let folder = DeploymentFolder { path, nodes, created: Vec::new() };
         if folder.deployment() != wanted {
             let tool = folder.deployment().words().tool;
-            return Err(Error::Usage(format!("{} was made by 'balas {tool} up'", folder.path.display())));
+            return Err(Error::Usage(format!("{} was created by 'balas {tool} up'", folder.path.display())));
         }
         Ok(Some(folder))
     }
@@ -262,7 +271,7 @@ impl DeploymentFolder {
     pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
         DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
             let Words { noun, tool, .. } = wanted.words();
-            Error::Usage(format!("{} holds no {noun} made by 'balas {tool} up'", path.display()))
+            Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
         })
     }
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use survey::Error;
 use survey::machines::MASTERS_MIN;
 use survey::rules::sentinel::SENTINELS_MIN;
+use survey::table::plural;
 
 const DEFAULT_NODES: u16 = 6;
 const DEFAULT_SHARDS: u16 = MASTERS_MIN as u16;
@@ -110,14 +111,14 @@ impl Options {
         let masters = self.shards.unwrap_or(servers / per_shard);
         if masters == 0 || servers / masters < per_shard {
             return Err(Error::Usage(format!(
-                "{servers} nodes are too few for {} masters with {} replicas each",
-                masters.max(1),
-                per_shard - 1
+                "too few nodes ({servers}) for {} with {} each",
+                plural(masters.max(1), "master"),
+                plural(per_shard - 1, "replica")
             )));
         }
         if let Some(count) = self.min_sync_replicas.filter(|&count| count >= per_shard) {
             return Err(Error::Usage(format!(
-                "--min-sync-replicas {count} needs at least --replicas {count}"
+                "--min-sync-replicas {count} requires at least --replicas {count}"
             )));
         }
         Ok(Counts { servers, masters, sentinels: 0 })
@@ -127,11 +128,11 @@ impl Options {
         let replicas = self.replicas.unwrap_or(DEFAULT_MONITORED_REPLICAS);
         let sentinels = self.sentinels.unwrap_or(SENTINELS_MIN as u16);
         if replicas == 0 {
-            return Err(Error::Usage("without a replica, there can be no failover".into()));
+            return Err(Error::Usage("failover requires at least one replica".into()));
         }
         if usize::from(sentinels) < SENTINELS_MIN || sentinels.is_multiple_of(2) {
             return Err(Error::Usage(format!(
-                "{sentinels} Sentinels: an odd number is necessary, and at least {SENTINELS_MIN}"
+                "the number of Sentinels must be odd and at least {SENTINELS_MIN}, not {sentinels}"
             )));
         }
         Ok(Counts { servers: replicas.saturating_add(1), masters: 1, sentinels })
@@ -162,16 +163,16 @@ impl Options {
         } else if self.min_sync_replicas.is_some_and(|wanted| wanted != minimum) {
             format!("{content} with min-sync-replicas {minimum}")
         } else if has_settings && folder.record().is_none_or(|record| record.settings != given) {
-            format!("{content} that {has_its} settings already")
+            format!("{content} that already {has_its} settings")
         } else if self.password.is_some() && self.password != folder.password() {
-            format!("{content} with another password")
+            format!("{content} with a different password")
         } else if self.tls && !folder.has_tls() {
             format!("{content} without TLS")
         } else {
             return Ok(());
         };
         Err(Error::Usage(format!(
-            "{} holds {conflict}; leave the option out to resume {pronoun}, give another --dir, or run 'down --remove'",
+            "{} holds {conflict}; omit the option to resume {pronoun}, pass a different --dir, or run 'down --remove'",
             folder.path.display()
         )))
     }
@@ -190,10 +191,11 @@ impl Options {
             Shape::Cluster => {
                 let wanted = self.cluster_counts(Some(servers)).map_or(0, |counts| counts.masters);
                 let masters = folder.record().map(|record| record.masters);
-                let shards = masters.map(|masters| format!(", in {masters} shards")).unwrap_or_default();
+                let shards =
+                    masters.map(|masters| format!(", in {}", plural(masters, "shard"))).unwrap_or_default();
                 (
                     self.shape == Shape::Server || has_layout && differs(masters, wanted),
-                    format!("a cluster of {servers} nodes from port {port} on{shards}"),
+                    format!("a cluster of {} starting at port {port}{shards}", plural(servers, "node")),
                 )
             }
             Shape::SentinelGroup => (
@@ -201,7 +203,7 @@ impl Options {
                     || differs(self.sentinels, sentinels)
                     || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port),
                 format!(
-                    "{servers} servers from port {port} on, and {sentinels} Sentinels from port {sentinel_port} on"
+                    "{servers} servers starting at port {port} and {sentinels} Sentinels starting at port {sentinel_port}"
                 ),
             ),
         };

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use survey::Error;
+use survey::table::plural;
 
 /// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
 const CANDIDATES: Range<u16> = 10_000..20_000;
@@ -27,7 +28,10 @@ impl ReservedPorts {
         let free = candidates.into_iter().filter(is_unused).filter_map(|port| Some((port, reserve(port)?)));
         let (mut ports, locks): (Vec<u16>, Vec<UnixListener>) = free.take(count.into()).unzip();
         if ports.len() < count.into() {
-            return Err(Error::Usage(format!("there are free ports for only {} nodes", ports.len())));
+            return Err(Error::Usage(format!(
+                "there are free ports for only {}",
+                plural(ports.len(), "node")
+            )));
         }
         self.locks.extend(locks);
         ports.sort_unstable();

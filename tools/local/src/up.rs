@@ -19,6 +19,7 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::Command;
 use survey::clock::pause;
+use survey::table::plural;
 use survey::{Error, Interrupt, table};
 
 /// The time between two updates of the printed state.
@@ -57,7 +58,7 @@ impl<'a> LocalDeployment<'a> {
             options.require_match(&folder)?;
             if !options.data.is_empty() {
                 print_error!(
-                    "note: --data is not loaded, because the nodes exist. 'balas restore' loads it into them."
+                    "note: --data is not loaded because the nodes already exist. Use 'balas restore' to load it."
                 );
             }
             let stopped = folder.nodes.iter().filter(|node| process::pid_of(node).is_none());
@@ -69,7 +70,7 @@ impl<'a> LocalDeployment<'a> {
             blueprint.print_notes();
             let nodes = blueprint.nodes(&mut ports)?;
             let paths = nodes.iter().map(|node| dir.join(node.port.to_string()));
-            let steps = paths.map(|path| format!("Create a node in {}, and start it.", path.display()));
+            let steps = paths.map(|path| format!("Create a node in {} and start it.", path.display()));
             let loads = options.data.iter().map(|path| format!("Load {}.", path.display()));
             let Some(_) = approve(Plan::of_steps(steps.chain(loads)))? else { return Ok(None) };
             DeploymentFolder::create(dir, &nodes, &blueprint.record, options.tls)?
@@ -96,7 +97,8 @@ impl<'a> LocalDeployment<'a> {
     pub fn bring_up<T>(&mut self, start: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let running = self.folder.nodes.iter().filter_map(process::pid_of).count();
         if running > 0 {
-            print_line!("{running} {} were running already.", self.words.nodes);
+            let verb = if running == 1 { "was" } else { "were" };
+            print_line!("{} {verb} already running.", self.words.count(running));
         }
         start(self).map_err(|error| {
             if self.folder.is_new() {
@@ -111,7 +113,7 @@ impl<'a> LocalDeployment<'a> {
                 self.started.iter_mut().for_each(Started::kill);
             } else {
                 let subject = self.words.subject;
-                print_line!("The nodes that have started keep running, so that {subject} can be repaired.");
+                print_line!("The nodes that started are left running so that {subject} can be repaired.");
                 print_line!("Stop them: {}", self.down_command());
             }
             error
@@ -129,7 +131,7 @@ impl<'a> LocalDeployment<'a> {
         if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken(_)) {
             error = Error::Unhealthy(match self.folder.keep_logs() {
                 Ok(path) => {
-                    format!("{error}\nThe logs and the settings of the nodes are in {}", path.display())
+                    format!("{error}\nThe nodes' logs and settings are in {}", path.display())
                 }
                 Err(cause) => format!("{error}\nThe logs cannot be kept: {cause}"),
             });
@@ -150,9 +152,9 @@ impl<'a> LocalDeployment<'a> {
         let rights = client.call(&["ACL", "DRYRUN", &user, "PSYNC", "?", "-1"]);
         let reason = if client.call(&command).is_err_and(|error| ["WRONGPASS", "ERR"].contains(&error.code()))
         {
-            "'masterauth' is not the password of 'requirepass' or of 'masteruser'"
+            "'masterauth' matches neither 'requirepass' nor the password of 'masteruser'"
         } else if rights.is_ok_and(|reply| reply.text() != "OK") {
-            "the user of 'masteruser' needs +psync +replconf +ping"
+            "the 'masteruser' user needs +psync +replconf +ping"
         } else {
             return Ok(());
         };
@@ -228,7 +230,7 @@ impl<'a> LocalDeployment<'a> {
         detaches: bool,
         state: impl Fn(&mut [(Role, Client)]) -> String,
     ) -> Result<(), Error> {
-        let Words { nodes, object, pronoun, it_keeps, .. } = self.words;
+        let Words { object, pronoun, it_keeps, .. } = self.words;
         if detaches {
             print_line!("{it_keeps} running. Stop {pronoun}: {}", self.down_command());
             return Ok(());
@@ -242,8 +244,12 @@ impl<'a> LocalDeployment<'a> {
                 continue;
             }
             let (mut clients, load) = self.ask_nodes();
-            let state =
-                format!("{}, {} of {} nodes up", state(&mut clients), clients.len(), self.folder.nodes.len());
+            let state = format!(
+                "{}, {} of {} up",
+                state(&mut clients),
+                clients.len(),
+                plural(self.folder.nodes.len(), "node")
+            );
             // Errors are ignored: if the terminal is closed, SIGHUP ends the loop.
             if is_terminal {
                 let _ = write!(out, "\r\x1b[K{state}, {load}").and_then(|()| out.flush());
@@ -257,7 +263,7 @@ impl<'a> LocalDeployment<'a> {
         }
         let stopped =
             process::stop_all(&self.folder.nodes, self.interrupt)? + down::kill_orphans(&self.folder.path)?;
-        print_line!("Stopped {stopped} {nodes}. The same command starts {object} again.");
+        print_line!("Stopped {}. Run the same command to start {object} again.", self.words.count(stopped));
         Ok(())
     }
 
@@ -273,7 +279,7 @@ impl<'a> LocalDeployment<'a> {
         let sum = |name| infos.iter().filter_map(|info| info.number(name)).sum::<u64>();
         let keys: u64 = infos.iter().map(Info::keys).sum();
         let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
-        (clients, format!("{keys} keys, {memory}, {commands} commands/s"))
+        (clients, format!("{}, {memory}, {commands} commands/s", plural(keys, "key")))
     }
 }
 

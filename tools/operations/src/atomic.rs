@@ -29,8 +29,8 @@ const PAUSE_MS: (u64, u64) = (2, 100);
 const PROGRESS_MS: u64 = 250;
 /// The time for a target to notice that its source has ended a migration.
 const TARGET_TIMEOUT_MS: u64 = 5000;
-const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not pass on to the target. It does not redirect \
-                              MSETEX either, so clients must load the new owners of the slots by themselves";
+const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not forward to the target. It does not redirect MSETEX either, so \
+    clients must refresh their slot maps themselves";
 
 /// Whether both nodes have atomic migration, it is safe, and the user may watch it.
 pub(crate) fn is_available(
@@ -50,7 +50,7 @@ pub(crate) fn is_available(
         }
     }
     if has_valkey_and_databases(cluster, step)? {
-        observer(key_by_key(cluster, step, "Valkey can lose writes if other databases than 0 have keys"));
+        observer(key_by_key(cluster, step, "Valkey can lose writes if databases other than 0 have keys"));
         return Ok(false);
     }
     if loses_msetex(&mut cluster.members[step.source])? {
@@ -175,7 +175,7 @@ fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result
     wait_ready(source, target, &step.slots, mover.interrupt)?;
     // Only MIGRATE notices that a key exists on both nodes.
     if keys::count(target, &step.slots)?.iter().any(|&keys| keys > 0) {
-        return Ok(Err(format!("{} has keys of these slots", target.node.address)));
+        return Ok(Err(format!("{} has keys in these slots", target.node.address)));
     }
     let (earlier, denials) = (source.migrations()?, denials(target)?);
     let ranges = SlotRange::join(step.slots.iter().copied());
@@ -217,21 +217,20 @@ fn wait_ready(
             member.refresh()?;
         }
         if !owns_all(&source.node, slots) {
-            return Err(Error::not_ready(&source.node.address, "has lost slots that it was to give away"));
+            return Err(Error::not_ready(
+                &source.node.address,
+                "lost slots that it was supposed to hand over",
+            ));
         }
         let is_known = target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, slots));
         Ok((!is_known).then(|| format!("{} does not know the owner of the slots", target.node.address)))
     };
-    wait_until_solved(
-        "the start of a migration",
-        GOSSIP_TIMEOUT_MS,
-        PAUSE_MS.1,
-        interrupt,
-        || match obstacle() {
+    wait_until_solved("a migration to start", GOSSIP_TIMEOUT_MS, PAUSE_MS.1, interrupt, || {
+        match obstacle() {
             Ok(Some(obstacle)) => Err(obstacle),
             other => Ok(other.map(drop)),
-        },
-    )?
+        }
+    })?
 }
 
 fn owns_all(node: &Node, slots: &[u16]) -> bool {
@@ -423,7 +422,7 @@ impl Migration {
         }
         if let Some(Entry { state, message, .. }) = export.filter(|export| export.state != "success") {
             observer(Event::Notice(format!(
-                "{to} has taken the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
+                "{to} took the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
             )));
         }
         if loses_msetex(source)? {
@@ -446,14 +445,12 @@ impl Migration {
         let (from, to) = (source.node.address.clone(), target.node.address.clone());
         let (witness, reason) = match import {
             _ if export.state == "cancelled" => {
-                (from.clone(), "CLUSTER CANCELSLOTMIGRATIONS has ended it".to_owned())
+                (from.clone(), "it was canceled by CLUSTER CANCELSLOTMIGRATIONS".to_owned())
             }
             None => return Ok(Outcome::Refused(export.message)),
             // Other clients can have been denied meanwhile, and MIGRATE would make a full target evict its keys.
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
-                return Ok(Outcome::Refused(format!(
-                    "the ACL rules of {to} refuse the commands of masteruser"
-                )));
+                return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
             }
             // The node that has not caused the failure sees only that the connection has ended.
             Some(import) if import.message.is_empty() || import.message.starts_with("Connection lost") => {

@@ -31,7 +31,7 @@ impl Member {
         if !client.info()?.is_in_cluster() {
             return Err(Error::refused(
                 address,
-                "is no cluster node: its redis.conf lacks 'cluster-enabled yes'",
+                "is not a cluster node: its redis.conf is missing 'cluster-enabled yes'",
             ));
         }
         Member::of(client)
@@ -227,7 +227,7 @@ pub fn view_of(client: &mut Client) -> Result<View, Error> {
 
 fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
     let node =
-        view.myself().ok_or_else(|| Error::not_ready(address, "is missing in its own CLUSTER NODES"))?;
+        view.myself().ok_or_else(|| Error::not_ready(address, "is missing from its own CLUSTER NODES"))?;
     Ok(Node { address: address.clone(), ..node.clone() })
 }
 
@@ -436,7 +436,7 @@ fn reach(node: &Node, mut member_at: impl FnMut(&Address) -> Result<Member, Erro
     }
     let mut at = |address: &Address| match member_at(address)? {
         member if member.node.id == node.id => Ok(member),
-        _ => Err(Error::not_ready(address, format!("is another node than {}", node.id))),
+        _ => Err(Error::not_ready(address, format!("is a different node from {}", node.id))),
     };
     at(&node.address).or_else(|error| match &node.hostname {
         Some(name) => at(&Address::new(name, node.address.port)).map_err(|_| error),

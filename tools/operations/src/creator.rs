@@ -16,7 +16,7 @@ pub fn require_empty(member: &mut Member) -> Result<(), Error> {
 }
 
 pub fn not_empty(member: &Member, what: &str) -> Error {
-    Error::refused(&member.node.address, format!("is not empty: it {what} already"))
+    Error::refused(&member.node.address, format!("is not empty: it already {what}"))
 }
 
 /// Adds a node to those of a new cluster, unless it is among them with another address.

@@ -24,7 +24,7 @@ pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<
         return Some(text);
     }
     if let Some(slot) = cluster.open_slots().first() {
-        return Some(format!("slot {slot} is being moved, or was left open: 'balas cluster fix' closes it"));
+        return Some(format!("slot {slot} is being moved or was left open: 'balas cluster fix' closes it"));
     }
     let signature = cluster.members[0].view.signature();
     let mut infos = Vec::new();
@@ -48,13 +48,13 @@ fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
     let reason = if info.is_loading() {
         "is loading its data".to_owned()
     } else if let Some(node) = unreached.filter(|node| !node.is("myself")) {
-        format!("does not reach {}", node.address)
+        format!("cannot reach {}", node.address)
     } else if member.view.signature() != signature {
-        "has another view of nodes, roles or slots".to_owned()
+        "has a different view of nodes, roles or slots".to_owned()
     } else if !member.node.is_master() && !info.is_linked() {
         "has no link to its master".to_owned()
     } else if !member.is_state_ok()? {
-        "says that the cluster is down".to_owned()
+        "reports that the cluster is down".to_owned()
     } else {
         return Ok(info);
     };
@@ -91,7 +91,7 @@ pub fn promote(
     let node = cluster.node(replica).clone();
     let master = node.master.as_ref().and_then(|id| cluster.find_master(id));
     let master =
-        master.ok_or_else(|| Error::not_ready(&node.address, "is no replica of a master that answers"))?;
+        master.ok_or_else(|| Error::not_ready(&node.address, "is not a replica of a reachable master"))?;
     // Writes are paused for as long as the replica lags.
     let (client, address) = (&mut cluster.members[master].client, std::slice::from_ref(&node.address));
     replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;

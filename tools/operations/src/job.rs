@@ -170,7 +170,7 @@ fn move_all(mover: &mut Mover<'_>, cluster: &mut Cluster, moves: Vec<Move>) -> R
 
 fn target_of(cluster: &Cluster, goal: &Goal) -> Result<usize, Error> {
     cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
-        Some(node) => Error::not_ready(&node.address, "does not answer as the target of the slots"),
+        Some(node) => Error::not_ready(&node.address, "is the migration target but is unreachable"),
         None => {
             Error::Unhealthy(format!("the cluster has forgotten node {}, which may have keys", goal.target))
         }

@@ -107,7 +107,7 @@ pub fn in_database<T>(
 pub fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let replies = member.for_slots("COUNTKEYSINSLOT", slots, &[])?;
     let counts: Option<Vec<u64>> = replies.iter().map(|reply| reply.integer()?.try_into().ok()).collect();
-    counts.ok_or_else(|| Error::not_ready(&member.node.address, "does not count its keys"))
+    counts.ok_or_else(|| Error::not_ready(&member.node.address, "did not report its key count"))
 }
 
 /// Returns the number of keys in each slot, in all databases.

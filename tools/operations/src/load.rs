@@ -128,7 +128,7 @@ impl CpuMeter {
             rates.push(micros.saturating_mul(1_000_000) / elapsed_ms);
         }
         if rates.iter().all(|&rate| rate == 0) {
-            return Err(Error::Unhealthy("no command has used a slot during the measurement".into()));
+            return Err(Error::Unhealthy("no command accessed a slot during the measurement".into()));
         }
         Ok(rates)
     }
@@ -159,5 +159,5 @@ fn slot_stats(master: &mut Member, slots: &[u16], metric: &str) -> Result<Option
         slots.iter().map(|&slot| figures.get(&i64::from(slot)).copied()).collect();
     figures
         .map(Some)
-        .ok_or_else(|| Error::not_ready(&master.node.address, "has lost slots during the measurement"))
+        .ok_or_else(|| Error::not_ready(&master.node.address, "lost slots during the measurement"))
 }

@@ -26,7 +26,7 @@ const SAVE_TIMEOUT_MS: u64 = 60_000;
 /// No key may be lost when a node leaves its shard.
 pub const KEEP_ALL_KEYS: Permit = Permit {
     allowed: Vec::new(),
-    advice: "No master that answers has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
+    advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
 };
 
 /// Returns what a node has that a new node must not have.
@@ -199,8 +199,8 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
         let may_be_member = is_replica || in_sync.set.iter().any(|member| member == id);
         if in_sync.status == InSyncStatus::Waiting && may_be_member {
             let reason = format!(
-                "serves no keys, and may lack acknowledged writes that only this node has. To accept their loss, send \
-                 it CLUSTER FORGET {id}"
+                "serves no keys, and may be missing acknowledged writes that only this node has. To accept their \
+                 loss, send it CLUSTER FORGET {id}"
             );
             return Err(Error::not_ready(&master.node.address, reason));
         }
@@ -249,7 +249,7 @@ pub fn reset(
     let (option, member) = (reset_option(cluster), &mut cluster.members[member]);
     request_when_loaded(member, &["CLUSTER", "RESET", option], interrupt)?;
     if let Err(error) = rewrite_files(member, interrupt) {
-        print_error!("Warning: delete the data files of the removed node before it starts again ({error})");
+        print_error!("Warning: delete the removed node's data files before it starts again ({error})");
     }
     Ok(())
 }
@@ -265,7 +265,7 @@ fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error
     };
     if wait_until_idle(member)?.text("aof_enabled") != "1" {
         // A full sync can leave an RDB file even without save points.
-        return wait_for("its snapshot to end", SAVE_TIMEOUT_MS, interrupt, || {
+        return wait_for("its snapshot to finish", SAVE_TIMEOUT_MS, interrupt, || {
             match member.request(&["SAVE"]) {
                 // The node can begin a snapshot by itself at any time.
                 Err(error) if error.is_reply() && error.to_string().contains("already in progress") => {

@@ -13,6 +13,7 @@ use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::Error;
 use survey::machines::MASTERS_MIN;
+use survey::table::plural;
 
 /// A planned cluster. Nodes are indexes into the list of addresses that was passed to [`plan`].
 #[derive(PartialEq, Eq, Debug)]
@@ -80,9 +81,10 @@ fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(Plan, Vec<usize
     let master_count = nodes.len() / (replicas + 1);
     if master_count < MASTERS_MIN {
         return Err(Error::Usage(format!(
-            "a cluster needs at least {MASTERS_MIN} masters: {} nodes with {replicas} replicas each make \
-             {master_count}; give at least {} nodes",
-            nodes.len(),
+            "a cluster needs at least {MASTERS_MIN} masters: {} with {} per master would make {master_count}; \
+             specify at least {} nodes",
+            plural(nodes.len(), "node"),
+            plural(replicas, "replica"),
             MASTERS_MIN * (replicas + 1)
         )));
     }

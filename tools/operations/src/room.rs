@@ -101,7 +101,7 @@ impl Shortage {
         (self.missing_bytes() > 0).then(|| match self.cache_bytes() {
             Some(_) => format!("{target} will evict about {bytes} of keys to make room ({policy})."),
             None => format!(
-                "Warning: {target} lacks about {bytes} of memory, and cannot evict that much ({policy})."
+                "Warning: {target} is short of about {bytes} of memory and cannot evict that much ({policy})."
             ),
         })
     }

@@ -6,6 +6,7 @@ use client::topology::Node;
 use client::{Address, Auth};
 use survey::clock::wait_until_solved;
 use survey::migration::Entry;
+use survey::table::plural;
 use survey::{Error, Interrupt};
 
 /// Enough for a failover with the default `cluster-node-timeout`, and a second election.
@@ -61,7 +62,7 @@ pub fn handshake_of(
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
         // The view of the node must be older than those of the members, because its handshake causes theirs.
         let must_wait = is_in_doubt && (is_meeting(&new) || cluster.members.iter().any(is_meeting));
-        (must_wait && new.refresh().is_ok()).then(|| format!("{} is meeting the cluster", new.node.address))
+        (must_wait && new.refresh().is_ok()).then(|| format!("{} is joining the cluster", new.node.address))
     })
 }
 
@@ -78,7 +79,7 @@ pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
         let in_shard = |node: &Node| node.id == *id || node.master.as_ref() == Some(id);
         let running =
             cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())?;
-        Some(format!("a node runs, but cannot be asked: {}", running.error))
+        Some(format!("a node is running but cannot be queried: {}", running.error))
     })
 }
 
@@ -104,7 +105,12 @@ fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
         let entry = master.migrations().ok()?.into_iter().find(Entry::is_running)?;
         let verb = if entry.is_export { "exports" } else { "imports" };
-        Some(format!("{} {verb} {} slots ({})", master.node.address, entry.slot_count(), entry.state))
+        Some(format!(
+            "{} {verb} {} ({})",
+            master.node.address,
+            plural(entry.slot_count(), "slot"),
+            entry.state
+        ))
     })
 }
 

@@ -105,12 +105,12 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
     if let Some(absent) =
         cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())
     {
-        return Some(format!("a node runs, but cannot be asked: {}", absent.error));
+        return Some(format!("a node is running but cannot be queried: {}", absent.error));
     }
     for member in &mut cluster.members {
         let address = member.node.address.clone();
         if member.view.by_id(&master.id).is_some_and(|line| !line.is_suspected() && !line.is("noaddr")) {
-            return Some(format!("{address} does not say that {} has failed", master.address));
+            return Some(format!("{address} does not report that {} has failed", master.address));
         }
         if !in_shard(&member.node) {
             continue;
@@ -119,7 +119,7 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
             Err(error) => return Some(error.to_string()),
             Ok(info) if info.is_loading() => return Some(format!("{address} is loading its data")),
             Ok(info) if matches!(Link::of(&info), Link::Silent { for_s } if for_s <= HEARD_S) => {
-                return Some(format!("{address} still gets data from {}", master.address));
+                return Some(format!("{address} is still receiving data from {}", master.address));
             }
             Ok(_) => {}
         }

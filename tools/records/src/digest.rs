@@ -255,7 +255,7 @@ fn or_unreadable(outcome: Outcome) -> Option<Summary> {
         let reason = match error {
             RdbError::Corrupt { what, .. } => what.to_owned(),
             RdbError::UnknownType { kind, .. } => format!("unknown type {kind}"),
-            RdbError::Eof { .. } => "it ends too early".to_owned(),
+            RdbError::Eof { .. } => "it is truncated".to_owned(),
             error => error.to_string(),
         };
         Some(Summary::unreadable(format!("the value cannot be decoded ({reason})")))
@@ -291,7 +291,7 @@ pub(crate) fn of_dump(dump: Dump<'_>) -> Option<Summary> {
 /// The text of the reply is left out, because it can contain the name of the key.
 pub(crate) fn refusal(error: &client::ClientError) -> String {
     match error.code() {
-        "NOPERM" => "the user lacks the permission to run DUMP and PEXPIRETIME for the key".to_owned(),
-        _ => "the server refuses DUMP or PEXPIRETIME".to_owned(),
+        "NOPERM" => "the user does not have permission to run DUMP and PEXPIRETIME for the key".to_owned(),
+        _ => "the server rejects DUMP or PEXPIRETIME".to_owned(),
     }
 }

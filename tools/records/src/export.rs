@@ -112,7 +112,7 @@ impl<'e> Export<'e> {
         match self.dialect.reads(dialect) {
             true => Ok(()),
             false => Err(format!(
-                "it has the format of {}, which does not fit to the other keys",
+                "it has the format of {}, which is incompatible with the other keys",
                 dialect.server()
             )),
         }

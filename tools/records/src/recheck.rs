@@ -207,9 +207,9 @@ impl Suspect {
         (stage == Stage::Last).then(|| match verdict {
             _ if is_certain && !verdict.is_equal() => verdict,
             _ if has_steady_side && self.waits_for_replica() => {
-                Verdict::Unknown("the replica has not caught up within the time of --recheck".into())
+                Verdict::Unknown("the replica did not catch up within the --recheck period".into())
             }
-            _ => Verdict::Unknown("the key has kept changing for the time of --recheck".into()),
+            _ => Verdict::Unknown("the key kept changing throughout the --recheck period".into()),
         })
     }
 }
@@ -248,11 +248,11 @@ mod tests {
             (&[(0, 50, 5), (1, 40, 5), (1, 50, 6), (0, 60, 6), (1, 60, 7)], different),
             (
                 &[(0, 50, 5), (1, 40, 4), (1, 60, 6), (0, 70, 7)],
-                unknown("the key has kept changing for the time of --recheck"),
+                unknown("the key kept changing throughout the --recheck period"),
             ),
             (
                 &[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 30, 3)],
-                unknown("the replica has not caught up within the time of --recheck"),
+                unknown("the replica did not catch up within the --recheck period"),
             ),
         ] {
             assert_eq!(verdict(Some(1), steps), expected, "{steps:?}");

@@ -1,5 +1,6 @@
 //! The errors of the commands, with texts for the user.
 
+use crate::table::plural;
 use client::{Address, ClientError, NodeError};
 use std::io;
 use std::path::PathBuf;
@@ -20,7 +21,7 @@ pub enum Error {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The user has declined the plan.
-    #[error("nothing has changed. Answer 'yes', or give --yes")]
+    #[error("nothing has changed. Answer 'yes' or pass --yes")]
     Declined,
     /// The options forbid a loss, or the user has declined a part of the work.
     #[error("{0}")]
@@ -32,14 +33,14 @@ pub enum Error {
     #[error("{address} {reason}")]
     Refused { address: Address, reason: String },
     /// Keys exist on both sides of a migration, with different values.
-    #[error("{} keys have different values on {from} and {to}", keys.len())]
+    #[error("{from} and {to} have different values for {}", plural(keys.len(), "key"))]
     Conflict { from: Address, to: Address, keys: Vec<Vec<u8>> },
     /// An atomic migration has ended without a change. `witness` is the node that gives the reason.
     #[error(
-        "the migration from {from} to {to} has failed, and its slots have not moved. {witness} says: {reason}"
+        "the migration from {from} to {to} failed, and its slots have not moved. {witness} reports: {reason}"
     )]
     Migration { from: Address, to: Address, witness: Address, reason: String },
-    #[error("port {0} is taken by another process")]
+    #[error("port {0} is in use by another process")]
     PortTaken(u16),
     /// `output` is the output and the log of the process since its start.
     #[error("the node on port {port} did not start{}", indented(output))]
@@ -101,7 +102,7 @@ impl Error {
     }
 
     pub fn invalid_view(address: &Address) -> Error {
-        Error::refused(address, "answers CLUSTER NODES with something else")
+        Error::refused(address, "sent an invalid reply to CLUSTER NODES")
     }
 }
 

@@ -100,14 +100,14 @@ impl Events {
 /// Returns the age and the description of the last failover in which a node has become the master.
 fn last_failover(sample: &Sample) -> Option<(u64, String)> {
     let seconds = sample.dashboard.number("last_failover_duration_ms")? as f64 / 1000.0;
-    let change = format!("has become master, in a failover of {seconds:.1} s");
+    let change = format!("has become master after a failover that took {seconds:.1} s");
     Some((sample.dashboard.number("last_failover_age_ms")?, change))
 }
 
 fn changes(before: &Seen, node: &Node, run_id: Option<&str>) -> Vec<String> {
     let mut changes = Vec::new();
     if before.node.address != node.address {
-        changes.push(format!("was {} before", before.node.address));
+        changes.push(format!("was previously {}", before.node.address));
     }
     if before.run_id.as_deref().zip(run_id).is_some_and(|(old, new)| old != new) {
         changes.push("has restarted".to_owned());

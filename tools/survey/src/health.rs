@@ -82,7 +82,7 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
         }
         (Some((state, reason)), _) => (state, Some(reason)),
         (None, None) => match member.report {
-            Some(report) if report.is_online => (State::Up, Some("as its master reports".to_owned())),
+            Some(report) if report.is_online => (State::Up, Some("as reported by its master".to_owned())),
             Some(_) => (State::Syncing, None),
             None => (State::Connecting, None),
         },
@@ -119,7 +119,7 @@ fn state_of(info: &Info, has_failed: bool) -> (State, Option<String>) {
         let reason = Some(info.text("master_link_down_reason")).filter(|reason| !reason.is_empty());
         (State::NoLink, lost_data.or(reason).map(printable))
     } else if has_failed {
-        (State::Failed, Some("it answers, but is still marked as failed".to_owned()))
+        (State::Failed, Some("it responds but is still marked as failed".to_owned()))
     } else {
         (State::Up, None)
     }

@@ -80,12 +80,13 @@ impl Inspector {
     /// `connected` is 0 if INFO is refused, so the pause also depends on the reply.
     fn read_clients(&mut self, link: &mut Link, connected: u64) -> Result<(), ClientError> {
         if connected > CLIENTS_MAX {
-            self.clients =
-                missing(format!("more than {CLIENTS_MAX} clients are not listed, to spare the node"));
+            self.clients = missing(format!(
+                "clients are not listed when there are more than {CLIENTS_MAX}, to limit load on the node"
+            ));
             return Ok(());
         }
         // These remain if the reply is too large, or does not arrive.
-        self.clients = missing("CLIENT LIST has failed".into());
+        self.clients = missing("CLIENT LIST failed".into());
         self.clients_due_ms = link.now_ms() + CLIENTS_MAX * PAUSE_PER_CLIENT_MS;
         let list = link.optional(&["CLIENT", "LIST"])?.map(|reply| reply.text());
         let count = list.as_ref().map_or(0, |list| list.lines().count() as u64);
@@ -115,7 +116,9 @@ impl Inspector {
         let (now_ms, counters) = (link.now_ms(), slot_counters(&reply));
         let mut part = Part { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
         if !counters.is_empty() && counters.values().all(|(_, work)| *work == [None; 3]) {
-            part.notes.push("only keys are counted, until CONFIG SET cluster-slot-stats-enabled yes".into());
+            part.notes.push(
+                "only keys are counted. For more, run CONFIG SET cluster-slot-stats-enabled yes".into(),
+            );
         }
         // The first rates should appear soon.
         self.slots_due_ms = now_ms + if self.slots.is_some() { SLOTS_PAUSE_MS } else { SLOTS_PAUSE_MS / 10 };

@@ -218,9 +218,9 @@ impl Refusal {
         let reason = if is_denied {
             format!("the user may not run {name} (NOPERM)")
         } else if text.starts_with("ERR unknown") {
-            format!("the node does not have {name}")
+            format!("the node does not support {name}")
         } else {
-            format!("{name} fails: {text}")
+            format!("{name} failed: {text}")
         };
         Refusal { is_denied, reason }
     }

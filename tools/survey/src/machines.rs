@@ -96,16 +96,16 @@ pub fn warnings(view: &View) -> Vec<String> {
     let mut warnings = Vec::new();
     if (1..MASTERS_MIN).contains(&masters.len()) {
         warnings.push(format!(
-            "fewer than {MASTERS_MIN} masters have slots, so no replica is elected if one of them fails. Add masters on \
-             other machines, with 'balas cluster add-node'"
+            "fewer than {MASTERS_MIN} masters have slots, so no replica can be elected if one of them fails. Add \
+             masters on other machines with 'balas cluster add-node'"
         ));
     } else if let Some((host, count)) = decisive(&shards, &masters) {
         let remedy = match decisive(&shards, &spread(&shards)) {
             None => "'balas cluster rebalance --roles' spreads them",
-            Some(_) => "Failovers cannot correct this: it needs nodes on more machines",
+            Some(_) => "Failovers cannot fix this: add nodes on more machines",
         };
         warnings.push(format!(
-            "{count} of {} masters are on {host}, so no replica is elected if that machine fails. {remedy}",
+            "{count} of {} masters are on {host}, so no replica can be elected if that machine fails. {remedy}",
             masters.len()
         ));
     }
@@ -118,13 +118,13 @@ pub fn warnings(view: &View) -> Vec<String> {
 fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
     let mut warnings = Vec::new();
     if !shards.is_empty() && view.members().all(Node::is_master) {
-        warnings.push("no master has a replica, so the keys of a machine are lost with it".to_owned());
+        warnings.push("no master has a replica, so losing a machine loses its keys".to_owned());
     }
     for Shard { master, replicas } in shards {
         let mut remote = replicas.iter().filter(|replica| machine(replica) != machine(master)).peekable();
         if remote.peek().is_some() && remote.all(|replica| replica.is("nofailover")) {
             warnings.push(format!(
-                "no replica replaces {} if its machine fails: those on other machines have cluster-replica-no-failover",
+                "no replica can replace {} if its machine fails: those on other machines have cluster-replica-no-failover",
                 master.address
             ));
         }
@@ -137,8 +137,9 @@ fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
         shards.iter().filter(is_confined).map(|shard| shard.master.address.to_string()).collect();
     if !confined.is_empty() {
         warnings.push(format!(
-            "all replicas of {} are on the machine of their master, and fail with it. Give each such master a replica \
-             on another machine, with 'balas cluster add-node --replica-of' or CLUSTER REPLICATE",
+            "all replicas of {} are on the same machine as their master and would fail with it. Add a replica on \
+             a different machine for each such master with 'balas cluster add-node --replica-of' or CLUSTER \
+             REPLICATE",
             confined.join(", ")
         ));
     }
@@ -204,7 +205,7 @@ mod tests {
         assert!(only("a b c").starts_with("no master has a replica"));
         let mut passive = view("ab bc ca");
         passive.nodes.iter_mut().find(|node| node.id == "0-1").unwrap().flags.push("nofailover".into());
-        assert!(warnings(&passive).concat().starts_with("no replica replaces a:10 "));
+        assert!(warnings(&passive).concat().starts_with("no replica can replace a:10 "));
         assert!(only("ab ab ba ba").ends_with("more machines"));
         assert!(only("aa bb ca").starts_with("all replicas of a:10, b:20 are"));
         assert!(only("aa aa aa").starts_with("all nodes are on a,"));

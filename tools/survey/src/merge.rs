@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The note for a node whose last answer is that to another request.
-const PENDING: &str = "the answer has not arrived yet";
+const PENDING: &str = "waiting for the reply";
 
 /// The addresses of the chosen nodes, with their samples if they answer.
 type Sources<'a> = [(String, Option<&'a Sample>)];
@@ -24,7 +24,7 @@ pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &L
         let mut part = join(&sources, |parts| &parts.clients, |row| &mut row.node);
         part.keep_first(|row| (Reverse(row.memory_bytes), row.idle_s));
         if part.rows.len() == ROWS_MAX {
-            part.notes.push(format!("these are the {ROWS_MAX} clients with the most memory"));
+            part.notes.push(format!("these are the {ROWS_MAX} clients using the most memory"));
         }
         part
     });

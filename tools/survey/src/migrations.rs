@@ -5,6 +5,7 @@ use super::overview::Migration;
 use super::probe::Sample;
 use super::target::Targets;
 use crate::migration::{GRANTED, Progress};
+use crate::table::plural;
 use std::collections::BTreeMap;
 
 /// A hand-over takes milliseconds. After this time, it waits for a node.
@@ -77,7 +78,8 @@ fn problem(migration: &Migration, silent: &[String]) -> Option<String> {
         None => format!(": no answer from {}", listed(silent)),
     };
     Some(format!(
-        "the hand-over of {slots} slots from {source} to {target} has been waiting for {waited_s} s{awaited}"
+        "the handover of {} from {source} to {target} has been waiting for {waited_s} s{awaited}",
+        plural(slots, "slot")
     ))
 }
 
@@ -137,7 +139,7 @@ mod tests {
             problem(&join(&[("A", sample)]), &["C".into(), "B".into()])
         };
         assert_eq!((problem_after("snapshotting", 90), problem_after(GRANTED, 1)), (None, None));
-        let expected = "the hand-over of 9 slots from A to B has been waiting for 7 s: no answer from B";
+        let expected = "the handover of 9 slots from A to B has been waiting for 7 s: no answer from B";
         assert_eq!(problem_after(GRANTED, 7).unwrap(), expected);
     }
 }

@@ -320,7 +320,7 @@ impl Probe {
             Err(refusal) => refusal,
         };
         let hello = self.link.call(&["HELLO"])?;
-        notes.push(format!("figures are missing: {}", refusal.reason));
+        notes.push(format!("metrics are missing: {}", refusal.reason));
         let text = |name| field(&hello, name).map(Value::text).unwrap_or_default();
         let role = if text("role") == "replica" { "slave" } else { "master" };
         Ok(Info::parse(&format!("redis_mode:{}\nrole:{role}", text("mode"))))

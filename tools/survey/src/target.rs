@@ -95,7 +95,7 @@ impl Target {
     pub fn trouble(&self, now_ms: u64) -> Option<(State, String)> {
         let silence = || match &self.last {
             Some(last) => format!("its last answer was {} s ago", now_ms.saturating_sub(last.at_ms) / 1000),
-            None => "it has not answered so far".to_owned(),
+            None => "it has not answered yet".to_owned(),
         };
         let Failure::Error(error) = self.failure.as_ref()? else { return Some((State::NoAnswer, silence())) };
         Some(match error {
@@ -106,10 +106,10 @@ impl Target {
                 (State::Down, "connection refused".to_owned())
             }
             ClientError::Reply(_) if error.code() == "BUSY" => {
-                (State::Busy, "it runs a slow script or function".to_owned())
+                (State::Busy, "it is running a slow script or function".to_owned())
             }
             ClientError::Reply(_) if error.code() == "NOAUTH" => {
-                (State::Refused, "the node wants a password".to_owned())
+                (State::Refused, "the node requires a password".to_owned())
             }
             ClientError::Reply(_) => (State::Refused, printable(error.to_string())),
             _ => (State::Down, printable(error.to_string())),

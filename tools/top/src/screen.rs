@@ -78,13 +78,13 @@ const HELP: [(&str, &str); 11] = [
     ("1-7 Tab ← →", "choose a view"),
     ("↑ ↓ j k", "select a row; also PgUp, PgDn, Home and End"),
     ("Enter", "show all fields of the row"),
-    ("/", "show only the rows that contain a text"),
-    ("s S", "sort by the next or the previous column"),
-    ("r", "reverse the sorted column"),
-    ("n", "limit the views 2 to 6 to the node of the row"),
-    ("Esc", "end the filter, or select nothing and show all nodes"),
-    ("Space", "freeze the screen, or continue"),
-    ("t", "in the view Keys: let the nodes track keys"),
+    ("/", "filter the rows by text"),
+    ("s S", "sort by the next or previous column"),
+    ("r", "reverse the sort order"),
+    ("n", "limit views 2 to 6 to the selected node"),
+    ("Esc", "clear the filter, or deselect and show all nodes"),
+    ("Space", "pause or resume updates"),
+    ("t", "start key tracking (in the Keys view)"),
     ("q", "quit"),
 ];
 
@@ -191,7 +191,7 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
 fn migrations(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
     let (all, label) = (&overview.migrations, summary::MIGRATION_LABEL);
     let shown = if all.len() > most { most - 1 } else { all.len() };
-    let more = (shown < all.len()).then(|| format!("{} migrations, which --once lists", all.len()));
+    let more = (shown < all.len()).then(|| format!("{}, listed by --once", plural(all.len(), "migration")));
     let line = |text: String| {
         let text = format::cut(&text, width.saturating_sub(label.len() + 1));
         Line::from(vec![label.cyan().bold(), format!(" {text}").into()])
@@ -287,7 +287,7 @@ fn footer(app: &App, row_count: usize, width: usize) -> Line<'static> {
     let Filter { text, is_typed } = &app.filter;
     if *is_typed || !text.is_empty() {
         let filter = format!("/{}{}", format::visible(text), if *is_typed { "_" } else { "" });
-        let keys = if *is_typed { "Enter keeps the filter, Esc ends it" } else { "Esc ends the filter" };
+        let keys = if *is_typed { "Enter keeps the filter, Esc clears it" } else { "Esc clears the filter" };
         let line = Line::from(vec![
             filter.yellow().bold(),
             format!("  {}. {keys}", plural(row_count, "row")).into(),
@@ -325,7 +325,7 @@ fn draw_popup(popup: &Popup, buffer: &mut Buffer) {
             lines.push(Line::from(vec![format!("{title:indent$}").bold(), line.into()]));
         }
     }
-    let title = " Any key closes this ";
+    let title = " Press any key to close ";
     let inner_width = lines.iter().map(Line::width).fold(title.len(), usize::max);
     let width = (inner_width + 4).min(usize::from(screen.width)) as u16;
     let height = (lines.len() + 2).min(usize::from(screen.height)) as u16;
@@ -417,7 +417,7 @@ mod tests {
         let overview = Overview { migrations: vec![migration; 5], ..overview(1) };
         let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
         assert_eq!(lines[3], "MOVING 60.0%, 387k keys/s, 2.0K/s, 9 slots from a:1 to b:2, snapshotting");
-        assert_eq!(lines[6], "MOVING 5 migrations, which --once lists");
+        assert_eq!(lines[6], "MOVING 5 migrations, listed by --once");
     }
 
     #[test]
@@ -465,7 +465,7 @@ mod tests {
         assert!(app.table().rows.is_empty());
         app.press(KeyCode::Backspace.into());
         app.press(KeyCode::Enter.into());
-        assert_eq!(lines(&mut app, 80, 24)[23], "/.112:  2 rows. Esc ends the filter");
+        assert_eq!(lines(&mut app, 80, 24)[23], "/.112:  2 rows. Esc clears the filter");
         app.press(KeyCode::Esc.into());
         assert_eq!(app.table().rows.len(), 30);
         press(&mut app, "/no link");

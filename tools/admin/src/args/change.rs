@@ -10,9 +10,9 @@ use std::path::PathBuf;
 pub(crate) enum ChangeCommand {
     /// Sets a directive on all servers
     Set {
-        /// Its name, as in redis.conf
+        /// The directive name, as in redis.conf
         directive: String,
-        /// One argument. With -, a line of the standard input
+        /// The value, as a single argument. Pass - to read it from standard input
         #[arg(allow_negative_numbers = true)]
         value: String,
         #[command(flatten)]
@@ -20,53 +20,53 @@ pub(crate) enum ChangeCommand {
     },
     /// Creates a user on all nodes, or replaces its rules
     SetUser {
-        /// The name of the user
+        /// The username
         name: String,
-        /// All of its ACL rules as one argument, such as 'on ~shop:* +@all -@dangerous'
+        /// The complete ACL rules as a single argument, such as 'on ~shop:* +@all -@dangerous'
         #[arg(allow_hyphen_values = true)]
         rules: String,
-        /// Replace its passwords by the one in this file, or with -, by a line of the standard input
+        /// Replace the user's passwords with the one in this file. Pass - to read it from standard input
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
         #[command(flatten)]
         target: Target,
     },
-    /// Deletes a user on all nodes, which disconnects its clients
+    /// Deletes a user on all nodes and disconnects its clients
     DeleteUser {
-        /// The name of the user
+        /// The username
         name: String,
         #[command(flatten)]
         target: Target,
     },
     /// Creates a role on all nodes, or replaces its rules
     SetRole {
-        /// The name of the role
+        /// The role name
         name: String,
-        /// All of its ACL rules as one argument, such as '~shop:* +@read'
+        /// The complete ACL rules as a single argument, such as '~shop:* +@read'
         #[arg(allow_hyphen_values = true)]
         rules: String,
         #[command(flatten)]
         target: Target,
     },
-    /// Deletes a role on all nodes, unless a user has it
+    /// Deletes a role on all nodes, unless it is assigned to a user
     DeleteRole {
-        /// The name of the role
+        /// The role name
         name: String,
         #[command(flatten)]
         target: Target,
     },
-    /// Adds a new password to a user, and lets the links between nodes use it
+    /// Adds a new password to a user and switches connections between nodes to it
     AddPassword(Rotation),
-    /// Keeps only the new password of a user, and removes the old ones
+    /// Keeps a user's new password and removes the old ones
     KeepPassword(Rotation),
     /// Loads or replaces a function library on all servers
     LoadLibrary {
-        /// The code of the library
+        /// The library's source file
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
-    /// Writes the present users and directives of all nodes to their files
+    /// Saves the current users and directives to each node's config files
     #[command(mut_arg("no_save", |arg| arg.hide(true)))]
     Save(Target),
 }
@@ -89,9 +89,9 @@ impl ChangeCommand {
 
 #[derive(Args)]
 pub(crate) struct Rotation {
-    /// The user. That of requirepass is 'default'
+    /// The username. For requirepass, use 'default'
     pub name: String,
-    /// The file with the new password. With -, a line of the standard input
+    /// A file containing the new password. Pass - to read it from standard input
     #[arg(long, value_name = "FILE", default_value = "-")]
     pub password_file: PathBuf,
     #[command(flatten)]
@@ -103,13 +103,13 @@ pub(crate) struct Target {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: client::Address,
-    /// The name of the master, if HOST:PORT is a Sentinel [default: the only one]
+    /// The master name, if HOST:PORT is a Sentinel [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
-    /// Change the users of the Sentinels instead of those of the servers
+    /// Change users on the Sentinels instead of the servers
     #[arg(long, conflicts_with = "master")]
     pub sentinels: bool,
-    /// Do not write the files of the nodes. The change lasts until they restart
+    /// Do not update the config files. The change lasts until the nodes restart
     #[arg(long)]
     pub no_save: bool,
     #[command(flatten)]

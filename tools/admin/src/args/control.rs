@@ -4,11 +4,12 @@ use super::local::NewTemporary;
 use clap::Args;
 
 #[derive(Args)]
-#[command(after_help = "\
-It prints the addresses as one line of JSON. Then it answers each line of its input, such as
+#[command(
+    after_help = "Prints the addresses as one line of JSON, then replies to each line of input, such as
   {\"command\": \"kill\", \"port\": 12345}
 The commands are roles, entry, process, master_of, kill, pause, resume, restart, failover, move_slot, wait_ready, reset and logs.
-The nodes and their files are removed when the input or the parent process ends.")]
+The nodes and their files are removed when standard input closes or the parent process exits."
+)]
 pub(crate) struct Control {
     #[command(flatten)]
     pub nodes: NewTemporary,

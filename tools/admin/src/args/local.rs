@@ -17,22 +17,23 @@ pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 // The options of all commands that create nodes. A doc comment would replace their help text.
 #[derive(Args)]
 pub(crate) struct Setup {
-    /// The first server's port; the others follow. 0 takes free ports [default: with 'up', 7000 for a cluster and 6379 otherwise. With other commands, 0]
+    /// The first of the servers' consecutive ports, or 0 for free ports [default: for 'up', 7000 for a cluster and 6379 otherwise;
+    /// for other commands, 0]
     #[arg(short, long)]
     port: Option<u16>,
-    /// A redis.conf for every server, instead of the built-in settings
+    /// Use this redis.conf for every server instead of the built-in settings
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A directive for all servers, or for the Sentinels if it begins with 'sentinel '. Can be repeated
+    /// Set a directive on all servers, or on the Sentinels if it starts with 'sentinel '. Can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = directive)]
     set: Vec<String>,
-    /// Fill new nodes from this backup or RDB file. Can be repeated for RDB files
+    /// Load this backup or RDB file into new nodes. Can be repeated for RDB files
     #[arg(long, value_name = "PATH")]
     data: Vec<PathBuf>,
-    /// Also listen on this address, such as 0.0.0.0. Needs a password, or --set protected-mode=no
+    /// Also listen on this address, such as 0.0.0.0. Requires a password or --set protected-mode=no
     #[arg(long, value_name = "ADDRESS")]
     bind: Option<IpAddr>,
-    /// Encrypt all connections, with certificates that are created in DIR/tls
+    /// Encrypt all connections, using certificates generated in DIR/tls
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
@@ -65,25 +66,25 @@ fn directive(text: &str) -> Result<String, &'static str> {
 
 #[derive(Args)]
 pub(crate) struct NewCluster {
-    /// Masters. An automatic failover needs 3 [default: as many as the nodes allow]
+    /// Number of masters. Automatic failover requires 3 [default: as many as the nodes allow]
     #[arg(long, value_name = "N")]
     shards: Option<u16>,
-    /// Replicas of each master [default: 1, or 0 with --nodes below 6, or 2 with Sentinels]
+    /// Number of replicas per master [default: 1, or 0 with --nodes below 6, or 2 with Sentinels]
     #[arg(long, value_name = "N")]
     replicas: Option<u16>,
-    /// Nodes in all [default: 6, or what --shards and --replicas need]
+    /// Total number of nodes [default: 6, or as many as --shards and --replicas require]
     #[arg(long, value_name = "N")]
     nodes: Option<u16>,
-    /// Start one server instead of a cluster
+    /// Start a single server instead of a cluster
     #[arg(long, conflicts_with_all = ["nodes", "shards", "replicas", "sync", "announce"])]
     standalone: bool,
-    /// Replicate synchronously, so that a failover loses no acknowledged write
+    /// Use synchronous replication, so that a failover loses no acknowledged writes
     #[arg(long)]
     sync: bool,
-    /// Refuse writes while fewer replicas of a master are in sync [default: 0]
+    /// Reject writes while a master has fewer in-sync replicas than this [default: 0]
     #[arg(long, value_name = "N", requires = "sync")]
     min_sync_replicas: Option<u16>,
-    /// The name or IPv4 address to which clients are redirected [default: 127.0.0.1]
+    /// The hostname or IPv4 address that clients are redirected to [default: 127.0.0.1]
     #[arg(long, value_name = "HOST")]
     announce: Option<String>,
     #[command(flatten)]
@@ -104,7 +105,7 @@ pub(crate) struct NewTemporary {
     /// Start a master with replicas and this many Sentinels instead of a cluster
     #[arg(long, value_name = "N", conflicts_with_all = ["nodes", "shards", "standalone", "sync", "announce"])]
     sentinels: Option<u16>,
-    /// The first Sentinel's port; the others follow [default: free ports]
+    /// The first of the Sentinels' consecutive ports [default: free ports]
     #[arg(long, value_name = "PORT", requires = "sentinels")]
     sentinel_port: Option<u16>,
     #[command(flatten)]
@@ -121,13 +122,13 @@ impl NewTemporary {
 
 #[derive(Args)]
 pub(crate) struct Up {
-    /// Where the directories of the nodes are
+    /// The directory for the nodes' files
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
-    /// Return once the cluster is ready, and leave it running
+    /// Exit once the cluster is ready and leave it running in the background
     #[arg(short, long)]
     pub detach: bool,
-    /// Print one line of JSON when the cluster is ready, and all other messages to stderr
+    /// Print one line of JSON when the cluster is ready, and send all other messages to stderr
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
@@ -138,8 +139,9 @@ pub(crate) struct Up {
 
 #[derive(Args)]
 #[command(
-    after_help = "The command gets BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL and BALAS_DIR, and BALAS_SENTINELS if there are any. \
-                  The tools of balas need no address, password or options for TLS in it."
+    after_help = "The command receives the environment variables BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL \
+        and BALAS_DIR, plus BALAS_SENTINELS if there are Sentinels. Balas tools that it runs need no address, \
+        password or TLS options."
 )]
 pub(crate) struct Run {
     #[command(flatten)]
@@ -151,10 +153,10 @@ pub(crate) struct Run {
 
 #[derive(Args)]
 pub(crate) struct Folder {
-    /// Where the directories of the nodes are
+    /// The directory for the nodes' files
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
-    /// Also delete the data, settings and logs of the nodes
+    /// Also delete the nodes' data, settings and logs
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]
@@ -163,13 +165,13 @@ pub(crate) struct Folder {
 
 #[derive(Args)]
 pub(crate) struct FailoverTest {
-    /// Kill the master of this key [default: the first master]
+    /// Kill the master that owns this key [default: the first master]
     #[arg(long, value_name = "KEY")]
     pub master_of: Option<String>,
-    /// Print the measurements as one line of JSON, and all other messages to stderr
+    /// Print the measurements as one line of JSON, and send all other messages to stderr
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
-    /// Where the directories of the nodes are
+    /// The directory for the nodes' files
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     #[command(flatten)]
@@ -182,36 +184,36 @@ pub(crate) struct FailoverTest {
 
 #[derive(Args)]
 pub(crate) struct Program {
-    /// Start this server instead of this very binary; it gets the path of a redis.conf
+    /// Run this server program instead of Balas, passing it the path to a redis.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub server: Option<PathBuf>,
 }
 
 #[derive(Args)]
 pub(crate) struct SentinelUp {
-    /// Replicas of the master [default: 2]
+    /// Number of replicas [default: 2]
     #[arg(long)]
     pub replicas: Option<u16>,
-    /// Sentinels: an odd number, and at least 3 [default: 3]
+    /// Number of Sentinels. Must be odd and at least 3 [default: 3]
     #[arg(long)]
     pub sentinels: Option<u16>,
-    /// The first Sentinel's port; the others follow [default: 20000 above --port]
+    /// The first of the Sentinels' consecutive ports [default: --port plus 20000]
     #[arg(long)]
     pub sentinel_port: Option<u16>,
-    /// Where the directories of the servers and Sentinels are
+    /// The directory for the servers' and Sentinels' files
     #[arg(long, default_value = DEFAULT_SENTINEL_DIR)]
     pub dir: PathBuf,
-    /// Return once everything is ready, and leave it running
+    /// Exit once all nodes are ready and leave them running in the background
     #[arg(short, long)]
     pub detach: bool,
-    /// Print the nodes as one line of JSON, and all other messages to stderr
+    /// Print the nodes as one line of JSON, and send all other messages to stderr
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
     setup: Setup,
-    /// Start this Sentinel instead of this very binary; it gets the path of a sentinel.conf
+    /// Run this Sentinel program instead of Balas, passing it the path to a sentinel.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub sentinel: Option<PathBuf>,
 }
@@ -226,10 +228,10 @@ impl SentinelUp {
 
 #[derive(Args)]
 pub(crate) struct SentinelFolder {
-    /// Where the directories of the servers and Sentinels are
+    /// The directory for the servers' and Sentinels' files
     #[arg(long, default_value = DEFAULT_SENTINEL_DIR)]
     pub dir: PathBuf,
-    /// Also delete the data, settings and logs of the nodes
+    /// Also delete the nodes' data, settings and logs
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]

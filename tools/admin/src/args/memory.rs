@@ -13,7 +13,7 @@ use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
     override_usage = "balas memory [OPTIONS] [HOST:PORT]\n       balas memory [OPTIONS] <BACKUP|FILE>..."
 )]
 pub(crate) struct Memory {
-    /// Any node or Sentinel, also as a URI, which can name one database. Or a backup, or RDB files
+    /// The address or URI of any node or Sentinel, a backup, or RDB files. A URI can select a single database
     #[arg(value_name = "HOST:PORT|BACKUP|FILE")]
     pub sources: Vec<PathBuf>,
     /// Set when the arguments are parsed, unless the sources are files.
@@ -22,10 +22,10 @@ pub(crate) struct Memory {
     /// Count every key instead of a sample. Files are always counted in full
     #[arg(long, conflicts_with = "samples")]
     pub full: bool,
-    /// About how many keys the sample has. Four times as many halve the margin of error
+    /// Approximate number of keys to sample. Quadrupling it halves the margin of error
     #[arg(long, value_name = "N", default_value_t = DEFAULT_SAMPLES, value_parser = clap::value_parser!(u64).range(1000..))]
     pub samples: u64,
-    /// The characters that end a prefix
+    /// The characters that delimit key prefixes
     #[arg(long, value_name = "CHARACTERS", default_value = DEFAULT_SEPARATORS, value_parser = separators)]
     pub separators: String,
     /// Read the newest complete backup in the subdirectories of BACKUP
@@ -34,10 +34,10 @@ pub(crate) struct Memory {
     /// With --latest: the series to use, if BACKUP has several
     #[arg(long, value_name = "NAME", requires = "latest")]
     pub series: Option<String>,
-    /// Print one line of JSON, which also has the small prefixes
+    /// Print one line of JSON, including small prefixes
     #[arg(long)]
     pub json: bool,
-    /// The name of one master, if HOST:PORT is a Sentinel [default: all]
+    /// Report only this master, if HOST:PORT is a Sentinel [default: all]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]

@@ -6,9 +6,10 @@ use common::approval::Consent;
 
 #[derive(Args)]
 pub(crate) struct Failover {
-    /// The replica to promote, or the master to replace: its address, or the beginning of its ID. An address is also the default of HOST:PORT
+    /// The replica to promote or the master to replace (HOST:PORT or node ID prefix). By default, its address is also used to find
+    /// the cluster
     pub node: String,
-    /// How long to wait for a steady cluster, and for the replica to catch up
+    /// How long to wait for the cluster to stabilize and the replica to catch up
     #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
     #[command(flatten)]
@@ -19,10 +20,10 @@ pub(crate) struct Failover {
 
 #[derive(Args)]
 pub(crate) struct Recover {
-    /// Promote this replica instead of the one with the newest data: its address, or the beginning of its ID
+    /// Promote this replica (HOST:PORT or node ID prefix) instead of the one with the newest data
     #[arg(long, value_name = "NODE")]
     pub promote: Vec<String>,
-    /// Make this node the master of its shard, in any state, and replace the data of the shard's other nodes with its own: its address, or the beginning of its ID
+    /// Force this node (HOST:PORT or node ID prefix) to become the master of its shard, replacing the data on the shard's other nodes
     #[arg(long, value_name = "NODE", conflicts_with = "promote")]
     pub data_from: Option<String>,
     #[command(flatten)]
@@ -33,22 +34,22 @@ pub(crate) struct Recover {
 
 #[derive(Args)]
 #[command(
-    after_help = "The command gets the node in BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID."
+    after_help = "The environment variables BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID tell the command which node to restart."
 )]
 pub(crate) struct Restart {
     /// The shell command that restarts one node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub command: String,
-    /// Restart only these nodes: their addresses, or the beginnings of their IDs
+    /// Restart only these nodes (HOST:PORT or node ID prefix)
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub only: Vec<String>,
-    /// How long to wait for the command, and then for the node to load its data and to catch up
+    /// How long to wait for the command, and then for the node to load its data and catch up
     #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
-    /// Restart a node even if its shard refuses commands meanwhile, because it has too few replicas
+    /// Restart a node even if its shard has too few replicas to stay available
     #[arg(long)]
     pub allow_outage: bool,
-    /// Continue even if nodes return with other users or directives, or have not saved theirs
+    /// Continue even if nodes have unsaved users or directives, or restart with different ones
     #[arg(long)]
     pub allow_changes: bool,
     #[command(flatten)]

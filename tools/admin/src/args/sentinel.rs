@@ -9,27 +9,27 @@ use common::connection::member_address;
 
 #[derive(Subcommand)]
 pub(crate) enum SentinelCommand {
-    /// Starts a master with replicas and Sentinels on this machine, or those DIR already holds
+    /// Starts a local master with replicas and Sentinels, or resumes the ones in DIR
     Up(SentinelUp),
     /// Stops the servers and Sentinels in DIR
     Down(SentinelFolder),
-    /// Shows the masters, replicas and other Sentinels that a Sentinel knows
+    /// Shows the masters, replicas and other Sentinels known to a Sentinel
     Status(SentinelInspect),
-    /// Asks all Sentinels and servers, and tells whether a failover would succeed
+    /// Checks all Sentinels and servers for problems that would prevent a failover
     Check(SentinelInspect),
-    /// Lets a replica take over from its running master, which pauses writes meanwhile
+    /// Promotes a replica in place of its running master, pausing writes during the switchover
     Failover(SentinelFailover),
-    /// Replaces a master by one of its replicas while clients write, and measures the outage
+    /// Fails over to a replica while clients are writing and measures the outage
     FailoverTest(SentinelFailoverTest),
-    /// Makes one server the master, in any state, and replaces the data of the other servers with its own
+    /// Forces one server to become the master, replacing the data on the other servers
     Recover(SentinelRecover),
 }
 
 #[derive(Args)]
 #[command(
-    mut_arg("seed_address", |arg| arg.help("Any Sentinel, also as a URI: redis://HOST:PORT, or rediss:// for TLS")),
-    mut_arg("host", |arg| arg.help("The host of the Sentinel, also as -h HOST [default: 127.0.0.1]")),
-    mut_arg("port", |arg| arg.help("The port of the Sentinel [default: 26379]"))
+    mut_arg("seed_address", |arg| arg.help("Any Sentinel: HOST:PORT, a local port, an IP address, redis://HOST:PORT, or rediss:// for TLS")),
+    mut_arg("host", |arg| arg.help("The Sentinel's host. Short form: -h HOST [default: 127.0.0.1]")),
+    mut_arg("port", |arg| arg.help("The Sentinel's port [default: 26379]"))
 )]
 pub(crate) struct SentinelSeed {
     /// Set from `place` when the arguments are parsed.
@@ -52,7 +52,7 @@ pub(crate) struct SentinelInspect {
 
 #[derive(Args)]
 pub(crate) struct SentinelFailover {
-    /// The name of the master [default: the only one]
+    /// The master name [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
@@ -63,10 +63,10 @@ pub(crate) struct SentinelFailover {
 
 #[derive(Args)]
 pub(crate) struct SentinelRecover {
-    /// The server whose data wins, at the address that Sentinels and replicas use for it
+    /// The server whose data to keep. Use the address that Sentinels and replicas know it by
     #[arg(long, value_name = "HOST:PORT", value_parser = member_address)]
     pub data_from: Address,
-    /// The name of the master [default: the only one, or the one that this server belongs to]
+    /// The master name [default: the only one, or the one that this server belongs to]
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
@@ -77,10 +77,10 @@ pub(crate) struct SentinelRecover {
 
 #[derive(Args)]
 pub(crate) struct SentinelFailoverTest {
-    /// Let the old master accept writes that will be lost, as after SENTINEL FAILOVER alone, and count them
+    /// Do not pause writes on the old master, as with a plain SENTINEL FAILOVER, and count the lost writes
     #[arg(long)]
     pub no_pause: bool,
-    /// Print the measurements as one line of JSON, and all other messages to stderr
+    /// Print the measurements as one line of JSON, and send all other messages to stderr
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]

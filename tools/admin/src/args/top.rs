@@ -11,13 +11,13 @@ pub struct Top {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,
-    /// The time between two updates, from 0.5 to 3600
+    /// The refresh interval, from 0.5 to 3600
     #[arg(short, long, value_name = "SECONDS", default_value = "1", value_parser = interval)]
     pub interval: Duration,
-    /// The view to begin with
+    /// The initial view
     #[arg(long, value_enum, default_value_t)]
     pub view: View,
-    /// Print one table and exit, as when the output is no terminal
+    /// Print one table and exit. This is the default if the output is not a terminal
     #[arg(long)]
     pub once: bool,
     /// Print one line of JSON and exit

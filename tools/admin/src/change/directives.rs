@@ -39,15 +39,15 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
         let old = read(node, name)?;
         is_known |= old.is_some();
         let mut text = match &old {
-            None => "the directive is unknown".to_owned(),
+            None => "unknown directive".to_owned(),
             Some(old) if old == value => "no difference".to_owned(),
-            Some(_) if is_secret => "another value, which is secret".to_owned(),
+            Some(_) if is_secret => "the value changes (redacted)".to_owned(),
             Some(old) => format!("- {}\n    + {}", printable(old), printable(value)),
         };
         match shortage(node, name, &String::from_utf8_lossy(value))? {
             Some(Shortage::Evicts(loss)) => losses.push(loss),
             Some(Shortage::RefusesWrites) => {
-                text += "\n    Warning: more than maxmemory is in use, so writes will fail."
+                text += "\n    Warning: memory usage exceeds maxmemory, so writes will fail."
             }
             Some(Shortage::NeedsPlainSize(needed)) => {
                 let needed = bytes(needed);
@@ -68,7 +68,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
             let Some(new) = read(node, &name)? else { return Ok(false) };
             // A node converts units, and limits some numbers.
             if !is_secret && seen.borrow_mut().insert(new.clone()) {
-                print_line!("{} shows the new value as '{}'.", node.address, printable(new));
+                print_line!("{} reports the new value as '{}'.", node.address, printable(new));
             }
             Ok(name != "appendonly" || has_complete_aof(node)?)
         }));
@@ -127,10 +127,10 @@ fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
     };
     match limit {
         Some(0) if !value.starts_with('0') => {
-            Err(Error::Usage("the maxmemory lacks its number. To remove the limit, give 0".into()))
+            Err(Error::Usage("the maxmemory value is missing its number. To remove the limit, pass 0".into()))
         }
         Some(limit @ 1..MAXMEMORY_MIN) => Err(Error::Usage(format!(
-            "a maxmemory of {} has no room for keys. Give a unit, as in 4gb",
+            "a maxmemory of {} leaves no room for keys. Add a unit, as in 4gb",
             bytes(limit)
         ))),
         limit => Ok(limit),
@@ -153,7 +153,7 @@ fn has_complete_aof(node: &mut Node) -> Result<bool, Error> {
 
 fn require_shared(name: &str) -> Result<(), Error> {
     let reason = if !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-        "give the name of a directive and its value as two arguments".to_owned()
+        "pass the directive name and its value as two arguments".to_owned()
     } else if name == "requirepass" {
         "a new requirepass would lock out clients and replicas. Use 'change add-password' and 'change keep-password'"
             .to_owned()
@@ -177,7 +177,7 @@ fn require_links_survive(nodes: &Nodes, name: &str, value: &[u8]) -> Result<(), 
         if let Some((_, other)) = nodes.chosen().find(|(position, other)| *position != at && breaks(other)) {
             return Err(Error::refused(
                 &other.address,
-                format!("would refuse {} with this {name}", node.address),
+                format!("would reject {} with this {name}", node.address),
             ));
         }
     }

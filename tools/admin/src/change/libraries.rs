@@ -10,7 +10,7 @@ use survey::{Error, Role};
 
 pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let name = name_of(code)
-        .ok_or_else(|| Error::Usage("a library begins with the line '#!lua name=NAME'".into()))?;
+        .ok_or_else(|| Error::Usage("a library must start with the line '#!lua name=NAME'".into()))?;
     let mut stage = Stage::new(format!("Load {}", Topic::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
@@ -37,7 +37,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
         stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
             let has_library = Setup::of(&mut node.client)?.get(Topic::Library, &name) == Some(&digest);
             if !has_library && masters_left.get() > 0 {
-                return Err(Error::Unhealthy("it does not list the library".into()));
+                return Err(Error::Unhealthy("the library is not listed".into()));
             }
             masters_left.set(masters_left.get() - usize::from(is_master));
             Ok(has_library)

@@ -33,7 +33,7 @@ const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
     if is_for_servers && command.target().sentinels {
-        return Err(Error::Usage("--sentinels is only for users, roles and passwords".into()));
+        return Err(Error::Usage("--sentinels applies only to users, roles and passwords".into()));
     }
     let mut logins = command.target().login.load()?;
     let input = match &command {
@@ -71,7 +71,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         ChangeCommand::KeepPassword(args) => passwords::keep(nodes, &args.name, &input)?,
         ChangeCommand::LoadLibrary { .. } => vec![libraries::load(nodes, &input)?],
         ChangeCommand::Save(target) if target.no_save => {
-            return Err(Error::Usage("'save' has no --no-save".into()));
+            return Err(Error::Usage("--no-save cannot be used with 'save'".into()));
         }
         ChangeCommand::Save(_) => vec![save(nodes)],
     };
@@ -80,7 +80,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
 
 fn save(nodes: &Nodes) -> Stage {
     let steps = nodes.chosen().map(|(at, node)| {
-        let unsaved = node.setup.unsaved(None).map(|names| format!("save, with the changes of {names}"));
+        let unsaved = node.setup.unsaved(None).map(|names| format!("save, including changes to {names}"));
         Step::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())
     });
     Stage::new("Save the users and directives".to_owned(), &[Topic::User, Topic::Directive], None, steps)
@@ -89,7 +89,7 @@ fn save(nodes: &Nodes) -> Stage {
 /// Returns the only line of a file, or for `-`, a line of the standard input.
 fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     let bytes = if file == Path::new("-") {
-        prompt::ask_password(&format!("Type the {what}: ")).unwrap_or_default().into_bytes()
+        prompt::ask_password(&format!("Enter the {what}: ")).unwrap_or_default().into_bytes()
     } else {
         // The name is not shown, because it may be the password itself.
         std::fs::read(file).map_err(|error| Error::file("read", "--password-file", error))?
@@ -104,14 +104,16 @@ fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
     let text = String::from_utf8_lossy(&text);
     let line = text.trim_end_matches(['\r', '\n']);
     if line.is_empty() || line.contains(['\r', '\n', '\0', char::REPLACEMENT_CHARACTER]) {
-        return Err(refusal("must be one line of text, and not empty. Save it as UTF-8"));
+        return Err(refusal("must be a single non-empty line of text. Save it as UTF-8"));
     }
     if line.trim() != line || line.contains(|c: char| c.is_control() || text_file::is_false_space(c)) {
         return Err(refusal("begins or ends with a space, or contains an invisible character. Remove it"));
     }
     if line.starts_with(QUOTES) && line.ends_with(QUOTES) {
         // Editors show them, and generated passwords can have them.
-        common::print_error!("warning: the {what} begins and ends with quotes, which are a part of it.");
+        common::print_error!(
+            "warning: the {what} begins and ends with quotes, which are treated as part of it."
+        );
     }
     if let Some(code) = ERROR_CODES.iter().find(|code| line.starts_with(**code)) {
         let code = code.trim_end();

@@ -124,7 +124,7 @@ impl Nodes {
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
             Some((_, node)) => Err(Error::refused(
                 &node.address,
-                "has joined or restarted meanwhile, and may lack the change. Run the same command again",
+                "joined or restarted during the run and may be missing the change. Run the same command again",
             )),
             None => Ok(()),
         }
@@ -150,7 +150,7 @@ impl Nodes {
         let is_silent =
             |node: &Node| !tells(node, Topic::User) || !node.is_sentinel() && !tells(node, Topic::Directive);
         match self.chosen().find(|(_, node)| is_silent(node)) {
-            Some((_, node)) => Err(Error::refused(&node.address, "refuses ACL LIST or CONFIG GET")),
+            Some((_, node)) => Err(Error::refused(&node.address, "rejects ACL LIST or CONFIG GET")),
             None => Ok(()),
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn add(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<
 pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
     if let (None, Some((error, _))) = (nodes.chosen().next(), nodes.absent.first()) {
         return Err(Error::Unhealthy(format!(
-            "{error}. If the nodes lack the new password, run 'change add-password' first"
+            "{error}. If the nodes do not have the new password, run 'change add-password' first"
         )));
     }
     let (rule, holders) = (rules::password_rule(password), holders(nodes, name)?);
@@ -53,13 +53,13 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
     for &at in &holders {
         let node = &mut nodes.all[at];
         let text = match &rules::passwords(node.user(name).unwrap_or_default())[..] {
-            [b"nopass"] => "a login needs the password from now on".to_owned(),
+            [b"nopass"] => "clients must authenticate with the password from now on".to_owned(),
             [only] if *only == rule => "no difference".to_owned(),
             all if all.contains(&&rule[..]) => format!("1 of {} passwords stays valid", all.len()),
             _ => {
                 return Err(Error::refused(
                     &node.address,
-                    "lacks this password. Run 'change add-password' first",
+                    "does not have this password. Run 'change add-password' first",
                 ));
             }
         };
@@ -78,7 +78,7 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
     let has_sentinels = !nodes.masters.is_empty();
     if let Some((error, _)) = nodes.absent.first().filter(|_| links.is_some() || has_sentinels) {
         return Err(Error::Unhealthy(format!(
-            "{error}. Its links may need the old password, so nothing has changed"
+            "{error}. Its connections to other nodes may need the old password, so nothing has changed"
         )));
     }
     // Sentinels can log in with a first password only when the servers ask for it.
@@ -99,7 +99,7 @@ fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage
 fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
     nodes.require_users()?;
     if let Some((_, node)) = nodes.chosen().find(|(_, node)| node.user(name).is_none()) {
-        return Err(Error::refused(&node.address, "has no such user. 'change set-user' creates one"));
+        return Err(Error::refused(&node.address, "has no such user. Create it with 'change set-user'"));
     }
     let is_shared = |rule: &&[u8]| {
         *rule != b"nopass"
@@ -121,7 +121,7 @@ fn switch_links(
     holders: &[usize],
 ) -> Result<Option<Stage>, Error> {
     require_known_sentinels(nodes, name)?;
-    let title = "Let the links use the new password".to_owned();
+    let title = "Switch connections between nodes to the new password".to_owned();
     let mut stage = Stage::new(title, &[Topic::Directive], Some("masterauth"), []);
     for at in 0..nodes.all.len() {
         let node = &nodes.all[at];
@@ -154,7 +154,7 @@ fn require_known_sentinels(nodes: &mut Nodes, name: &str) -> Result<(), Error> {
     for (_, node) in nodes.chosen_mut() {
         if sentinel_users(&mut node.client)?.values().filter(|user| *user == name).count() > known {
             let reason =
-                "has Sentinels that need this password. Give the address of one that knows all others";
+                "has Sentinels that need this password. Pass the address of one that knows all the others";
             return Err(Error::refused(&node.address, reason));
         }
     }

@@ -13,7 +13,7 @@ const SAVED: &[Topic] = &[Topic::Role, Topic::User];
 pub(super) fn set(nodes: &mut Nodes, name: &str, wanted: &str) -> Result<Stage, Error> {
     nodes.require_users()?;
     if name.is_empty() {
-        return Err(Error::Usage("the name of a role is one word".into()));
+        return Err(Error::Usage("a role name must be a single word".into()));
     }
     let all_members = BTreeSet::from_iter(nodes.chosen().flat_map(|(_, node)| members(node, name)));
     let links = BTreeMap::from_iter(all_members.iter().map(|user| (user, users::links(nodes, user))));
@@ -43,7 +43,8 @@ pub(super) fn delete(nodes: &Nodes, name: &str) -> Result<Stage, Error> {
     for (at, node) in nodes.chosen() {
         let members = members(node, name);
         if !members.is_empty() {
-            let reason = format!("gives this role to {}. Nothing has changed", Topic::User.naming(&members));
+            let reason =
+                format!("assigns this role to {}. Nothing has changed", Topic::User.naming(&members));
             return Err(Error::refused(&node.address, reason));
         }
         let step = match node.setup.get(Topic::Role, name.as_bytes()) {

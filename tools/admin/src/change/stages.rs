@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
 use survey::setup::{Command, Setup, Topic, command, include_warning, without_arguments};
+use survey::table::plural;
 use survey::{Error, Interrupt, Logins, prompt};
 
 /// The time in which a change must take effect, such as a library on a replica.
@@ -113,7 +114,7 @@ pub(super) fn run(
     let interrupt = Interrupt::catch_signals()?;
     for (at, stage) in stages.iter().enumerate() {
         run_stage(nodes, stage, !target.no_save, &interrupt).inspect_err(|_| {
-            stages[at + 1..].iter().for_each(|stage| print_line!("{}: not begun.", stage.title));
+            stages[at + 1..].iter().for_each(|stage| print_line!("{}: not started.", stage.title));
         })?;
     }
     nodes.require_no_newcomer(target, logins)?;
@@ -144,23 +145,28 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
             Err(Failure::Unknown(error)) => ("not confirmed", error),
             Err(Failure::Undone(error)) => {
                 is_harmful = true;
-                ("undone, because it would lock this command out", error)
+                ("rolled back because it would lock this command out", error)
             }
             Err(Failure::Unsaved(error)) => {
-                advice = ". If you keep the configuration elsewhere, change it there, and give --no-save";
+                advice = ". If you manage the configuration elsewhere, change it there and pass --no-save";
                 ("changed, but not saved", error)
             }
         };
         failures.push(format!("{state}: {}", without_arguments(&error)));
     }
-    print_line!("{}: done on {} of {} nodes.", stage.title, done.len(), done.len() + failures.len());
+    print_line!(
+        "{}: done on {} of {}.",
+        stage.title,
+        done.len(),
+        plural(done.len() + failures.len(), "node")
+    );
     if failures.is_empty() {
         return Ok(());
     }
     done.iter().for_each(|address| print_line!("  done: {address}"));
     failures.iter().for_each(|failure| print_line!("  {failure}"));
     Err(Error::Unhealthy(format!(
-        "the change is incomplete. Remove the cause, and run the same command again{advice}"
+        "the change is incomplete. Fix the cause and run the same command again{advice}"
     )))
 }
 

@@ -48,7 +48,7 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
                 _ => is_yes,
             };
             let saves = !Changed { node, name, value }.text("save").trim().is_empty();
-            (stops && saves).then(|| "the last snapshot has failed".to_owned())
+            (stops && saves).then(|| "the last snapshot failed".to_owned())
         }
         "cluster-require-full-coverage" if is_yes && node.is_in_cluster => {
             let served = node.client.cluster_info()?.number("cluster_slots_ok");
@@ -59,7 +59,7 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
         "maxclients" => {
             let is_reached = value.parse().is_ok_and(|limit| info.number("connected_clients") > Some(limit));
             return Ok(is_reached.then(|| {
-                "Warning: more clients are connected, so new ones can neither read nor write.".to_owned()
+                "Warning: more clients than that are already connected, so new ones can neither read nor write.".to_owned()
             }));
         }
         _ => None,

@@ -34,7 +34,7 @@ const OF_SENTINEL: &[&str] = &[
 pub(super) fn set(nodes: &mut Nodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
     nodes.require_users()?;
     if name.is_empty() || name.contains(char::is_whitespace) {
-        return Err(Error::Usage("the name of a user is one word".into()));
+        return Err(Error::Usage("a username must be a single word".into()));
     }
     let wanted = complete_rules(nodes, name, given, password)?;
     let (links, mut steps) = (links(nodes, name), Vec::new());
@@ -85,7 +85,7 @@ fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Re
     }));
     if !all.iter().any(|rule| rule == b"on" || rule == b"off") {
         return Err(Error::Usage(
-            "the rules replace all those of the user, so they must include 'on' or 'off'".into(),
+            "the rules replace all of the user's existing rules, so they must include 'on' or 'off'".into(),
         ));
     }
     all.extend((!password.is_empty()).then(|| rules::password_rule(password)));

@@ -60,7 +60,7 @@ pub(super) struct Report {
 pub(super) fn inspect(node: &Node, logins: &Logins, abilities: Abilities, to_cluster: bool) -> Report {
     let mut report = Report::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
-        report.add(Weight::Note, format!("Balas has not been run with {version}: try a replica first"));
+        report.add(Weight::Note, format!("Balas has not been tested with {version}: try a replica first"));
     }
     let Some(address) = node.target.as_ref().filter(|_| !node.state.is_silent()) else {
         report.add(
@@ -136,10 +136,8 @@ impl Inspector<'_> {
     fn sentinel(&mut self) -> Checked {
         let options = Info::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
         if options.text("tls-verify-hostnames") == "yes" {
-            self.report.add(
-                Weight::Note,
-                "Balas checks host names only with the line 'sentinel tls-verify-hostnames yes'",
-            );
+            self.report
+                .add(Weight::Note, "Balas verifies hostnames only with 'sentinel tls-verify-hostnames yes'");
         }
         Ok(())
     }
@@ -159,8 +157,8 @@ impl Inspector<'_> {
         self.modules()?;
         let (acl_lines, masteruser) = self.configuration()?;
         if info.text("aof_enabled") == "1" {
-            let text = "its AOF can have commands and keys that the server no longer shows. Before Balas starts with it, run \
-                        'balas check-config --load-data' on that machine, and BGREWRITEAOF if this fails";
+            let text = "its AOF may contain commands and keys that the server no longer shows. Before starting Balas on it, \
+                run 'balas check-config --load-data' on that machine, then BGREWRITEAOF if that fails";
             self.report.add(Weight::Note, text);
         }
         if role != Role::Master {
@@ -189,13 +187,13 @@ impl Inspector<'_> {
                     for index in self.ask(&["FT._LIST"])?.items() {
                         self.report.add(
                             Weight::Note,
-                            format!("the index '{}' must be created again in Balas: 'balas copy-indexes' does that", index.text()),
+                            format!("the index '{}' must be recreated in Balas: use 'balas copy-indexes'", index.text()),
                         );
                     }
                 }
                 _ if name == "json" => self.report.add(
                     Weight::Note,
-                    "this check reads no JSON documents. 'balas check-rdb' lists those that cannot move"
+                    "this check does not read JSON documents. 'balas check-rdb' lists those that cannot be migrated"
                         .to_owned(),
                 ),
                 None if !BUNDLED_MODULES.contains(&name) => {
@@ -227,9 +225,9 @@ impl Inspector<'_> {
         }
         for (db, _) in info.databases() {
             let found = keys::of_absent_types(&mut self.client, db);
-            for (name, (count, key)) in self.unless_refused("the types of keys", found)?.unwrap_or_default() {
+            for (name, (count, key)) in self.unless_refused("key types", found)?.unwrap_or_default() {
                 let title = AbsentType::named(&name)
-                    .map_or_else(|| format!("keys of the type '{name}'"), |known| known.title.into());
+                    .map_or_else(|| format!("keys of type '{name}'"), |known| known.title.into());
                 self.report
                     .add(Weight::Blocker, format!("{title}: {count} in database {db}, such as '{key}'"));
             }

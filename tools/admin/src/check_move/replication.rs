@@ -3,7 +3,7 @@
 use super::inspect::{Abilities, Report, Weight};
 use client::{Client, ClientError};
 
-const CONSEQUENCE: &str = "which a live move and 'balas backup' need. The data can move in an RDB file, or with 'balas backup --scan'";
+const CONSEQUENCE: &str = "which live migration and 'balas backup' require. Migrate the data with an RDB file or 'balas backup --scan' instead";
 
 /// `acl_lines` are those of ACL LIST. `masteruser` is the user as which a replica with the master's settings logs in.
 pub(super) fn inspect(
@@ -18,7 +18,7 @@ pub(super) fn inspect(
         match client.call(&[command]) {
             Err(ClientError::Reply(text)) if text.starts_with("NOPERM") || text.contains("wrong number") => {}
             Err(ClientError::Reply(_)) => {
-                report.add(Weight::Blocker, format!("it has no {command}, {CONSEQUENCE}"));
+                report.add(Weight::Blocker, format!("it does not support {command}, {CONSEQUENCE}"));
                 return Ok(());
             }
             reply => drop(reply?),

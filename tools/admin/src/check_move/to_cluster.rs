@@ -3,6 +3,7 @@
 use super::inspect::{Abilities, Report, Weight, used_commands};
 use client::Info;
 use std::collections::BTreeSet;
+use survey::table::plural;
 
 /// Commands that need several databases. SELECT is not among them, because many clients send `SELECT 0`.
 const OF_DATABASES: [&str; 2] = ["move", "swapdb"];
@@ -13,7 +14,8 @@ const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "random
 pub(super) fn inspect(info: &Info, abilities: Abilities, report: &mut Report) {
     for (db, keys) in info.databases().filter(|&(db, keys)| db > 0 && keys > 0) {
         let text = format!(
-            "database {db} has {keys} keys, but a cluster has only database 0, unless you set cluster-databases"
+            "database {db} has {}, but a cluster has only database 0 unless you set cluster-databases",
+            plural(keys, "key")
         );
         report.add(Weight::Blocker, text);
     }
@@ -25,7 +27,7 @@ pub(super) fn inspect(info: &Info, abilities: Abilities, report: &mut Report) {
             report.add(weight, format!("{what}: {names}"));
         }
     };
-    add(Weight::Blocker, &|name| OF_DATABASES.contains(&name), "commands for several databases are in use");
+    add(Weight::Blocker, &|name| OF_DATABASES.contains(&name), "multi-database commands are in use");
     add(
         Weight::Note,
         &abilities.needs_one_slot,

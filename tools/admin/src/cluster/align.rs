@@ -52,7 +52,7 @@ impl Alignment {
         let (kept, gaps): (Vec<_>, Vec<_>) =
             alignment::gaps(own, &others).into_iter().partition(|gap| keeps_own || protects_node(gap));
         let mut plan = Alignment::default();
-        let give = |what: &str| format!("Give {address} {what}, as the other nodes have.");
+        let give = |what: &str| format!("Copy {what} from the other nodes to {address}.");
         for gap in &gaps {
             plan.steps.push(give(&gap.describe()));
             let (name, old, wanted) = (gap.name.to_vec(), gap.own.map(Vec::from), gap.wanted.to_vec());
@@ -83,14 +83,15 @@ impl Alignment {
         plan.steps.extend(own.may_repeat_users(&topics).then(|| include_warning(&address.to_string())));
         let warnings = kept
             .iter()
-            .map(|gap| format!("Warning: {address} does not get {} of the others.", gap.describe()));
+            .map(|gap| format!("Warning: {address} does not get {} from the other nodes.", gap.describe()));
         plan.steps.extend(warnings);
         let extra = alignment::extra_users(own, &others);
         if !extra.is_empty() {
             plan.steps.push(format!("Warning: only {address} has {}.", Topic::User.naming(&extra)));
         }
         if !own.topics.contains_key(&Topic::User) {
-            plan.steps.push(format!("Warning: {address} gets no users, because it refuses ACL LIST."));
+            plan.steps
+                .push(format!("Warning: no users are copied to {address} because it rejects ACL LIST."));
         }
         Ok(plan)
     }
@@ -107,14 +108,14 @@ impl Alignment {
             Some(without_arguments(&member.refusal(replies.iter().find_map(Value::error)?)))
         };
         if let Some(error) = refusal(&replies[..self.changes.len()]) {
-            return Err(Error::Usage(format!("{error}. To add the node as it is, give --keep-settings")));
+            return Err(Error::Usage(format!("{error}. To add the node as it is, pass --keep-settings")));
         }
         refusal(&replies).inspect(|error| print_line!("Warning: a restart would lose this. {error}"));
         let setup = Setup::of(&mut member.client)?;
         match self.changes.iter().find(|change| !change.is_in(&setup)) {
             Some(change) => Err(Error::refused(
                 &member.node.address,
-                format!("has not taken over {}", change.topic.naming(&[&change.name])),
+                format!("did not apply {}", change.topic.naming(&[&change.name])),
             )),
             None => Ok(()),
         }
@@ -165,7 +166,7 @@ fn protects_node(gap: &Gap<'_>) -> bool {
 }
 
 const ADVICE: &str =
-    "Run 'balas change save' first. If the files have what the nodes shall get, give --allow-changes";
+    "Run 'balas change save' first. If the files already contain the intended settings, pass --allow-changes";
 
 /// Fails if one of the nodes with these IDs reports changes that a restart would lose.
 pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(), Error> {
@@ -194,11 +195,11 @@ pub(super) fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Er
     let (lost, commands): (Vec<_>, Vec<_>) = repairs.into_iter().unzip();
     let lost = lost.join(", ");
     let outcome = match member.request_all(commands) {
-        Ok(_) => "has got that back until its next restart".to_owned(),
-        Err(error) => format!("cannot get that back ({})", without_arguments(&error)),
+        Ok(_) => "has had that restored until its next restart".to_owned(),
+        Err(error) => format!("that could not be restored ({})", without_arguments(&error)),
     };
     Err(Error::refused(
         &address,
-        format!("has lost or changed {lost} in its restart, and {outcome}. {ADVICE}"),
+        format!("lost or changed {lost} when it restarted, and {outcome}. {ADVICE}"),
     ))
 }

@@ -19,6 +19,7 @@ use operations::{losses, repairer, room, steady};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::Stopwatch;
+use survey::table::plural;
 use survey::{Error, Interrupt, aftermath, prompt};
 
 /// The number of slot ranges that a line of a plan shows.
@@ -30,7 +31,7 @@ const QUIET_MS: u64 = 500;
 /// The time after which the user is told of another reason.
 const REPEAT_MS: u64 = 5000;
 
-const EARLIER_RUN: &str = "the work of an earlier command is finished, as shown above.";
+const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
 
 /// The slots that need each repair.
 type Repairs = BTreeMap<Repair, Vec<u16>>;
@@ -71,7 +72,8 @@ impl<'a> Changer<'a> {
         self.wait(steady::obstacle)?;
         if let count @ 1.. = self.cluster.uncovered().len() {
             return Err(Error::Unhealthy(format!(
-                "{count} slots have no owner: run 'balas cluster fix' first"
+                "no owner for {}: run 'balas cluster fix' first",
+                plural(count, "slot")
             )));
         }
         let repairs = self.plan_repairs()?;
@@ -90,7 +92,7 @@ impl<'a> Changer<'a> {
         work: impl FnOnce(&mut Self, &Approval) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let question = prompt::is_interactive()
-            .then_some("This finishes an earlier command, and must come first. Continue?");
+            .then_some("This completes an earlier operation and must be done first. Continue?");
         let approval =
             std::mem::take(&mut self.plan).approve_asking(question, &Permit::default(), self.consent);
         let Some(approval) = approval.map_err(|error| self.declined(error))? else { return Ok(()) };
@@ -103,7 +105,7 @@ impl<'a> Changer<'a> {
     fn declined(&self, error: Error) -> Error {
         match error {
             Error::Declined if self.has_finished_earlier_run => {
-                Error::NotApproved(format!("only {EARLIER_RUN} For the rest, answer 'yes', or give --yes"))
+                Error::NotApproved(format!("only {EARLIER_RUN} For the rest, answer 'yes' or pass --yes"))
             }
             error => error,
         }
@@ -169,7 +171,7 @@ impl<'a> Changer<'a> {
         let mut broken = self.cluster.open_slots().into_iter().chain(self.cluster.uncovered());
         match broken.find(|slot| slots.contains(slot)) {
             Some(slot) => Err(Error::Unhealthy(format!(
-                "slot {slot} is still open, or has no owner. Run the same command again"
+                "slot {slot} is still open or has no owner. Run the same command again"
             ))),
             None => Ok(()),
         }
@@ -179,7 +181,7 @@ impl<'a> Changer<'a> {
         let (address, slots) = (|member: usize| &self.cluster.node(member).address, slots_text(slots));
         let owner = address(plan.owner);
         if plan.is_new_owner {
-            self.plan.steps.push(format!("Give {slots} to {owner}."));
+            self.plan.steps.push(format!("Assign {slots} to {owner}."));
         }
         if let Some(target) = plan.finish_to {
             self.plan.steps.push(format!("Finish moving {slots} from {owner} to {}.", address(target)));
@@ -218,7 +220,7 @@ impl<'a> Changer<'a> {
             self.plan.steps.push(format!("Move {} from {source} to {target}.", slots_text(&transfer.slots)));
             if was_synchronous && !is_synchronous {
                 self.plan.steps.push(format!(
-                    "Warning: {target} lacks 'replication-mode sync', so a failover can then lose their writes."
+                    "Warning: {target} does not use 'replication-mode sync', so a failover could lose writes to these slots."
                 ));
             }
         }
@@ -253,7 +255,7 @@ impl<'a> Changer<'a> {
             let owner = self.cluster.successor(target);
             if let Some(slot) = slots.iter().find(|&&slot| claims[usize::from(slot)] != owner) {
                 return Err(Error::Unhealthy(format!(
-                    "slot {slot} has another owner than planned. Run the same command again"
+                    "slot {slot} has a different owner than planned. Run the same command again"
                 )));
             }
         }
@@ -275,9 +277,9 @@ impl<'a> Changer<'a> {
         );
         let keys = bar.finish();
         match result {
-            Ok(()) => print_line!("Done with {slots} slots and {keys} keys."),
+            Ok(()) => print_line!("Done: {}, {}.", plural(slots, "slot"), plural(keys, "key")),
             Err(Error::Migration { .. }) => {
-                print_line!("Remove the cause and run the same command again, or add --key-by-key.")
+                print_line!("Fix the cause and run the same command again, or add --key-by-key.")
             }
             Err(_) => print_line!("Run the same command again to continue."),
         }
@@ -292,7 +294,7 @@ impl<'a> Changer<'a> {
             return match cluster.nodes().filter(|node| node.id.starts_with(&prefix)).collect::<Vec<_>>()[..] {
                 [] => Ok(None),
                 [node] if !name.is_empty() => Ok(Some(node)),
-                _ => Err(Error::Usage(format!("'{name}' is the beginning of several node IDs"))),
+                _ => Err(Error::Usage(format!("'{name}' matches several node IDs"))),
             };
         };
         if let Ok(mut client) = client::Client::connect(&address, &cluster.auth)

@@ -69,8 +69,10 @@ pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<St
     }
     let has_folder = |node: &Node| addresses.iter().any(|address| address.port == node.address.port);
     for node in largest.view().members().filter(|node| largest.sample(node).is_err() && !has_folder(node)) {
-        missing
-            .push(format!("{} belongs to the cluster, has no folder here and does not answer", node.address));
+        missing.push(format!(
+            "{} belongs to the cluster but has no directory here and is unreachable",
+            node.address
+        ));
     }
     // A node has no address if another node with a different ID has replied at its old address.
     for node in largest.view().nodes.iter().filter(|node| node.is("noaddr") && node.slot_count() > 0) {
@@ -97,12 +99,12 @@ pub(super) fn print_migrations(survey: &Survey) {
         let Migration { source, target, slots, state, .. } = &migration;
         let mut parts = vec![state.clone()];
         parts.extend(migration.keys.map(|keys| match migration.keys_total {
-            Some(total) => format!("{keys} of {total} keys"),
+            Some(total) => format!("{keys} of {}", plural(total, "key")),
             None => plural(keys, "key"),
         }));
         parts.extend(migration.keys_per_s.map(|speed| format!("{speed:.0} keys/s")));
         parts.extend(migration.bytes_per_s.map(|speed| format!("{}/s", table::bytes(speed as u64))));
-        print_line!("Moving {slots} slots from {source} to {target}: {}", parts.join(", "));
+        print_line!("Moving {} from {source} to {target}: {}", plural(slots, "slot"), parts.join(", "));
     }
 }
 
@@ -115,7 +117,10 @@ pub(super) fn run(args: &Inspect) -> Result<(), Error> {
     let (nodes, masters) = (view.members().count(), view.members().filter(|node| node.is_master()).count());
     let (replicas, covered) = (nodes - masters, view.covered());
     print_line!(
-        "{nodes} nodes: {masters} masters, {replicas} replicas; {covered} of {SLOT_COUNT} slots covered"
+        "{}: {}, {}; {covered} of {SLOT_COUNT} slots covered",
+        plural(nodes, "node"),
+        plural(masters, "master"),
+        plural(replicas, "replica")
     );
     print_migrations(&survey);
     let result = report(&rules::problems(&survey));

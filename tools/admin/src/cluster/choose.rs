@@ -12,7 +12,7 @@ use survey::Error;
 pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
     let Node { id, address, .. } = changer.require(name)?.clone();
     let cluster = &mut changer.cluster;
-    let silent = || Error::refused(&address, "does not answer, or is loading its data");
+    let silent = || Error::refused(&address, "is unreachable or still loading its data");
     let winner = cluster.find(&id).ok_or_else(silent)?;
     let peers = peers_of(cluster, &id);
     let others = holders(cluster, &peers);
@@ -31,14 +31,14 @@ pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
     let cluster = &mut changer.cluster;
     let others = holders(cluster, &peers);
     let winner =
-        cluster.find_master(&id).ok_or_else(|| Error::refused(&address, "is not the master any more"))?;
+        cluster.find_master(&id).ok_or_else(|| Error::refused(&address, "is no longer the master"))?;
     let member = &mut cluster.members[winner];
     if member.node.slots.is_empty() {
-        return Err(Error::refused(&address, "belongs to no shard with slots, so no data was replaced"));
+        return Err(Error::refused(&address, "is not in a shard with slots, so no data was replaced"));
     }
     chosen_data::report(&address, &member.client.info()?, &others);
     if member.lacks_replicas() {
-        print_line!("It refuses writes until it has enough replicas.");
+        print_line!("It rejects writes until it has enough replicas.");
     }
     if is_other_shard_lost || !cluster.uncovered().is_empty() {
         return Err(Error::Unhealthy(
@@ -87,7 +87,7 @@ fn take_over(member: &mut Member) -> Result<(), Error> {
 /// Describes a node that does not know the new master, or has not copied it. Sends CLUSTER REPLICATE to a replica that refuses.
 fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
     let Some(winner) = cluster.find_master(id) else {
-        return Ok(Some("the chosen node is no master".into()));
+        return Ok(Some("the chosen node is not a master".into()));
     };
     let (master, slots) = (cluster.members[winner].client.info()?, cluster.node(winner).slots.clone());
     let mut obstacle = None;
@@ -114,5 +114,5 @@ fn not_serving(cluster: &mut Cluster, id: &str) -> Option<String> {
     let (winner, has_all_slots) = (cluster.find_master(id)?, cluster.uncovered().is_empty());
     let member = &mut cluster.members[winner];
     (has_all_slots && !member.is_state_ok().unwrap_or(false))
-        .then(|| format!("{} says that the cluster is down", member.node.address))
+        .then(|| format!("{} reports that the cluster is down", member.node.address))
 }

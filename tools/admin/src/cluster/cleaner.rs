@@ -70,7 +70,7 @@ impl NodeProcess {
 /// Waits until the standard input has ended or `path` is gone. Then kills the nodes, and removes `path`.
 pub(super) fn run(path: &Path) -> Result<(), Error> {
     if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)) {
-        return Err(Error::Usage(format!("{} was not made by 'balas cluster run'", path.display())));
+        return Err(Error::Usage(format!("{} was not created by 'balas cluster run'", path.display())));
     }
     let (input_open, input_end) = mpsc::channel::<()>();
     std::thread::spawn(move || {
@@ -88,7 +88,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
             nodes.extend(folder.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
         }
     }
-    wait_for("the nodes to end", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &Interrupt::default(), || {
         let killed = nodes.values().filter(|node| node.kill()).count();
         Ok((killed == 0).then_some(()))
     })?;

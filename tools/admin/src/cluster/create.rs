@@ -54,7 +54,7 @@ impl Draft {
         let mut plan = Plan::default();
         for shard in &self.layout.masters {
             plan.steps.push(format!(
-                "Give slots {} to {}.",
+                "Assign slots {} to {}.",
                 shard.slots,
                 self.cluster.node(shard.node).address
             ));

@@ -45,7 +45,7 @@ pub(super) fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
     let outcomes: Vec<_> = nodes.iter().filter_map(|node| open(node, auth).transpose()).collect();
     Some(match outcomes.iter().find(|outcome| outcome.is_ok()).or(outcomes.first())? {
         Ok(address) => format!("Dashboard: {address}"),
-        Err(error) => format!("There is no dashboard, because no node can open its HTTP port: {error}"),
+        Err(error) => format!("The dashboard is unavailable because no node can open its HTTP port: {error}"),
     })
 }
 

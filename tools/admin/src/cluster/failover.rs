@@ -19,6 +19,7 @@ use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
+use survey::table::plural;
 use survey::{Error, InSync, InSyncStatus, Interrupt, Survey, rules};
 
 const KEYS: usize = 100;
@@ -93,7 +94,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     test.verify_return()?;
     test.clean_up();
     print_line!(
-        "Restarted {}: a replica of {}, state ok, the data is there.",
+        "Restarted {} as a replica of {}: state ok, data intact.",
         test.node.address,
         outage.promoted
     );
@@ -111,14 +112,14 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
         }));
     }
     if !has_passed {
-        return Err(Error::Unhealthy(format!("synchronous replication has lost {lost} writes")));
+        return Err(Error::Unhealthy(format!("synchronous replication lost {}", plural(lost, "write"))));
     }
     let duration = match outage.writable_ms {
         Some(ms) => format!("for {ms} ms"),
         None => "until the restart, because the new master had too few replicas (NOREPLICAS)".to_owned(),
     };
     print_line!(
-        "\nThe failover test passed. Writes to slots {} were out {duration}.",
+        "\nThe failover test passed. Writes to slots {} were unavailable {duration}.",
         test.node.slots_text()
     );
     Ok(())
@@ -137,7 +138,7 @@ impl<'a> Test<'a> {
             survey.view().replicas_of(&node.id).map(|replica| replica.address.clone()).collect()
         };
         if survey.view().members().filter(|node| node.slot_count() > 0).count() < MASTERS_MIN {
-            return Err(Error::Usage(format!("an automatic failover needs at least {MASTERS_MIN} masters")));
+            return Err(Error::Usage(format!("automatic failover requires at least {MASTERS_MIN} masters")));
         }
         let found = folder.nodes.iter().find_map(|victim| {
             let node = survey.view().nodes.iter().find(|node| node.address.port == victim.port)?;
@@ -169,7 +170,7 @@ impl<'a> Test<'a> {
     fn approve(&self, consent: Consent) -> Result<Option<Approval>, Error> {
         let mut plan = Plan::of_steps([
             format!("Write temporary keys named {}:*.", self.prefix),
-            format!("Kill the master {}, and start it again as a replica.", self.node.address),
+            format!("Kill the master {} and restart it as a replica.", self.node.address),
         ]);
         plan.losses.extend(self.loss());
         plan.approve_briefly(&Permit::of(self.loss().as_slice()), consent)
@@ -220,7 +221,7 @@ impl<'a> Test<'a> {
         let detected =
             outage.detected_ms.map(|ms| format!("marked failed after {ms} ms, ")).unwrap_or_default();
         print_line!(
-            "Killed {}: {detected}{} took its slots over after {} ms.",
+            "Killed {}: {detected}{} took over its slots after {} ms.",
             self.node.address,
             outage.promoted,
             outage.promoted_ms
@@ -236,7 +237,7 @@ impl<'a> Test<'a> {
             Ok(Some(()))
         })?;
         self.verify_keys()?;
-        print_line!("State ok, all {KEYS} keys are there.");
+        print_line!("State ok, all {KEYS} keys are present.");
         Ok((outage, self.report_losses(acknowledged)?))
     }
 
@@ -245,7 +246,9 @@ impl<'a> Test<'a> {
         let key = self.counter_key();
         let kept = self.router().call(&key, &["GET", &key])?.text().parse().unwrap_or(0);
         let lost = acknowledged.saturating_sub(kept);
-        print_line!("A client wrote until the kill: {lost} of {acknowledged} acknowledged writes were lost.");
+        print_line!(
+            "A client kept writing until the master was killed: {lost} of {acknowledged} acknowledged writes were lost."
+        );
         Ok(Writes { acknowledged, lost })
     }
 
@@ -293,7 +296,7 @@ impl<'a> Test<'a> {
         if missing == 0 {
             Ok(())
         } else {
-            Err(Error::Unhealthy(format!("{missing} of {KEYS} keys are lost")))
+            Err(Error::Unhealthy(format!("{missing} of {KEYS} keys were lost")))
         }
     }
 

@@ -123,7 +123,7 @@ impl Bar {
         let line = match event {
             Event::Notice(text) => Some(text),
             Event::Discarded { key, node } => Some(format!(
-                "Dropping the copy of '{}' on {node}: clients see another value.",
+                "Dropping the copy of '{}' on {node}: clients see a different value.",
                 printable(key)
             )),
             Event::Recovering(error) => {

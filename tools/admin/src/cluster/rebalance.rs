@@ -48,7 +48,7 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
         for &(slot, owner) in &plan.too_heavy {
             let (load, owner) = (format(by_slot[usize::from(slot)]), &cluster.node(masters[owner]).address);
             print_line!(
-                "Slot {slot} alone exceeds the share of {owner} ({name}: {load}). A slot cannot be divided."
+                "Slot {slot} alone exceeds the share of {owner} ({name}: {load}). A slot cannot be split."
             );
         }
     }
@@ -61,13 +61,13 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
     let Some(approval) = changer.approve(&Permit::default())? else { return Ok(()) };
     changer.transfer(&masters, &plan.transfers, &approval)?;
     for node in changer.cluster.nodes().filter(|node| emptied.contains(&node.id) && !node.is_master()) {
-        print_line!("{} has given away its last slot, and has become a replica.", node.address);
+        print_line!("{} gave up its last slot and became a replica.", node.address);
     }
     let name = loads.map_or("slots", |loads| loads.name);
     if plan.is_even {
         print_line!("Each master has its share of the {name}.");
     } else {
-        print_line!("The shares of the {name} are uneven, because some slots are large.");
+        print_line!("The distribution of {name} is uneven because some slots are large.");
     }
     Ok(())
 }
@@ -95,7 +95,7 @@ fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Re
             let by_slot = measured::memory_bytes(cluster, interrupt, |address| {
                 let samples = measured::SAMPLES_PER_SLOT;
                 print_line!(
-                    "{address} does not report the memory of its slots: estimating it from {samples} keys of each."
+                    "{address} does not report memory usage per slot: estimating it from {samples} keys per slot."
                 );
             })?;
             Loads { name: "memory", by_slot, format: table::bytes, tolerance: 0.02 }

@@ -18,9 +18,8 @@ use operations::takeover::{self, LostShard, Outage, Promotion};
 use survey::table::{self, Align, Table};
 use survey::{Error, Interrupt};
 
-const SPLIT_WARNING: &str = "\
-Make sure that the lost masters do not run. If they are only cut off, two parts of the cluster can accept writes,
-and those of one part are lost when they meet again.";
+const SPLIT_WARNING: &str = "Make sure that the lost masters are stopped. If they are only partitioned, both sides of the cluster can accept writes,
+and one side's writes are lost when the partition heals.";
 
 pub(super) fn run(args: &Recover) -> Result<(), Error> {
     // Ctrl-C ends the process, also at the question. Nothing has to be undone.
@@ -34,8 +33,11 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
     changer.wait(takeover::doubt)?;
     let mut outage = Outage::of(&mut changer.cluster)?;
     if outage.shards.is_empty() {
-        print_line!("All {} masters with slots answer, so there is nothing to recover.", outage.masters);
-        print_line!("If a shard does not serve, choose the node whose data wins with --data-from.");
+        print_line!(
+            "All masters with slots ({}) are reachable, so there is nothing to recover.",
+            outage.masters
+        );
+        print_line!("If a shard is unavailable, use --data-from to choose the node whose data to keep.");
         return changer.approve(&Permit::default()).map(drop);
     }
     check_named(&changer.cluster, &outage, &named)?;
@@ -55,7 +57,7 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
         let current = promotions(&outage, &named);
         if !current.iter().all(|promotion| confirmed.contains(promotion)) {
             return Err(Error::Unhealthy(
-                "the plan does not fit the cluster any more: run the command again".into(),
+                "the plan no longer matches the cluster: run the command again".into(),
             ));
         }
         let losses = losses(&outage, &named);
@@ -70,8 +72,8 @@ fn check_named(cluster: &Cluster, outage: &Outage, named: &[Node]) -> Result<(),
     for node in named.iter().filter(|node| cluster.find_master(&node.id).is_none()) {
         let shard =
             outage.shards.iter().find(|shard| shard.candidates.iter().any(|other| other.id == node.id));
-        let shard =
-            shard.ok_or_else(|| Error::refused(&node.address, "is no running replica of a lost master"))?;
+        let shard = shard
+            .ok_or_else(|| Error::refused(&node.address, "is not a running replica of a lost master"))?;
         if choice(shard, named).is_some_and(|chosen| chosen.id != node.id) {
             return Err(Error::Usage(format!("--promote names two replicas of {}", name(&shard.master))));
         }
@@ -120,9 +122,9 @@ fn print_plan(outage: &Outage, named: &[Node]) {
     let effect = if outage.can_elect() {
         "The others can elect a replica, but have not done so."
     } else {
-        "The others are no majority, so they cannot elect a replica."
+        "The others are not a majority, so they cannot elect a replica."
     };
-    print_line!("Masters that do not answer: {} of {}. {effect}", outage.shards.len(), outage.masters);
+    print_line!("Unreachable masters: {} of {}. {effect}", outage.shards.len(), outage.masters);
     for shard in &outage.shards {
         print_line!("\nSlots {} of {}", shard.master.slots_text(), name(&shard.master));
         if !shard.candidates.is_empty() {
@@ -131,14 +133,16 @@ fn print_plan(outage: &Outage, named: &[Node]) {
         let chosen = choice(shard, named);
         match chosen {
             Some(chosen) => print_line!("  Promote {}. {}", chosen.address, risk(shard, chosen)),
-            None if shard.candidates.is_empty() => print_line!("  No replica answers."),
-            None => print_line!("  No replica has data of this shard. --promote accepts an empty one."),
+            None if shard.candidates.is_empty() => print_line!("  No replica is reachable."),
+            None => {
+                print_line!("  No replica has data for this shard. Use --promote to accept an empty one.")
+            }
         }
         for replica in &shard.absent_replicas {
             let set = chosen.and_then(|chosen| chosen.set.as_ref());
             let is_listed = set.is_some_and(|set| set.ids.contains(&replica.id));
             let data = if is_listed { "is in the in-sync set" } else { "may have newer data" };
-            print_line!("  The replica {} does not answer, and {data}.", name(replica));
+            print_line!("  The replica {} is unreachable and {data}.", name(replica));
         }
     }
     print_line!("\n{SPLIT_WARNING}");
@@ -163,7 +167,7 @@ fn candidates_table(shard: &LostShard) -> Table {
         let link = match candidate.link {
             Link::Silent { for_s } => format!("silent for {for_s} s"),
             Link::Down { for_s } => format!("down for {for_s} s"),
-            Link::NeverUp => "none since its start".to_owned(),
+            Link::NeverUp => "none since startup".to_owned(),
         };
         let membership = if candidate.is_member(&shard.candidates) { "member" } else { "outside" };
         let Candidate { address, keys, offset, .. } = candidate;
@@ -178,12 +182,12 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
         return "It has no data: all keys of this shard are lost.".into();
     }
     let mut text = if chosen.is_member(&shard.candidates) {
-        "It is in the in-sync set, so no acknowledged write is lost,\n  unless the master has continued without it after \
-         their link broke."
+        "It is in the in-sync set, so no acknowledged write is lost,\n  unless the master continued without it \
+         after their link broke."
     } else if shard.candidates.iter().any(|candidate| candidate.set.is_some()) {
-        "It is outside the in-sync set, so acknowledged writes can be lost.\n  To keep them, start the master instead."
+        "It is outside the in-sync set, so acknowledged writes may be lost.\n  To keep them, start the master instead."
     } else {
-        "Replication is asynchronous, so the last writes of the master can be lost."
+        "Replication is asynchronous, so the master's most recent writes may be lost."
     }
     .to_owned();
     let newest =
@@ -192,7 +196,7 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
     let announced = (chosen.link != Link::NeverUp).then_some(shard.master_offset);
     if let Some(offset) = newest.max(announced).filter(|&offset| offset > chosen.offset) {
         text += &format!(
-            "\n  It lacks at least {} of the replication stream.",
+            "\n  It is missing at least {} of the replication stream.",
             table::bytes(offset - chosen.offset)
         );
     }
@@ -214,7 +218,7 @@ fn not_serving(cluster: &mut Cluster) -> Option<String> {
         let has_all_slots = cluster.uncovered().is_empty();
         cluster.members.iter_mut().find_map(|member| {
             let is_down = has_all_slots && !member.is_state_ok().unwrap_or(false);
-            is_down.then(|| format!("{} says that the cluster is down", member.node.address))
+            is_down.then(|| format!("{} reports that the cluster is down", member.node.address))
         })
     })
 }
@@ -233,14 +237,14 @@ fn conclude(changer: &mut Changer<'_>, before: &Outage) -> Result<(), Error> {
         };
         let member = &mut cluster.members[owner];
         let too_few = member.lacks_replicas();
-        let limit = if too_few { " It refuses writes until it has enough replicas." } else { "" };
+        let limit = if too_few { " It rejects writes until it has enough replicas." } else { "" };
         print_line!("{} is the master of slots {}.{limit}", member.node.address, member.node.slots_text());
     }
     if !left.is_empty() {
         let slots: Vec<String> = left.iter().map(|shard| shard.master.slots_text()).collect();
         return Err(Error::Unhealthy(format!(
-            "slots {} have no master. Start a node that has their keys, or give these up with \
-             'balas cluster fix --abandon-unreachable'",
+            "slots {} have no master. Start a node that has their keys, or abandon the keys with 'balas cluster \
+             fix --abandon-unreachable'",
             slots.join(" ")
         )));
     }
@@ -248,7 +252,7 @@ fn conclude(changer: &mut Changer<'_>, before: &Outage) -> Result<(), Error> {
         print_line!("Some slots are open or have no owner: run 'balas cluster fix'.");
     }
     print_line!(
-        "Start the lost nodes, which become replicas, or remove them with 'balas cluster remove-node'."
+        "Start the lost nodes, which rejoin as replicas, or remove them with 'balas cluster remove-node'."
     );
     Ok(())
 }

@@ -13,6 +13,7 @@ use operations::cluster::{Cluster, Member, require_one_node};
 use operations::plan::recovery;
 use operations::plan::resize::{Facts, NodeFacts, Standing};
 use operations::{creator, losses, membership, steady};
+use survey::table::plural;
 use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
@@ -71,7 +72,9 @@ fn add_node(args: &AddNode, interrupt: &Interrupt) -> Result<(), Error> {
     if runner.approve_and_run(&steps)? && master.is_none() {
         let cluster = &runner.changer.cluster;
         match cluster.nodes().find(|node| node.id == runner.facts.node(subject).id && node.is_master()) {
-            Some(node) => print_line!("{} is a master with {} slots.", args.node, node.slot_count()),
+            Some(node) => {
+                print_line!("{} is a master with {}.", args.node, plural(node.slot_count(), "slot"))
+            }
             None => print_line!("{} is a replica.", args.node),
         }
     }
@@ -104,7 +107,7 @@ fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Er
             changer
                 .plan
                 .steps
-                .push(format!("Let {address} meet the cluster again, as an earlier run has begun."));
+                .push(format!("Finish joining {address} to the cluster, which an earlier run started."));
             changer.finish_earlier_run(|changer, _| {
                 membership::introduce(&mut changer.cluster, &[member], changer.interrupt, &mut |_, _| ())
             })
@@ -126,7 +129,7 @@ fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Res
         },
     };
     if new.node.slot_count() > 0 {
-        return Err(Error::refused(&args.node, "cannot become a replica, because it owns slots"));
+        return Err(Error::refused(&args.node, "cannot become a replica because it owns slots"));
     }
     let master = master.filter(|&master| cluster.node(master).id != new.node.id);
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
@@ -146,7 +149,7 @@ fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("{doubt}. With --replica-of, you choose at once"))
+    Some(format!("{doubt}. Pass --replica-of to choose now"))
 }
 
 /// Checks that a node may join, and adds it to the members of this process only.
@@ -181,7 +184,7 @@ fn remove_node(args: &RemoveNode, interrupt: &Interrupt) -> Result<(), Error> {
     let changer = &mut Changer::connect(&args.change, interrupt)?;
     let Some(node) = changer.lookup(&args.node)?.cloned() else { return finish_removal(changer, &args.node) };
     if changer.cluster.nodes().count() == 1 && node.slots.is_empty() {
-        print_line!("{} belongs to no cluster.", node.address);
+        print_line!("{} does not belong to a cluster.", node.address);
         return Ok(());
     }
     changer.leaving = Some(node.id.clone());
@@ -244,14 +247,14 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
             if losses::require_no_copy(&mut changer.cluster).is_err() {
                 print_line!("If the master is gone for good, 'balas cluster recover' promotes its replica.");
             } else if steady::missing_master(&mut changer.cluster).is_some() {
-                print_line!("If the master is gone for good, --abandon-unreachable gives up its keys.");
+                print_line!("If the master is gone for good, --abandon-unreachable discards its keys.");
             }
         })?;
     }
-    changer.cluster.absent.iter().for_each(|absent| print_line!("Leaving out a node: {}", absent.error));
+    changer.cluster.absent.iter().for_each(|absent| print_line!("Skipping a node: {}", absent.error));
     let repairs = changer.plan_repairs()?;
     if repairs.is_empty() {
-        print_line!("No slot needs a repair.");
+        print_line!("No slots need repair.");
     }
     let permit = Permit::to_delete(args.abandon_unreachable.then(|| Data::Keys(Keys::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };

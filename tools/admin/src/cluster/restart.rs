@@ -153,13 +153,15 @@ impl Rollout<'_> {
         let reason = match cluster.replicas_of(&cluster.node(master).id).len() {
             0 => "has no replica, so its slots would not be served during its restart".to_owned(),
             replicas => match replicas::lacking(cluster, master, member, replicas) {
-                Some(directive) => format!("cannot be away: {directive} would make its shard refuse writes"),
+                Some(directive) => {
+                    format!("cannot be taken offline: {directive} would make its shard reject writes")
+                }
                 None => return Ok(()),
             },
         };
         Err(Error::refused(
             &node.address,
-            format!("{reason}. Add a replica, or accept that with --allow-outage"),
+            format!("{reason}. Add a replica, or accept the outage with --allow-outage"),
         ))
     }
 
@@ -168,7 +170,7 @@ impl Rollout<'_> {
         let (interrupt, member) = (self.changer.interrupt, self.member(id)?);
         let node = self.changer.cluster.as_known(member).clone();
         let before = infos(&mut self.changer.cluster);
-        let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not answer INFO"))?;
+        let old = before.get(id).ok_or_else(|| Error::refused(&node.address, "does not respond to INFO"))?;
         let setup = Setup::of(&mut self.changer.cluster.members[member].client)?;
         run_command(&self.args.command, &node, self.timeout_ms, interrupt)?;
         self.changer.wait_at_most(self.timeout_ms, |cluster| {
@@ -195,7 +197,7 @@ impl Rollout<'_> {
         }) {
             return Err(Error::refused(
                 &other.address,
-                "has restarted, too. The command must restart only one node",
+                "also restarted. The command must restart only one node",
             ));
         }
         if let Some(master) = cluster.successor(id).filter(|&master| master != member) {
@@ -209,7 +211,7 @@ impl Rollout<'_> {
             )?;
         }
         match after.get(id).map(version).filter(|new| *new != version(old)) {
-            Some(new) => print_line!("  It is back with {new}, and had {}.", version(old)),
+            Some(new) => print_line!("  It is back with {new} (previously {}).", version(old)),
             None => print_line!("  It is back."),
         }
         Ok(())
@@ -247,7 +249,7 @@ fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
     if let Some(name) = [host, hostname, &node.id].into_iter().find(|name| !is_plain(name)) {
         return Err(Error::refused(
             &node.address,
-            format!("has the name '{name}', which a command cannot use safely"),
+            format!("has the name '{name}', which cannot be passed to a command safely"),
         ));
     }
     Ok(vec![
@@ -272,6 +274,6 @@ fn run_command(command: &str, node: &Node, timeout_ms: u64, interrupt: &Interrup
     if status.success() {
         Ok(())
     } else {
-        Err(Error::Unhealthy(format!("the command for {} has failed ({status})", node.address)))
+        Err(Error::Unhealthy(format!("the command for {} failed ({status})", node.address)))
     }
 }

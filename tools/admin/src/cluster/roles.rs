@@ -17,14 +17,14 @@ pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Err
     let old = cluster.find_master(node.master.as_ref().unwrap_or(&node.id)).ok_or_else(|| {
         Error::refused(
             &node.address,
-            "is in a shard whose master does not answer: see 'balas cluster recover'",
+            "is in a shard whose master is unreachable: see 'balas cluster recover'",
         )
     })?;
     let old = cluster.node(old).clone();
     let replicas = cluster.replicas_of(&old.id).into_iter().map(|replica| cluster.node(replica));
     let best = replicas.min_by_key(|replica| (replica.is("nofailover"), &replica.address));
     let new = if node.is_master() { best } else { Some(node) };
-    let new = new.ok_or_else(|| Error::refused(&old.address, "has no replica that answers"))?.clone();
+    let new = new.ok_or_else(|| Error::refused(&old.address, "has no reachable replica"))?.clone();
     changer.wait_at_most(timeout_ms, handover::obstacle)?;
     changer.plan.steps.push(step(&old, &new));
     let Some(_) = changer.approve(&Permit::default())? else { return Ok(()) };
@@ -56,7 +56,7 @@ pub(super) fn run(changer: &mut Changer<'_>) -> Result<(), Error> {
         print_line!("{}", step(old, new));
         replace(changer, old, new, steady::PATIENCE_MS)?;
     }
-    print_line!("The masters are spread as evenly as failovers can do it.");
+    print_line!("The masters are spread as evenly as failovers allow.");
     machines::warnings(&known_view(changer)).iter().for_each(|warning| print_line!("  WARNING: {warning}"));
     Ok(())
 }
@@ -75,8 +75,8 @@ fn replace(changer: &mut Changer<'_>, old: &Node, new: &Node, timeout_ms: u64) -
     let cluster = &mut changer.cluster;
     let replica =
         cluster.find(&new.id).filter(|&replica| cluster.node(replica).master.as_ref() == Some(&old.id));
-    let replica = replica
-        .ok_or_else(|| Error::refused(&new.address, "has another role by now: run the command again"))?;
+    let replica =
+        replica.ok_or_else(|| Error::refused(&new.address, "has changed its role: run the command again"))?;
     handover::promote(cluster, replica, timeout_ms, changer.interrupt)?;
     changer.wait_at_most(timeout_ms, handover::obstacle)
 }

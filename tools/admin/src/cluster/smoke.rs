@@ -8,6 +8,7 @@ use common::print_line;
 use protocol::SLOT_COUNT;
 use serde_json::json;
 use survey::clock::Stopwatch;
+use survey::table::plural;
 use survey::{Error, Survey};
 
 const PINGS: usize = 100;
@@ -66,7 +67,11 @@ pub(super) fn run(args: &Test) -> Result<(), Error> {
     } else {
         print_line!("\n{} passed, {} failed", score.checks.len() - score.failed, score.failed);
     }
-    if score.failed == 0 { Ok(()) } else { Err(Error::Unhealthy(format!("{} tests failed", score.failed))) }
+    if score.failed == 0 {
+        Ok(())
+    } else {
+        Err(Error::Unhealthy(format!("{} failed", plural(score.failed, "test"))))
+    }
 }
 
 fn ping_all(survey: &Survey, auth: &Auth, score: &mut Score) {
@@ -85,7 +90,7 @@ fn state(survey: &Survey, score: &mut Score) {
     let states = survey.view().members().filter_map(|node| survey.sample(node).ok()?.cluster.as_ref());
     let ok_count = states.filter(|state| state.text("cluster_state") == "ok").count();
     let all = survey.view().members().count();
-    let text = format!("ok on {ok_count} of {all} nodes");
+    let text = format!("ok on {ok_count} of {}", plural(all, "node"));
     score.check("state", if ok_count == all { Ok(text) } else { Err(text) });
     let covered = survey.view().covered();
     let text = format!("{covered} of {SLOT_COUNT} covered");

@@ -57,8 +57,8 @@ fn row(node: &Node, survey: &Survey) -> Vec<String> {
     let role = match master {
         _ if node.is_master() => "master".to_owned(),
         Some(master) => format!("replica of {}", master.address),
-        None if node.master.is_some() => "replica of a stranger".to_owned(),
-        None => "replica of none".to_owned(),
+        None if node.master.is_some() => "replica of an unknown node".to_owned(),
+        None => "replica without a master".to_owned(),
     };
     let mut cells = vec![node.address.to_string(), role, node.slots_text()];
     if let Some(info) = survey.info(node) {

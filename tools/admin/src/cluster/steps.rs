@@ -84,8 +84,10 @@ impl Runner<'_, '_> {
             Step::Leave => {
                 plan.steps.push(format!("Make all nodes forget {name}."));
                 for replica in cluster.replicas_of(&node.id) {
-                    plan.steps
-                        .push(format!("Give its replica {} another master.", cluster.node(replica).address));
+                    plan.steps.push(format!(
+                        "Move its replica {} to another master.",
+                        cluster.node(replica).address
+                    ));
                 }
                 plan.steps.extend(warning_of_refusals(cluster, node));
                 // The keys of a master move away first.
@@ -174,7 +176,7 @@ fn wait_for_data(changer: &mut Changer<'_>, replica: &Address) -> Result<(), Err
             is_syncing = info.as_ref().is_ok_and(|info| info.text("master_sync_in_progress") == "1");
             match info {
                 Err(error) => Some(error.to_string()),
-                Ok(_) if is_syncing => Some(format!("{replica} copies the data of its master")),
+                Ok(_) if is_syncing => Some(format!("{replica} is syncing from its master")),
                 Ok(info) => (info.link() == Some(MasterLink::Down))
                     .then(|| format!("{replica} has no link to its master")),
             }
@@ -190,7 +192,7 @@ fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> 
     let id = replica.master.as_ref()?;
     let (master, leaving) = (cluster.find_master(id)?, cluster.find(&replica.id)?);
     let directive = replicas::lacking(cluster, master, leaving, cluster.replicas_of(id).len())?;
-    Some(format!("Warning: {} then refuses writes, because of {directive}.", cluster.node(master).address))
+    Some(format!("Warning: {} will then reject writes because of {directive}.", cluster.node(master).address))
 }
 
 /// Makes the cluster and a node forget each other. `node` is its line from before it has given its slots away.

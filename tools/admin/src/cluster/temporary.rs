@@ -45,7 +45,7 @@ impl<'a> Temporary<'a> {
         let nodes = blueprint.nodes(&mut ports)?;
         let path =
             tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir();
-        let path = path.map_err(|error| Error::file("create a folder in", std::env::temp_dir(), error))?;
+        let path = path.map_err(|error| Error::file("create a directory in", std::env::temp_dir(), error))?;
         let cleaner = Cleaner::start(path.path())?;
         let folder = DeploymentFolder::create(&path.keep(), &nodes, &blueprint.record, tls)?;
         let local = LocalDeployment::new(folder, ports, blueprint.options, interrupt)?;

@@ -70,7 +70,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
         ("backup release", &["s3://backups/cache"]),
         ("restore", &["backup-monday 10.0.0.1:6379", "dump.rdb --dir balas-cluster --merge"]),
     ]),
-    ("Move from Redis or Valkey", &[
+    ("Migrate from Redis or Valkey", &[
         ("check-move", &["10.0.0.1:6379", "10.0.0.1:6379 --to-cluster"]),
         ("copy-indexes", &["10.0.0.1:6379 10.0.1.1:6379"]),
     ]),

@@ -63,8 +63,8 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             let given = text_of(&error, ContextKind::InvalidArg);
             let similar = given.strip_prefix("--").and_then(|name| suggest::option(command, name));
             print_error!(
-                "error: an argument is unexpected or invalid. It is not shown, because it may be a password.{}\n\
-                 Put the rules of a user, or a value with spaces, in quotes. For more information, try '--help'.",
+                "error: an argument is unexpected or invalid. It is not shown because it may be a \
+                 password.{}\nPut ACL rules and values with spaces in quotes. For more information, try '--help'.",
                 similar.map(|name| format!(" Did you mean --{name}?")).unwrap_or_default()
             );
         }
@@ -99,11 +99,11 @@ fn unknown_command(
     }
     let mut text = format!("error: '{name}' has no command '{}'", printable(word));
     if matches!(name, "balas" | "balas sentinel") {
-        text += ", and there is no config file of this name";
+        text += ", and there is no config file with that name";
     }
     if !meant.is_empty() {
         let meant = Vec::from_iter(meant.iter().map(|line| line.replacen("balas", program(), 1)));
         text += &format!("\n\nDid you mean:\n  {}", meant.join("\n  "));
     }
-    format!("{text}\n\n'{name} --help' lists the commands.")
+    format!("{text}\n\nRun '{name} --help' for a list of commands.")
 }

@@ -20,26 +20,26 @@ fn file(help: &'static str) -> Arg {
 
 pub(super) fn server() -> Command {
     Command::new("server")
-        .about("Runs a server, like redis-server. So does balas without a command")
+        .about("Runs a server, like redis-server. This is the default command")
         .override_usage("balas server [FILE] [--DIRECTIVE VALUE]... [-]")
-        .arg(file("A redis.conf. With -, directives are also read from the standard input"))
-        .arg(option("test-memory", "megabytes", "Test so much memory of this machine, and exit"))
-        .arg(flag("check-system", "Check the settings of the kernel, and exit"))
+        .arg(file("A redis.conf file. Pass - to also read directives from standard input"))
+        .arg(option("test-memory", "megabytes", "Test this much of the machine's memory and exit"))
+        .arg(flag("check-system", "Check the kernel settings and exit"))
         .arg(flag("version", "Print the version").short('v'))
-        .after_help("Each directive of redis.conf is also an option, which overrides the file.")
+        .after_help("Every redis.conf directive is also an option. Options override the file.")
 }
 
 fn check_config() -> Command {
     Command::new("check-config")
-        .about("Tells whether a server would start with a configuration and its data. Only reads")
+        .about("Validates a config file, and optionally the data files, without starting a server")
         .override_usage("balas check-config [--load-data] [FILE] [--DIRECTIVE VALUE]... [-]")
-        .arg(file("A redis.conf. With -, directives are also read from the standard input"))
-        .arg(flag("load-data", "Also load the AOF or the RDB file, as a start does"))
+        .arg(file("A redis.conf file. Pass - to also read directives from standard input"))
+        .arg(flag("load-data", "Also load the AOF or RDB file, as the server does at startup"))
         .arg(flag("sentinel", "FILE is a sentinel.conf"))
         .after_help(
-            "Run it as the user of the server, in its working directory, and with its arguments. It changes no file and\n\
-             opens no port, so that server can keep running. It leaves that server a reserve of memory.\n\
-             The exit code is 0 if Balas would start, 1 if not, and 2 if the check is incomplete.",
+            "Run this as the server's user, in its working directory and with its arguments. The check changes no \
+             files, opens no ports and leaves memory headroom, so the server can keep running.\nThe exit code is \
+             0 if Balas would start, 1 if not, and 2 if the check is incomplete.",
         )
 }
 
@@ -48,39 +48,40 @@ fn check_rdb() -> Command {
         .about("Checks an RDB file, like redis-check-rdb")
         .arg(file("The RDB file").required(true))
         .after_help(
-            "It prints where the file is damaged, or else its number of keys and the servers that can load it.\n\
-             The exit code is 0 if Balas can load the file.",
+            "Prints the location of any corruption. For a valid file, prints the key count and the servers that \
+             can load it.\nThe exit code is 0 if Balas can load the file.",
         )
 }
 
 fn check_aof() -> Command {
-    let truncates = "Remove the writes after this Unix time. Needs aof-timestamp-enabled";
+    let truncates = "Remove all writes after this Unix time. Requires aof-timestamp-enabled";
     Command::new("check-aof")
         .about("Checks or repairs an AOF, like redis-check-aof")
         .arg(file("The manifest in appendonlydir, or a single AOF").required(true))
-        .arg(flag("fix", "Cut the last file at the damage, after a confirmation"))
+        .arg(flag("fix", "Truncate the last file at the point of corruption, after confirmation"))
         .arg(option("truncate-to-timestamp", "SECONDS", truncates).conflicts_with("fix"))
         .after_help(
-            "It prints where the AOF is damaged. Without options, it then loads the AOF as a start does.\n\
-             The exit code is 0 if Balas can load it, 1 if not, and 2 if the check is incomplete.",
+            "Prints the location of any corruption. Without options, it then loads the AOF as the server does at \
+             startup.\nThe exit code is 0 if Balas can load it, 1 if not, and 2 if the check is incomplete.",
         )
 }
 
 pub(crate) fn cli() -> Command {
-    let command = "A command and its arguments [default: a prompt, or the lines of the standard input]";
+    let command =
+        "A command and its arguments [default: prompt for commands, or read them from standard input]";
     client("cli", cli::USAGE, command).about("Sends commands, like redis-cli")
 }
 
 pub(crate) fn benchmark() -> Command {
     let command =
         "A command and its arguments [default: the built-in tests, which write keys such as 'mylist']";
-    client("benchmark", benchmark::USAGE, command).about("Measures a server, like redis-benchmark")
+    client("benchmark", benchmark::USAGE, command).about("Benchmarks a server, like redis-benchmark")
 }
 
 /// Adds the spellings of the other tools to the options in `usage`.
 fn client(name: &'static str, usage: &'static str, command_help: &'static str) -> Command {
     let dir =
-        option("dir", "DIR", "Use the nodes that 'up' has made in DIR, with their password and certificates");
+        option("dir", "DIR", "Use the nodes that 'up' created in DIR, with their password and certificates");
     let options = options_in(usage).into_iter().map(|arg| match arg.get_short() {
         Some('h') => arg.long("host"),
         Some('p') => arg.long("port"),

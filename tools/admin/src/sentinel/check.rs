@@ -7,6 +7,7 @@ use common::problems;
 use survey::rules::node;
 use survey::rules::refusals::Refusals;
 use survey::rules::sentinel::Findings;
+use survey::table::plural;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
 /// The subject of the last line of the output.
@@ -34,11 +35,11 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
     }
     for view in &group.first.views {
         print_line!(
-            "{}: master {}, {} replicas, {} Sentinels, quorum {}",
+            "{}: master {}, {}, {}, quorum {}",
             view.name(),
             view.master_address(),
-            view.replicas.len(),
-            view.sentinel_count(),
+            plural(view.replicas.len(), "replica"),
+            plural(view.sentinel_count(), "Sentinel"),
             view.quorum()
         );
     }
@@ -50,7 +51,7 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
     if result.is_ok() && is_verified {
         print_line!("All Sentinels agree, and a failover is possible.");
     } else if result.is_ok() {
-        print_line!("All Sentinels agree, but not all commands of a failover are verified.");
+        print_line!("All Sentinels agree, but some failover commands could not be verified.");
     }
     result
 }

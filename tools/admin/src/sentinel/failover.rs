@@ -16,7 +16,7 @@ use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
 use survey::rules::sentinel::Findings;
-use survey::table::{Align, Table};
+use survey::table::{Align, Table, plural};
 use survey::{Error, Interrupt, Logins, SentinelGroup, prompt};
 
 /// How long the clients write before the failover.
@@ -27,7 +27,7 @@ pub(super) fn run(args: &SentinelFailover, interrupt: &Interrupt) -> Result<(), 
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
     let method = Method::of(&group);
-    let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, by a replica.")]);
+    let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
     plan.steps.extend(method.warning());
     let question = (method.warning().is_some() && prompt::is_interactive()).then_some("Continue?");
     let Some(approval) = plan.approve_asking(question, &Permit::default(), args.consent)? else {
@@ -77,7 +77,7 @@ pub(super) fn select_master(group: &SentinelGroup, wanted: Option<&str>) -> Resu
         ([only], None) => Ok((*only).to_owned()),
         (names, Some(wanted)) if names.contains(&wanted) => Ok(wanted.to_owned()),
         ([], _) => Err(Error::Usage(format!("{} monitors no master", group.seed))),
-        _ => Err(Error::Usage(format!("give --master with one of these names: {}", names.join(", ")))),
+        _ => Err(Error::Usage(format!("pass --master with one of these names: {}", names.join(", ")))),
     }
 }
 
@@ -89,17 +89,17 @@ fn approve(
     method: &Method,
 ) -> Result<Option<Approval>, Error> {
     let step = format!(
-        "This replaces the master of {name}, {master}, by a replica. Clients cannot write for a moment."
+        "This replaces the master of {name}, {master}, with a replica. Writes are briefly unavailable."
     );
     let consent = args.failover.consent;
     if !consent.yes && !consent.dry_run && (args.json || !std::io::stdin().is_terminal()) {
         print_line!("{step}");
-        return Err(Error::Usage("give --yes to confirm this".into()));
+        return Err(Error::Usage("pass --yes to confirm".into()));
     }
     let mut plan = Plan::of_steps([step].into_iter().chain(method.warning()));
     let writes = args.no_pause.then(|| Data::LastWrites(Keys::all()));
     if let Some(writes) = &writes {
-        plan.steps.push("Writes of all clients can be lost, up to those of ten seconds.".into());
+        plan.steps.push("Up to ten seconds of writes from any client may be lost.".into());
         plan.losses.push(Loss::deletion(master, writes.clone(), None));
     }
     plan.approve_asking(Some("Continue?"), &Permit::to_delete(writes), consent)
@@ -108,7 +108,7 @@ fn approve(
 /// Prints the results. Lost writes are an error.
 fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) -> Result<(), Error> {
     print_line!(
-        "{name}: {} has replaced {old} after {} ms. After {} ms, all other servers were its replicas.\n",
+        "{name}: {} replaced {old} after {} ms. After {} ms, all other servers were its replicas.\n",
         failover.master,
         failover.announced_ms,
         failover.complete_ms
@@ -152,8 +152,8 @@ fn report(name: &str, old: &Address, failover: &Done, writers: [Writer<'_>; 2]) 
         }));
     }
     if lost > 0 {
-        return Err(Error::Unhealthy(format!("{lost} confirmed writes are lost")));
+        return Err(Error::Unhealthy(format!("the failover lost {}", plural(lost, "confirmed write"))));
     }
-    print_line!("The failover test passed: all confirmed writes are there.");
+    print_line!("The failover test passed: all confirmed writes are present.");
     Ok(())
 }

@@ -64,15 +64,15 @@ impl Method {
     /// Returns the line for the plan.
     pub(super) fn warning(&self) -> Option<String> {
         if let Method::Coordinated { aborts_soon: false, .. } = self {
-            let text = "Warning: no Sentinel runs Balas. If the replica stalls, writes wait until it continues, which can take as \
-                        long as failover-timeout or longer.";
+            let text = "Warning: no Sentinel runs Balas. If the replica stalls, writes wait until it recovers, which can \
+                take as long as failover-timeout or longer.";
             return Some(text.to_owned());
         }
         let Method::Paused(reason) = self else { return None };
         Some(format!(
-            "Warning: the Sentinels cannot coordinate this failover ({reason}). So this command pauses writes until the failover \
-             ends, and Ctrl-C does not stop it. If the command is killed or loses its connections meanwhile, acknowledged writes \
-             can be lost."
+            "Warning: the Sentinels cannot coordinate this failover ({reason}), so this command pauses writes \
+             until the failover ends, and Ctrl-C does not stop it. If the command is killed or loses its \
+             connections during that time, acknowledged writes may be lost."
         ))
     }
 }
@@ -108,7 +108,7 @@ impl Handover<'_> {
             if let Method::Coordinated { sentinel, .. } = &self.method { sentinel } else { self.seed };
         let sentinel = &mut Client::open(address, &self.logins.sentinels)?;
         if master_address(sentinel, self.name)? != *self.old {
-            return Err(Error::refused(self.old, "is not the master any more, so no failover was ordered"));
+            return Err(Error::refused(self.old, "is no longer the master, so no failover was requested"));
         }
         let watch = Stopwatch::start();
         let master = match self.method {
@@ -123,14 +123,14 @@ impl Handover<'_> {
         };
         let announced_ms = watch.elapsed_ms();
         aftermath::set(format!(
-            "{master} is the master, and the Sentinels point the other servers to it by themselves. 'balas sentinel check' shows \
-             when they are done."
+            "{master} is the master, and the Sentinels will reconfigure the other servers. 'balas sentinel check' \
+             shows when they are done."
         ));
-        wait_until_solved("the end of the failover", TIMEOUT_MS, POLL_MS, interrupt, || {
+        wait_until_solved("the failover to finish", TIMEOUT_MS, POLL_MS, interrupt, || {
             let group = survey_of(self.name, self.seed, self.logins).map_err(|error| error.to_string())?;
             let named = group.first.views[0].master_address();
             let other =
-                (named != master).then(|| format!("{} names {named} instead of {master}", group.seed));
+                (named != master).then(|| format!("{} reports {named} instead of {master}", group.seed));
             Findings::of(&group).problems.into_iter().next().or(other).map_or(Ok(()), Err)
         })?;
         Ok(Done { master, announced_ms, complete_ms: watch.elapsed_ms() })
@@ -156,7 +156,7 @@ impl Handover<'_> {
     /// Waits until the old master's FAILOVER has ended, and returns whether it has kept its role.
     fn stays_master(&self, interrupt: &Interrupt) -> Result<bool, Error> {
         let mut old = Client::open(self.old, &self.logins.servers)?;
-        wait_for("the old master to end its FAILOVER", TIMEOUT_MS, interrupt, || {
+        wait_for("the old master to finish its FAILOVER", TIMEOUT_MS, interrupt, || {
             let info = old.info()?;
             Ok(["", "no-failover"].contains(&info.text("master_failover_state")).then(|| info.is_master()))
         })
@@ -177,7 +177,7 @@ impl Handover<'_> {
             Err(Error::Node(error))
                 if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
             Err(error) => {
-                aftermath::set("No failover was ordered, and writes continue. Run the same command again.");
+                aftermath::set("No failover was requested, and writes continue. Run the same command again.");
                 old.request(&["CLIENT", "UNPAUSE"])?;
                 return Err(error);
             }
@@ -205,7 +205,7 @@ impl Handover<'_> {
         wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
             if interrupt.count() > 0 && !std::mem::replace(&mut has_told, true) {
                 print_line!(
-                    "The failover cannot be canceled. Waiting for its end, so that no write is lost."
+                    "The failover cannot be canceled. Waiting for it to finish so that no writes are lost."
                 );
             }
             let client = old.take().or_else(|| Client::open(self.old, &self.logins.servers).ok());
@@ -254,7 +254,7 @@ impl Handover<'_> {
         aftermath::set("The failover was aborted. Run the same command again.");
         Error::refused(
             sentinel,
-            format!("has aborted the failover, and still names {}. Its log says why", self.old),
+            format!("aborted the failover and still reports {}. See its log for the reason", self.old),
         )
     }
 }
@@ -268,7 +268,7 @@ fn require_permissions(old: &mut Client) -> Result<(), Error> {
         {
             return Err(Error::refused(
                 old.address(),
-                format!("would refuse a later step: {}", printable(verdict.text())),
+                format!("would reject a later step: {}", printable(verdict.text())),
             ));
         }
     }
@@ -285,7 +285,7 @@ pub(super) fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<S
     let mut group = check::survey(seed, logins)?;
     group.first.views.retain(|view| view.name() == name);
     if group.first.views.is_empty() {
-        return Err(Error::refused(seed, format!("does not monitor {name} any more")));
+        return Err(Error::refused(seed, format!("no longer monitors {name}")));
     }
     Ok(group)
 }

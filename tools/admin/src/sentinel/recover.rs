@@ -29,7 +29,7 @@ pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), E
     let (winner, others) = servers(&group, name, &args.data_from, logins)?;
     let info = Client::open(&winner, &logins.servers)?.info()?;
     if info.is_in_cluster() || info.role().is_none() {
-        return Err(Error::refused(&winner, "is no server that Sentinels can monitor"));
+        return Err(Error::refused(&winner, "is not a server that Sentinels can monitor"));
     }
     let Some(_approval) = chosen_data::approve((&winner, &info), &others, args.consent)? else {
         return Ok(());
@@ -119,12 +119,12 @@ impl Recovery<'_> {
     fn unsettled(&self) -> Result<Option<String>, Error> {
         let master = Client::open(self.winner, &self.logins.servers)?.info()?;
         if !master.is_master() || !master.text("restart_wait").is_empty() {
-            return Ok(Some(format!("{} does not serve as the master", self.winner)));
+            return Ok(Some(format!("{} is not serving as the master", self.winner)));
         }
         for sentinel in &self.sentinels {
             let named = master_address(&mut Client::open(sentinel, &self.logins.sentinels)?, self.name)?;
             if !is_same(&named, self.winner) {
-                return Ok(Some(format!("Sentinel {sentinel} names {named}")));
+                return Ok(Some(format!("Sentinel {sentinel} reports {named}")));
             }
         }
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {

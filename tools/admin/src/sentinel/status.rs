@@ -6,7 +6,7 @@ use client::{Address, Info};
 use common::print_line;
 use common::problems;
 use survey::sentinel::{View, address_of, has_flag, is_down};
-use survey::table::{self, Align, Table};
+use survey::table::{self, Align, Table, plural};
 use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
 
 pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
@@ -25,8 +25,8 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
     for view in &group.first.views {
         let (name, master, quorum) = (view.name(), view.master_address(), view.quorum());
         print_line!(
-            "{name}: the master is {master}. Quorum {quorum} of {} Sentinels\n",
-            view.sentinel_count()
+            "{name}: the master is {master}. Quorum {quorum} of {}\n",
+            plural(view.sentinel_count(), "Sentinel")
         );
         print_line!("{}", view_table(view, &group));
     }

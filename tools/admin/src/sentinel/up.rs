@@ -16,6 +16,7 @@ use local::up::LocalDeployment;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
 use survey::rules::sentinel::Findings;
 use survey::sentinel::View;
+use survey::table::plural;
 use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 /// Sentinels find each other by hello messages. They send them more often until they have.
@@ -76,7 +77,7 @@ fn wait_healthy(
 ) -> Result<SentinelGroup, Error> {
     let seed =
         folder.with_role(Role::Sentinel).next().expect("this kind of deployment has a Sentinel").address();
-    wait_until_solved("a possible failover", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
+    wait_until_solved("failover to become possible", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
         let group = check::survey(&seed, &Logins::same(auth)).map_err(|error| error.to_string())?;
         let problem = Findings::of(&group).problems.into_iter().next();
         problem.or_else(|| still_discovering(&group, folder)).map_or(Ok(group), Err)
@@ -105,15 +106,19 @@ fn wait_for_replicas(folder: &DeploymentFolder, auth: &Auth, interrupt: &Interru
 fn print_ready(group: &SentinelGroup, folder: &DeploymentFolder, auth: &Auth) {
     let Some(view) = group.first.views.first() else { return };
     print_line!(
-        "A master, {} replicas and {} Sentinels are ready in {}:\n",
-        view.replicas.len(),
+        "A master, {} and {} Sentinels are ready in {}:\n",
+        plural(view.replicas.len(), "replica"),
         view.sentinel_count(),
         folder.path.display()
     );
     print_line!("{}", status::view_table(view, group));
     let sentinels: Vec<String> =
         folder.with_role(Role::Sentinel).map(|node| node.address().to_string()).collect();
-    print_line!("Clients need the Sentinels {}, and the name '{}'.", sentinels.join(", "), view.name());
+    print_line!(
+        "Configure clients with the Sentinels {} and the master name '{}'.",
+        sentinels.join(", "),
+        view.name()
+    );
     if let Some(sentinel) = folder.with_role(Role::Sentinel).next() {
         let command = format!("SENTINEL GET-MASTER-ADDR-BY-NAME {}", view.name());
         print_line!("Ask for the master: {} {command}", folder.cli_command(sentinel, auth));

@@ -39,7 +39,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
             Ok(())
         })?;
     }
-    let method = "Every key was counted, also if it has expired since. The sizes are about those that Balas would need.";
+    let method = "Every key was counted, including keys that have since expired. Sizes are estimates of what Balas would use.";
     let compression =
         Compression { saved_bytes: 0, possible_saving_bytes: Some(estimator.finish().saved_bytes()) };
     Ok(Report { notes: vec![archive.description(), method.to_owned()], compression, ..tally.finish(Some(0)) })

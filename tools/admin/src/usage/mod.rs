@@ -12,7 +12,9 @@ use survey::{Error, Survey};
 
 pub(crate) fn run(args: &Memory) -> Result<(), Error> {
     let report = match &args.node {
-        Some(_) if args.latest => return Err(Error::Usage("--latest needs a directory of backups".into())),
+        Some(_) if args.latest => {
+            return Err(Error::Usage("--latest requires a directory of backups".into()));
+        }
         Some(seed) => of_deployment(seed, args)?,
         None => files::measure(args)?,
     };
@@ -35,7 +37,7 @@ fn of_deployment(seed: &Address, args: &Memory) -> Result<Report, Error> {
         if overview.shards.is_empty() {
             return Err(Error::refused(
                 seed,
-                format!("monitors no master with the name '{}'", printable(name)),
+                format!("does not monitor a master named '{}'", printable(name)),
             ));
         }
     }

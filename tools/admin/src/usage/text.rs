@@ -80,7 +80,7 @@ fn print_parts(title: &'static str, parts: &[Part], report: &Report) {
 }
 
 fn print_largest(report: &Report) {
-    let title = if report.is_exact { "largest keys" } else { "largest keys of the sample" };
+    let title = if report.is_exact { "largest keys" } else { "largest keys in the sample" };
     let columns =
         [(title, Left), ("memory", Right), ("type", Left), ("expires", Left), ("db", Right), ("where", Left)];
     let mut table = Table::new(&columns);
@@ -101,15 +101,12 @@ fn print_largest(report: &Report) {
 fn print_compression(report: &Report) {
     let Compression { saved_bytes, possible_saving_bytes } = report.compression;
     if saved_bytes > 0 {
-        print_line!(
-            "value-compression saves {}. The sizes above are those after compression.",
-            bytes(saved_bytes)
-        );
+        print_line!("value-compression saves {}. The sizes above are after compression.", bytes(saved_bytes));
     }
     match possible_saving_bytes {
         Some(0) if saved_bytes == 0 => print_line!("value-compression finds nothing to save."),
         Some(saving @ 1..) => print_line!(
-            "With value-compression, Balas would save about {}, or {} of the memory of the keys.",
+            "With value-compression, Balas would save about {}, or {} of the memory used by keys.",
             bytes(saving),
             percent(saving.min(report.total.bytes), report.total.bytes)
         ),

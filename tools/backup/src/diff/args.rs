@@ -11,28 +11,29 @@ use std::path::PathBuf;
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Exit codes: 0 if A and B are equal, 1 if they differ, 2 after an error or if something was not compared."
+    after_help = "Exit codes: 0 if A and B are equal, 1 if they differ, 2 on error or if something was not compared."
 )]
 pub struct Args {
-    /// A server, a Sentinel or a node of a cluster, as HOST:PORT or as a URI, which can name one database. Or a backup, an RDB file or a directory of RDB files, also with gzip or as s3://BUCKET/PREFIX
+    /// The address or URI of a server, Sentinel or cluster node, or a backup, RDB file or directory of RDB files (plain or gzipped,
+    /// local or at s3://BUCKET/PREFIX). A URI can select a single database
     #[arg(value_name = "A", value_hint = ValueHint::AnyPath)]
     pub(super) first: PathBuf,
-    /// The other side, in the same forms
+    /// The other side, in the same formats
     #[arg(value_name = "B", value_hint = ValueHint::AnyPath)]
     pub(super) second: PathBuf,
-    /// Compare only the keys that match this glob-style pattern, and no functions or indexes
+    /// Compare only the keys that match this glob-style pattern, and skip functions and indexes
     #[arg(long = "match", value_name = "PATTERN")]
     pub(super) pattern: Option<OsString>,
     /// Compare only the keys in these slots, such as 0-5460,6000
     #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
     pub(super) slots: Vec<SlotRange>,
-    /// Compare only the database FROM of A with the database TO of B
+    /// Compare only database FROM in A with database TO in B
     #[arg(long, value_name = "FROM:TO", value_parser = database_map)]
     pub(super) map_db: Option<DatabaseMap>,
-    /// Compare no functions or search indexes
+    /// Skip functions and search indexes
     #[arg(long)]
     pub(super) keys_only: bool,
-    /// A node of a cluster stands only for itself and the slots of its shard, also if it is a replica
+    /// For a cluster node, compare only that node and its shard's slots, even if it is a replica
     #[arg(long)]
     pub(super) only_node: bool,
     /// For a directory of backups, use the one that 'restore --latest' would load
@@ -41,28 +42,28 @@ pub struct Args {
     /// With --latest: the series to use if a directory has several
     #[arg(long, value_name = "NAME", requires = "latest")]
     pub(super) series: Option<String>,
-    /// Expiry times that differ by at most this much are equal
+    /// Treat expiration times as equal if they differ by at most this much
     #[arg(long, value_name = "MS", default_value_t = 500)]
     pub(super) ttl_tolerance: u64,
-    /// Read at most so many keys per second from each server or cluster
+    /// Read at most this many keys per second from each server or cluster
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) rate: Option<u64>,
-    /// How long to reread keys that keep changing, or wait for a replica that lags
+    /// How long to reread keys that keep changing, or wait for a lagging replica
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     pub(super) recheck: u32,
-    /// List at most so many differences. All are counted
+    /// List at most this many differences. All are counted
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     pub(super) limit: usize,
-    /// Print the progress to stderr each second, also without a terminal
+    /// Print progress to stderr every second, even without a terminal
     #[arg(long)]
     pub(super) progress: bool,
     /// Print one line of JSON
     #[arg(long)]
     pub(super) json: bool,
-    /// How long to wait for a failover, a migration, or a node or an S3 store that does not answer
+    /// How long to wait for a failover, a migration, or an unresponsive node or S3 store
     #[arg(long = "timeout", visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S)]
     pub(super) wait: u32,
-    /// The name of the master, for each side that is a Sentinel [default: the only one]
+    /// The master name, for each side that is a Sentinel [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub(super) master: Option<String>,
     #[command(flatten)]
@@ -88,28 +89,28 @@ macro_rules! side_options {
         #[command(next_help_heading = concat!("Only for ", $side))]
         struct $name {
             #[arg(id = concat!($prefix, "user"), long = concat!($prefix, "user"), value_name = "NAME")]
-            #[arg(help = "Replaces --user")]
+            #[arg(help = "Overrides --user")]
             user: Option<String>,
             #[arg(id = concat!($prefix, "pass"), long = concat!($prefix, "pass"), value_name = "PASSWORD")]
-            #[arg(help = concat!("Replaces --pass [default: BALASCLI_", $side, "_AUTH]"))]
+            #[arg(help = concat!("Overrides --pass [default: BALASCLI_", $side, "_AUTH]"))]
             password: Option<String>,
             #[arg(id = concat!($prefix, "sentinel-pass"), long = concat!($prefix, "sentinel-pass"))]
-            #[arg(value_name = "PASSWORD", help = "Replaces --sentinel-pass")]
+            #[arg(value_name = "PASSWORD", help = "Overrides --sentinel-pass")]
             sentinel_password: Option<String>,
             #[arg(id = concat!($prefix, "master"), long = concat!($prefix, "master"), value_name = "NAME")]
-            #[arg(help = "Replaces --master")]
+            #[arg(help = "Overrides --master")]
             master: Option<String>,
             #[arg(id = concat!($prefix, "cacert"), long = concat!($prefix, "cacert"), value_name = "FILE")]
-            #[arg(help = "Replaces --cacert, and turns TLS on")]
+            #[arg(help = "Overrides --cacert and enables TLS")]
             cacert: Option<String>,
             #[arg(id = concat!($prefix, "cert"), long = concat!($prefix, "cert"), value_name = "FILE")]
-            #[arg(requires = concat!($prefix, "key"), help = "Replaces --cert, and turns TLS on")]
+            #[arg(requires = concat!($prefix, "key"), help = "Overrides --cert and enables TLS")]
             cert: Option<String>,
             #[arg(id = concat!($prefix, "key"), long = concat!($prefix, "key"), value_name = "FILE")]
-            #[arg(requires = concat!($prefix, "cert"), help = "Replaces --key")]
+            #[arg(requires = concat!($prefix, "cert"), help = "Overrides --key")]
             key: Option<String>,
             #[arg(id = concat!($prefix, "sni"), long = concat!($prefix, "sni"), value_name = "HOST")]
-            #[arg(help = "Replaces --sni, and turns TLS on")]
+            #[arg(help = "Overrides --sni and enables TLS")]
             sni: Option<String>,
         }
 

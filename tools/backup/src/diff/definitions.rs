@@ -73,7 +73,7 @@ impl Definitions {
                 }
             }
             Record::ModuleData(name) if index_catalog::is_of_stock(&name) => {
-                self.indexes.gap = Some("Balas cannot read those in a file of Redis or Valkey".into());
+                self.indexes.gap = Some("Balas cannot read them from a Redis or Valkey file".into());
             }
             Record::ModuleData(name) => drop(self.modules.insert(name)),
             Record::Key(_) | Record::UnfinishedRestore => {}
@@ -92,7 +92,7 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
     }
     for name in sides.into_iter().flatten().flat_map(|all| &all.modules) {
         report.note(format!(
-            "The data of the module '{}' that belongs to no key is not compared.",
+            "Auxiliary data of the module '{}' that belongs to no key is not compared.",
             printable(name)
         ));
     }
@@ -103,7 +103,7 @@ fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&Named>; 2], repo
     let all = || sides.iter().flatten();
     let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
     if let Some((side, reason)) = NAMES.into_iter().zip(gaps).find_map(|(side, gap)| Some((side, gap?))) {
-        report.gap(format!("the {plural} of {side}: {reason}. --keys-only leaves them out"));
+        report.gap(format!("the {plural} of {side}: {reason}. Pass --keys-only to skip them"));
         return 0;
     }
     let mut equal = 0;

@@ -36,7 +36,7 @@ impl Files {
                 || directories.iter().any(|name| name == "appendonlydir");
             if has_aof && !files.contains_key(manifest::NAME) && !args.latest {
                 return Err(Error::Usage(format!(
-                    "{} has an AOF, which cannot be compared. Name the running server, or an RDB file",
+                    "{} has an AOF, which cannot be compared. Specify the running server or an RDB file",
                     printable(path.display().to_string())
                 )));
             }

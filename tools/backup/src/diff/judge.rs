@@ -10,6 +10,7 @@ use protocol::slot_set::SlotSet;
 use records::{Mismatch, Rules, Stage, Suspect, Verdict};
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
+use survey::table::plural;
 
 /// So many keys are rechecked together.
 const SUSPECTS_MAX: usize = 4096;
@@ -58,7 +59,10 @@ impl Judge<'_> {
     ) -> Result<(), Error> {
         let slot = Slot::of(key);
         if let Some(side) = queue.slots.iter().position(|slots| !slots.contains(slot)) {
-            let verdict = Verdict::Unknown(format!("{} lacks the slot. --slots leaves it out", NAMES[side]));
+            let verdict = Verdict::Unknown(format!(
+                "{} does not have the slot. Use --slots to exclude it",
+                NAMES[side]
+            ));
             self.report.add_key(db, key, verdict, [None; 2]);
             return Ok(());
         }
@@ -82,7 +86,8 @@ impl Judge<'_> {
         };
         for round in 1.. {
             let (keys, differences) = (queue.suspects.len(), self.report.differences());
-            self.progress.line(|| format!("Rechecking {keys} keys. Differences so far: {differences}."));
+            self.progress
+                .line(|| format!("Rechecking {}. Differences so far: {differences}.", plural(keys, "key")));
             let stage = if round >= 3 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
             let (mut hot, mut calm): (Vec<_>, Vec<_>) = queue.suspects.drain(..).partition(Suspect::is_hot);
             let watch = Stopwatch::start();

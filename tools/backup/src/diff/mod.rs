@@ -96,7 +96,7 @@ fn compare(args: &Args) -> Result<Report, Error> {
     report.equal_keys += identical;
     if report.equal_keys == 0 && report.differences() == 0 {
         report.note(
-            "No key was compared. If you expected some, check the addresses, the database and the pattern."
+            "No keys were compared. If you expected some, check the addresses, the database and the pattern."
                 .into(),
         );
     }
@@ -116,7 +116,7 @@ fn databases(own: &[Option<Own>; 2], map: Option<DatabaseMap>) -> Result<Option<
     let (a, b) = (named(&own[0])?, named(&own[1])?);
     match map {
         Some(DatabaseMap { from, to }) if a.is_some_and(|a| a != from) || b.is_some_and(|b| b != to) => {
-            Err(Error::Usage("a URI names another database than --map-db".into()))
+            Err(Error::Usage("a URI and --map-db specify different databases".into()))
         }
         Some(DatabaseMap { from, to }) => Ok(Some([from, to])),
         None => Ok(a.or(b).zip(b.or(a)).map(Into::into)),
@@ -178,7 +178,7 @@ fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
     let slots = shards.fold(given, |slots, shard| slots.and(&shard.slots()));
     if slots.is_empty() {
         return Err(Error::Usage(
-            "A and B have no slot in common. Of one cluster, name two nodes of the same shard".into(),
+            "A and B have no slots in common. Within one cluster, specify two nodes of the same shard".into(),
         ));
     }
     Ok(slots)
@@ -191,7 +191,7 @@ fn note_scope([a, b]: &[Scope; 2], has_definitions: bool, report: &mut Report) {
         None => {}
     }
     if !a.slots.is_all() {
-        report.note(format!("Only the slots {} are compared.", a.slots.text(",")));
+        report.note(format!("Only slots {} are compared.", a.slots.text(",")));
     }
     if let Some(pattern) = &a.pattern {
         report.note(format!("Only the keys that match '{}' are compared.", client::printable(pattern)));
@@ -214,10 +214,7 @@ fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
         if offset_ms.unsigned_abs() >= SKEW_MS_NOTED {
             let (seconds, way) =
                 (offset_ms.abs() as f64 / 1000.0, if offset_ms > 0 { "ahead of" } else { "behind" });
-            report.note(format!(
-                "The clock of {} is {seconds:.1} s {way} that of this machine.",
-                node.address()
-            ));
+            report.note(format!("The clock on {} is {seconds:.1} s {way} the local clock.", node.address()));
         }
     }
 }

@@ -34,7 +34,7 @@ impl Progress {
         // The number of keys in a plain RDB file is unknown.
         let total = self.bar.length().unwrap_or(0).max(done);
         self.bar.set_length(total);
-        self.line(|| format!("Read {done} of about {total} keys of both sides."));
+        self.line(|| format!("Read {done} of about {total} keys from both sides."));
         self.abort.check()
     }
 

@@ -7,6 +7,7 @@ use common::progress::counted;
 use records::{Difference, Summary, Verdict};
 use serde::Serialize;
 use std::collections::BTreeMap;
+use survey::table::plural;
 
 pub(super) const NAMES: [&str; 2] = ["A", "B"];
 
@@ -165,8 +166,8 @@ impl Report {
 
     pub(super) fn print(mut self, is_json: bool) {
         let counts = [
-            (self.expired_keys, "expired, or were deleted from both sides meanwhile"),
-            (self.near_ttls, "expiry times that differ within --ttl-tolerance, or by the skew of the clocks"),
+            (self.expired_keys, "expired or were deleted on both sides during the comparison"),
+            (self.near_ttls, "expiry times that differ within --ttl-tolerance, or by clock skew"),
             (
                 self.unreplicated_counters,
                 "stream counters that differ, which replication does not keep equal",
@@ -205,12 +206,14 @@ impl Report {
         }
         if let more @ 1.. = self.differences() - self.listed.len() as u64 {
             let counts = Vec::from_iter(self.counts.iter().map(|(kind, count)| format!("{kind} {count}")));
-            print_line!("  {more} more are not listed (--limit). In all: {}", counts.join(", "));
+            print_line!("  {more} more not listed (--limit). Total: {}", counts.join(", "));
         }
         for Gap { text, keys, first_key } in &self.gaps {
             match keys.zip(first_key.as_ref()) {
                 Some((1, key)) => print_line!("  NOT COMPARED: key '{key}': {text}"),
-                Some((keys, key)) => print_line!("  NOT COMPARED: {keys} keys, such as '{key}': {text}"),
+                Some((keys, key)) => {
+                    print_line!("  NOT COMPARED: {}, such as '{key}': {text}", plural(keys, "key"))
+                }
                 None => print_line!("  NOT COMPARED: {text}"),
             }
         }
@@ -228,11 +231,13 @@ impl Report {
             Outcome::Equal => print_line!("A and B are equal: {equal}."),
             Outcome::Different => {
                 print_line!(
-                    "A and B have {}. The same on both: {equal}.",
+                    "A and B have {}. Identical on both sides: {equal}.",
                     counted(self.differences(), "difference", "differences")
                 );
             }
-            Outcome::Incomplete => print_line!("The comparison is incomplete. The same on both: {equal}."),
+            Outcome::Incomplete => {
+                print_line!("The comparison is incomplete. Identical on both sides: {equal}.")
+            }
         }
     }
 }

@@ -226,7 +226,7 @@ fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<Reading>, Er
         // A node can lack the database, as in a cluster.
         Err(Error::Node(error)) if error.cause.is_unavailable() => {
             let has_keys = node.reader.client.info()?.databases().any(|(number, _)| number == db);
-            Ok(same(has_keys.then(|| Summary::unreadable(format!("SELECT {db} is refused"))), names.len()))
+            Ok(same(has_keys.then(|| Summary::unreadable(format!("SELECT {db} was rejected"))), names.len()))
         }
         selected => selected.and_then(|()| records::read_summaries(&mut node.reader, names)),
     }

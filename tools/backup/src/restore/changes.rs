@@ -35,16 +35,15 @@ impl Changes {
         let keys = |count| counted(count, "key", "keys");
         let (present, new) = (keys(target.keys()), keys(job.contents.keys));
         let mut plan = Plan::default();
-        plan.steps.push(format!("The target has {present}, and can take {new} from the files."));
+        plan.steps.push(format!("The target has {present}. The files provide {new}."));
         if job.contents.other_keys > 0 {
-            plan.steps
-                .push(format!("Leaves out {} of other databases or slots.", keys(job.contents.other_keys)));
+            plan.steps.push(format!("Skips {} in other databases or slots.", keys(job.contents.other_keys)));
         }
         if let Some(effect) = self.effect(job) {
             let verb = if job.mode == Mode::Replace { "Deletes" } else { "Overwrites" };
             let databases = self.census.databases.iter();
             plan.steps
-                .extend(databases.map(|(db, count)| format!("{verb} {} of database {db}.", keys(*count))));
+                .extend(databases.map(|(db, count)| format!("{verb} {} in database {db}.", keys(*count))));
             plan.losses = self.lost_keys(target, job, effect);
         }
         self.libraries.declare(&mut plan, job);
@@ -85,10 +84,10 @@ impl Changes {
             allowed.extend(self.indexes.lost().map(|index| (Effect::Delete, index)));
         }
         let advice = if job.mode == Mode::Replace {
-            "The files have no key in these slots, and may be of other shards. Name the slots to replace with --slots, \
-             which is 0-16383 for all, or give --merge"
+            "The files have no keys in these slots and may come from other shards. Specify the slots to replace \
+             with --slots (0-16383 for all), or pass --merge"
         } else {
-            "Give --replace to take the definitions in the files, or --merge to keep those of the target"
+            "Pass --replace to use the definitions in the files, or --merge to keep the target's"
         };
         Permit { allowed, advice }
     }

@@ -20,9 +20,10 @@ pub(super) fn no_keys(
     if mode != Mode::Refuse || target.keys_in(db) == 0 {
         return Ok(());
     }
-    let origin = if is_unfinished { ", and an unfinished restore with other files or options" } else { "" };
+    let origin =
+        if is_unfinished { ", and an unfinished restore with different files or options" } else { "" };
     Err(Error::Usage(format!(
-        "the target has {}{origin}. Give --replace to delete them first, or --merge to keep those that the backup lacks",
+        "the target has {}{origin}. Pass --replace to delete them first, or --merge to keep those that are not in the backup",
         counted(target.keys_in(db), "key", "keys")
     )))
 }
@@ -43,7 +44,7 @@ pub(super) fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
     used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
     for master in &mut target.masters {
         if let Some(reason) = refusal(master, job)? {
-            return Err(Error::Usage(format!("{} cannot take these files: {reason}", master.address())));
+            return Err(Error::Usage(format!("{} cannot load these files: {reason}", master.address())));
         }
     }
     Ok(())
@@ -63,7 +64,7 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
         if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
             return Err(Error::not_ready(
                 master.address(),
-                "refuses writes, because it finds the cluster down",
+                "rejects writes because it considers the cluster down",
             ));
         }
         // This write needs neither a slot nor memory, and no library has an empty name.
@@ -87,13 +88,13 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
     let Contents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
     let unfit = forms.iter().find_map(|(form, key)| Some((key, form.refusal(master.recipient)?)));
     if let Some((key, reason)) = unfit {
-        return Ok(Some(format!("the key '{}' {reason}. --match can select other keys", printable(key))));
+        return Ok(Some(format!("the key '{}' {reason}. Use --match to select other keys", printable(key))));
     }
     for (module, key) in forms.iter().filter_map(|(form, key)| Some((form.module()?, key))) {
         if lacks_command(master, module.witness()) {
             let (key, name) = (printable(key), module.name());
             return Ok(Some(format!(
-                "the key '{key}' needs the module '{name}'. --match can select other keys"
+                "the key '{key}' requires the module '{name}'. Use --match to select other keys"
             )));
         }
     }
@@ -102,14 +103,14 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
         && master.recipient == Recipient::Balas
         && lacks_command(master, "SPEXPIREAT")
     {
-        return Ok(Some(format!("the key '{}' needs a later release of Balas", printable(key))));
+        return Ok(Some(format!("the key '{}' requires a newer release of Balas", printable(key))));
     }
     let is_redis =
         matches!(master.recipient, Recipient::Stock(_)) && master.info.text("valkey_version").is_empty();
     let mut libraries = libraries.iter().filter(|_| is_redis && job.selection.pattern.is_none());
     if let Some((name, _)) = libraries.find(|(_, code)| library::needs_server_global(code)) {
         return Ok(Some(format!(
-            "the function library '{}' needs Valkey. --match '*' leaves it out",
+            "the function library '{}' requires Valkey. Pass --match '*' to skip it",
             printable(name)
         )));
     }
@@ -118,7 +119,11 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
         if let Err(error) = master.client.request(&[&b"RESTORE"[..], key, b"0", b""])
             && (error.cause.code() == "NOPERM" || error.to_string().contains("unknown command"))
         {
-            return Ok(Some(format!("RESTORE of the key '{}' is refused ({})", printable(key), error.cause)));
+            return Ok(Some(format!(
+                "RESTORE of the key '{}' was rejected ({})",
+                printable(key),
+                error.cause
+            )));
         }
     }
     match master.select(*last_db) {
@@ -130,5 +135,5 @@ fn refusal(master: &mut Master, job: &Job) -> Result<Option<String>, Error> {
         selected => selected?,
     }
     let (limit, name) = master.command_limit();
-    Ok((limit < *len).then(|| format!("the key '{}' needs a {name} above {len}", printable(longest))))
+    Ok((limit < *len).then(|| format!("the key '{}' requires a {name} above {len}", printable(longest))))
 }

@@ -25,7 +25,7 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     let absent = if was_empty && sent == present { Absent::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
         return Err(Error::Unhealthy(format!(
-            "the target lacks {} of the {sent} keys, such as '{}'. It has evicted them, or clients have deleted them",
+            "the target is missing {} of the {sent} keys, such as '{}'. They were evicted, or deleted by clients",
             absent.missing,
             printable(key)
         )));
@@ -40,7 +40,9 @@ pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), 
     }
     print_line!("{text}. The target has {}.", counted(present, "key", "keys"));
     if was_empty && present > sent {
-        print_line!("Clients have written to the target meanwhile, so restored keys may have changed, too.");
+        print_line!(
+            "Clients wrote to the target during the restore, so restored keys may also have changed."
+        );
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
         match saved {
             Ok(true) => {}
             Ok(false) => {
-                return Err(Error::not_ready(master.address(), "has the keys, but cannot save them"));
+                return Err(Error::not_ready(master.address(), "has the keys but cannot save them"));
             }
             Err(Error::Node(error)) if error.cause.is_unavailable() => {
                 print_error!("Warning: a restart before the next save can undo the restore of {error}");

@@ -52,9 +52,9 @@ impl Indexes {
         let drops_others = flush_drops && !job.contents.has_stock_indexes;
         if flush_drops && !is_listed {
             indexes.forbid_flush = true;
-            indexes
-                .notes
-                .push("Keeps any index that the files lack, because the user may not run FT._LIST.".into());
+            indexes.notes.push(
+                "Keeps any index that is not in the files, because the user may not run FT._LIST.".into(),
+            );
         }
         let mut missing: BTreeMap<&[u8], Option<Definition>> =
             wanted.map(|(name, _)| (name, definition_in(saved, name))).collect();
@@ -99,7 +99,7 @@ impl Indexes {
                     || {
                         let verb = if idle_max_ms.is_some() { "is" } else { "may be" };
                         format!(
-                            "The target's index '{}' {verb} TEMPORARY, and can delete restored keys.",
+                            "The target's index '{}' {verb} TEMPORARY and can delete restored keys.",
                             printable(name)
                         )
                     },
@@ -115,7 +115,7 @@ impl Indexes {
                 let name = printable(new.name());
                 indexes
                     .notes
-                    .push(format!("Leaves out the TEMPORARY index '{name}', which could delete other keys."));
+                    .push(format!("Skips the TEMPORARY index '{name}', which could delete other keys."));
                 indexes.left_out.insert(new.name().to_vec());
             } else {
                 indexes.resulting.push(new);
@@ -212,7 +212,7 @@ impl Indexes {
         };
         for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
             for (group, terms) in saved.list(Kind::Synonyms, name).terms_by_group() {
-                add("group of synonyms of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
+                add("synonym group of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
             }
         }
         Ok(())
@@ -291,7 +291,7 @@ fn with_words<'w>(first: &[&'w [u8]], words: &'w [Vec<u8>]) -> Vec<&'w [u8]> {
 }
 
 fn not_created(what: &str, name: &[u8], refusal: &Error) -> String {
-    format!("The {what} '{}' is not created: {refusal}", printable(name))
+    format!("The {what} '{}' was not created: {refusal}", printable(name))
 }
 
 /// Runs a command in database 0, which has all indexes. The inner error is a reply that another attempt would get, too.

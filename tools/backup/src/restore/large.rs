@@ -87,8 +87,8 @@ fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: u
         Value::Integer(found) if found < elements as i64 => {
             master.client.request(&[&b"UNLINK"[..], key])?;
             Err(Error::Unhealthy(format!(
-                "{} has kept only {found} of the {elements} elements of '{}', so this key is deleted. It has evicted it, or \
-                 clients have changed it",
+                "{} kept only {found} of the {elements} elements of '{}', so this key was deleted. It was \
+                 evicted, or changed by clients",
                 master.address(),
                 printable(key)
             )))

@@ -51,9 +51,9 @@ impl Libraries {
 
     pub(super) fn declare(&self, plan: &mut Plan, job: &Job) {
         let reason = if job.scope.may_be_whole {
-            "the files may be of only some shards. To replace it, give --slots 0-16383"
+            "the files may cover only some shards. To replace it, pass --slots 0-16383"
         } else {
-            "only a part is restored"
+            "this is a partial restore"
         };
         plan.losses.extend(self.losses.iter().cloned());
         plan.steps.extend(self.kept.iter().map(printable).map(|name| {

@@ -97,8 +97,8 @@ pub(super) fn check(
         let spare = if may_overshoot { overshoot_bytes(limit).min(claimable) } else { 0 };
         if needed > free.saturating_add(spare) && !is_unchecked {
             return Err(Error::Usage(format!(
-                "{} needs about {} while it gets its keys{}, and has {} free ({name}). Raise the limit until the restore has ended, \
-                 add shards, or give --no-memory-check",
+                "{} needs about {} while it loads its keys{}, but has {} free ({name}). Raise the limit until the \
+                 restore finishes, add shards, or pass --no-memory-check",
                 master.address(),
                 table::bytes(needed),
                 if indexes.is_empty() { "" } else { " and indexes them" },
@@ -124,7 +124,7 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
         if limit > 0 && excess > limit / 32 + BUFFER_BYTES / 2 {
             let (node, excess) = (master.address(), table::bytes(excess));
             return Err(Error::Unhealthy(format!(
-                "{node} needs {excess} more than its maxmemory, so it evicts keys or refuses writes"
+                "{node} needs {excess} more than its maxmemory, so it evicts keys or rejects writes"
             )));
         }
     }
@@ -142,7 +142,7 @@ pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
 pub(super) fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
     let keys = evictions(target).iter().filter_map(|(id, now)| now.checked_sub(*before.get(id)?)).sum();
     if keys > 0 {
-        print_error!("Warning: the target has evicted {} during the restore.", counted(keys, "key", "keys"));
+        print_error!("Warning: the target evicted {} during the restore.", counted(keys, "key", "keys"));
     }
 }
 

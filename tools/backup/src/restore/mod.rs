@@ -150,7 +150,7 @@ fn database(args: &Restore) -> Result<Option<u64>, Error> {
     let db = args.access.login.servers.defaults.database.map(u64::try_from).transpose();
     match (db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))?, args.map_db) {
         (Some(db), Some(map)) if db != map.to => Err(Error::Usage(format!(
-            "the URL names database {db}, but --map-db restores into database {}",
+            "the URL selects database {db}, but --map-db restores into database {}",
             map.to
         ))),
         (db, map) => Ok(db.or(map.map(|map| map.to))),
@@ -181,7 +181,7 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
     let mut target = Target::open(deployment, args.access.wait)?;
     print_line!("The target is {}.", args.access.node);
     if let Some(DatabaseMap { from, to }) = args.map_db {
-        print_line!("Its database {to} gets the keys of database {from}.");
+        print_line!("Database {from} is restored into database {to}.");
     }
     let mode = match (args.replace, args.merge) {
         (true, _) => Mode::Replace,
@@ -257,9 +257,9 @@ fn abandon(args: &Restore) -> Result<(), Error> {
     }
     let earlier = Checkpoint::read(&mut target)?;
     let step = if earlier.is_empty() {
-        "No restore is unfinished."
+        "There is no unfinished restore."
     } else {
-        "Abandons the unfinished restore. The keys stay as they are."
+        "Abandons the unfinished restore. Keys are left unchanged."
     };
     if Plan::of_steps([step.into()]).approve(&Permit::of(&[]), args.consent)?.is_some() {
         earlier.iter().try_for_each(|found| raised_limit::set_back(&target, &found.limits))?;
@@ -269,7 +269,7 @@ fn abandon(args: &Restore) -> Result<(), Error> {
         if !Checkpoint::read(&mut target)?.is_empty() {
             return Err(Error::refused(
                 &args.access.node,
-                "still has an unfinished restore. Stop the tool that runs it first",
+                "still has an unfinished restore. Stop the tool that is running it first",
             ));
         }
     }
@@ -301,13 +301,13 @@ impl Run {
                 }
                 Ok(Some(Err(error))) | Err(error) => {
                     print_error!(
-                        "The restore is unfinished. The same command finishes it, and --abandon gives it up."
+                        "The restore is unfinished. Run the same command again to finish it, or pass --abandon."
                     );
                     return Err(error);
                 }
             }
         }
-        Err(Error::Unhealthy("the masters of the target keep changing".into()))
+        Err(Error::Unhealthy("the target's masters keep changing".into()))
     }
 
     /// A master that has restarted or was replaced can have lost writes.
@@ -324,7 +324,7 @@ impl Run {
             );
         } else {
             if !checkpoint.masters.is_empty() {
-                print_line!("A master has restarted or was replaced, so the restore begins again.");
+                print_line!("A master restarted or was replaced, so the restore is starting over.");
             }
             let masters = target.run_ids();
             // The libraries come before the deletion, because a server can refuse them.

@@ -27,9 +27,7 @@ pub(super) fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
             let percent = normal.saturating_mul(100).div_ceil(usable_bytes(&info));
             let value = if limit.is_percentage { format!("{percent}%") } else { normal.to_string() };
             client.request(&["CONFIG", "SET", "maxmemory", &value])?;
-            common::print_line!(
-                "Set maxmemory of {node} back to {value}, which an earlier restore has raised."
-            );
+            common::print_line!("Set maxmemory on {node} back to {value}. An earlier restore had raised it.");
         }
     }
     Ok(())

@@ -58,7 +58,7 @@ fn check_copies(
     };
     let offsets = master.info.replicas().filter_map(|replica| replica.offset);
     if offsets.filter(|&offset| offset >= end.saturating_sub(GETACK_BYTES)).count() < needed {
-        return Err(Error::not_ready(master.address(), "has a replica that lacks the restored keys"));
+        return Err(Error::not_ready(master.address(), "has a replica that is missing the restored keys"));
     }
     Ok(())
 }

@@ -146,7 +146,7 @@ impl Master {
                 let reply =
                     self.client.request(&[&b"SCAN"[..], &at[..], b"MATCH", pattern, b"COUNT", b"1000"])?;
                 let [next, found] = reply.items() else {
-                    return Err(Error::refused(self.address(), "answers SCAN with something else"));
+                    return Err(Error::refused(self.address(), "sent an invalid reply to SCAN"));
                 };
                 let mut found: Vec<&[u8]> = found.items().iter().filter_map(Value::bytes).collect();
                 found.retain(|key| {

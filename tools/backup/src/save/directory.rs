@@ -87,9 +87,10 @@ impl Directory {
             .map(|file| &*file.name)
             .or((!stored.contains_key(manifest::NAME)).then_some(manifest::NAME))
         {
-            return Err(location
-                .join(name)
-                .error("write", io::Error::other("it is missing afterwards, or has another length")));
+            return Err(location.join(name).error(
+                "write",
+                io::Error::other("it is missing or has the wrong size after being written"),
+            ));
         }
         // The directory may be new. Its parent need not be readable.
         let _ = location.split().map(|(parent, _)| parent.sync());
@@ -123,7 +124,7 @@ fn check_is_free(location: &Location) -> Result<(), Error> {
     let files = location.list().map_err(|error| location.error("write to", error))?.files;
     match files.keys().find(|name| *name == manifest::NAME || location.is_local() && is_of_backup(name)) {
         Some(name) => Err(Error::Usage(format!(
-            "{} already has {name}. Give each backup its own directory",
+            "{} already has {name}. Each backup needs its own directory",
             location.path.display()
         ))),
         None => Ok(()),

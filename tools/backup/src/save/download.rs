@@ -141,7 +141,7 @@ impl Link<'_> {
     fn unexpected(&self, line: &str) -> Error {
         match line.strip_prefix('-') {
             Some(error) => ClientError::Reply(error.to_owned()).at(&self.node).into(),
-            None => Error::not_ready(&self.node, format!("answers PSYNC with '{line}'")),
+            None => Error::not_ready(&self.node, format!("replied to PSYNC with '{line}'")),
         }
     }
 
@@ -188,10 +188,7 @@ impl Copying<'_> {
                 RdbError::Version(_) | RdbError::UnknownType { .. } | RdbError::Unsupported { .. },
             )) => None,
             Err(ReadError::File(error)) => {
-                return Err(Error::not_ready(
-                    &self.link.node,
-                    format!("has sent a damaged snapshot: {error}"),
-                ));
+                return Err(Error::not_ready(&self.link.node, format!("sent a damaged snapshot: {error}")));
             }
             Err(ReadError::Visitor(error)) => return Err(error),
         };

@@ -59,17 +59,17 @@ struct Saver<'s> {
 }
 
 pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
-    aftermath::set("No backup is saved, and the nodes are unchanged. Run the same command again.");
+    aftermath::set("No backup was saved, and the nodes are unchanged. Run the same command again.");
     let seed = &args.access.node;
     let mut deployment = Deployment::find(&args.access)?;
     if args.only_node && deployment.kind == Kind::Sentinel {
-        return Err(Error::Usage(format!("--only-node needs a server, and {seed} is a Sentinel")));
+        return Err(Error::Usage(format!("--only-node requires a server, but {seed} is a Sentinel")));
     }
     if args.only_node {
         require_one_node(seed, deployment.auth())?;
     }
     if args.access.login.servers.defaults.database.is_some() {
-        print_line!("A backup has all databases. To restore only one, give its URL to 'balas restore'.");
+        print_line!("A backup includes all databases. To restore only one, pass its URL to 'balas restore'.");
     }
     if args.dated {
         metric::report(&mut deployment, args, metric::EXPECTED);
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
             }
             Err(Failure::Early(error)) => patience.wait(error).inspect_err(|error| {
                 if saver.deployment.kind == Kind::Cluster && !args.only_node && error.is_temporary() {
-                    print_error!("With --only-node, each node that answers can be saved on its own.");
+                    print_error!("With --only-node, each reachable node can be saved on its own.");
                 }
                 advise_on_refusal(error, args);
             })?,
@@ -129,7 +129,7 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     }
     if let Some(file) = manifest.files.iter().find(|file| manifest.original_of(file).is_some()) {
         return Err(Error::Unhealthy(format!(
-            "{} has sent the snapshot of another shard, so nothing is saved",
+            "{} sent the snapshot of another shard, so nothing was saved",
             file.node
         )));
     }
@@ -138,14 +138,14 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     report(&manifest, &location.path, saved.paused_ms, watch.elapsed_ms());
     if !is_of_one_shard && manifest.slot_count < SLOT_COUNT {
         return Err(Error::Unhealthy(
-            "the backup is saved, but incomplete, because some slots have no owner. Run 'balas cluster fix'"
+            "the backup was saved but is incomplete because some slots have no owner. Run 'balas cluster fix'"
                 .into(),
         ));
     }
     if manifest.is_during_restore() {
         print_error!(
-            "Warning: a restore into {seed} is unfinished, so this backup can lack keys. Finish the restore, or run \
-             'balas restore --abandon'."
+            "Warning: a restore into {seed} is unfinished, so this backup may be missing keys. Finish the \
+             restore, or run 'balas restore --abandon'."
         );
     } else {
         metric::report(&mut saver.deployment, args, created_unix_ms);
@@ -164,7 +164,7 @@ fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
 fn advise_on_refusal(error: &Error, args: &Backup) {
     if !args.scan && matches!(error, Error::Node(error) if error.cause.is_unavailable()) {
         print_error!(
-            "If the server forbids PSYNC or REPLCONF, as a managed service does, --scan saves it key by key."
+            "If the server forbids PSYNC or REPLCONF, as managed services do, pass --scan to back it up key by key."
         );
     }
 }
@@ -173,14 +173,14 @@ fn advise_on_lost_master(error: &Error, args: &Backup) {
     match error {
         Error::Node(error) if error.cause.code() == "MASTERDOWN" => {
             print_error!(
-                "A replica without its master needs 'replica-serve-stale-data yes', and --only-node."
+                "Backing up a replica without its master requires 'replica-serve-stale-data yes' and --only-node."
             );
         }
         Error::Node(error) if error.cause.code() == "NOMASTERLINK" && args.only_node => {
-            print_error!("Run SAVE on this node, and copy its dump.rdb, which 'balas restore' reads, too.");
+            print_error!("Run SAVE on this node and copy its dump.rdb, which 'balas restore' can also read.");
         }
         Error::Node(error) if error.cause.code() == "NOMASTERLINK" => {
-            print_error!("With --only-node, a replica is saved also without its master.");
+            print_error!("Pass --only-node to back up a replica without its master.");
         }
         _ => {}
     }
@@ -293,8 +293,10 @@ fn report(manifest: &Manifest, path: &Path, paused_ms: Option<u64>, elapsed_ms: 
     print_line!("{}", rows.to_string().trim_end());
     match (paused_ms, manifest.scan_remark()) {
         (_, Some(remark)) => print_line!("The backup {remark}."),
-        (Some(ms), _) => print_line!("All shards are of one moment. Writes have waited for {ms} ms."),
-        _ if !manifest.one_moment => print_line!("Each shard is of its own moment."),
+        (Some(ms), _) => {
+            print_line!("The snapshot is consistent across shards. Writes were paused for {ms} ms.")
+        }
+        _ if !manifest.one_moment => print_line!("Each shard was saved at a different point in time."),
         _ => {}
     }
     if manifest.slot_count < SLOT_COUNT {
@@ -303,7 +305,7 @@ fn report(manifest: &Manifest, path: &Path, paused_ms: Option<u64>, elapsed_ms: 
     let keys = manifest.keys();
     if keys.is_none() {
         print_line!(
-            "This release of Balas cannot read the files without a number of keys, nor verify or restore them."
+            "This release of Balas cannot read, verify or restore the files listed without a key count."
         );
     }
     let keys = keys.map_or("the keys".to_owned(), |keys| counted(keys, "key", "keys"));

@@ -56,7 +56,7 @@ impl Owners {
 
     pub(crate) fn check_again(&self) -> Result<(), Error> {
         match self.ask()?.iter().zip(&self.claims).position(|(now, before)| now != before) {
-            Some(at) => Err(Error::not_ready(&self.masters[at], "has restarted, or has got other slots")),
+            Some(at) => Err(Error::not_ready(&self.masters[at], "has restarted or its slots have changed")),
             None => self.check_masters_without_slots(),
         }
     }
@@ -103,7 +103,7 @@ impl Owners {
 fn disagrees(address: &Address) -> Error {
     Error::not_ready(
         address,
-        "names other owners of slots, as it does shortly after a failover or a migration",
+        "reports different slot owners, which is normal shortly after a failover or migration",
     )
 }
 

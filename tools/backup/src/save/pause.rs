@@ -27,7 +27,7 @@ impl Pause {
                 Err(_) if deadline.is_over() => Err(deadline.missed_by(master.address())),
                 reply => match reply?.items() {
                     [id, Value::Integer(offset)] => Ok(Position { id: id.text(), offset: *offset as u64 }),
-                    _ => Err(Error::not_ready(master.address(), "does not pause its writes")),
+                    _ => Err(Error::not_ready(master.address(), "did not pause writes")),
                 },
             }
         })?;

@@ -98,7 +98,7 @@ fn prepare<'n>(
         }
         Ok(libraries) => libraries.into_values().collect(),
         Err(refusal) => {
-            return Err(Error::Usage(format!("{refusal}. With --keys-only, the backup has no functions")));
+            return Err(Error::Usage(format!("{refusal}. Pass --keys-only to skip functions")));
         }
     };
     saved.lacks_indexes |= !node.index_names()?.is_ok_and(|names| names.is_empty());

@@ -190,7 +190,7 @@ impl Source {
         // A replica without keys may never have reached its master.
         let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
         if is_stale {
-            print_line!("{} has no link to its master, so it can lack recent writes.", self.address());
+            print_line!("{} has no link to its master, so it may be missing recent writes.", self.address());
         }
         // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
         let is_listed = self.info.is_master() && !self.info.is_balas();
@@ -249,7 +249,7 @@ impl Source {
         // A master gets a new ID with its first replica.
         match position.includes(&self.needed) || !self.is_replica && position.id != self.needed.id {
             true => Ok(()),
-            false => Err(Error::not_ready(self.address(), "offers a snapshot that lacks recent writes")),
+            false => Err(Error::not_ready(self.address(), "offers a snapshot that is missing recent writes")),
         }
     }
 }

@@ -52,15 +52,14 @@ impl Object {
             Path::parse(key).ok().filter(|_| settings::is_word(name, "-._") && !key.contains('?'))
         else {
             return Err(Error::Usage(
-                "expected s3://BUCKET/PREFIX, without '//', '..' or '?' in the prefix. The endpoint and the credentials come \
-                 from the AWS_* variables"
+                "expected s3://BUCKET/PREFIX, without '//', '..' or '?' in the prefix. The endpoint and the \
+                 credentials come from the AWS_* environment variables"
                     .into(),
             ));
         };
         let settings = settings::from_environment(storage, wait_s)?.with_bucket_name(name);
         let endpoint = settings::endpoint(&settings).unwrap_or_else(|| "Amazon S3".into());
-        let unusable =
-            |error| Error::Usage(format!("the settings for S3 cannot be used: {}", cause(&error).1));
+        let unusable = |error| Error::Usage(format!("invalid S3 settings: {}", cause(&error).1));
         let (plain, with_checksums) = (settings.clone().build().map_err(unusable)?, OnceLock::new());
         Ok(Object { bucket: Arc::new(Bucket { plain, settings, with_checksums, endpoint }), key })
     }
@@ -100,7 +99,7 @@ impl Object {
         let (code, text) = cause(error);
         let kind = match error {
             object_store::Error::Precondition { .. } => {
-                return io::Error::other("it has been replaced meanwhile");
+                return io::Error::other("it was replaced in the meantime");
             }
             object_store::Error::NotFound { .. } => ErrorKind::NotFound,
             _ if DENIAL_CODES.contains(&&*code) => ErrorKind::PermissionDenied,
@@ -134,7 +133,7 @@ impl Object {
         // The reply may have been lost, and not every store has conditional writes.
         match if_found(self.wait(async { store.get(&self.key).await?.bytes().await }))? {
             Some(found) if found == content => Ok(()),
-            Some(_) => Err(io::Error::other("another backup has been written there meanwhile")),
+            Some(_) => Err(io::Error::other("another backup was written there in the meantime")),
             None => self.put(content),
         }
     }

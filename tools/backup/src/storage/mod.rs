@@ -53,7 +53,7 @@ impl Location {
         }
         Err(Error::Usage(match text.parse::<Uri>() {
             Ok(_) | Err(UriError::Scheme) => format!(
-                "a backup is in a directory or in s3://BUCKET/PREFIX, and {}:/ begins a URL of another form",
+                "a backup location must be a directory or s3://BUCKET/PREFIX, not a URL that starts with {}:/",
                 printable(scheme)
             ),
             Err(error) => error.to_string(),

@@ -46,7 +46,7 @@ impl Read for Reader<'_> {
             let Some((len, request)) = self.requests.pop_front() else { return Ok(0) };
             self.block = self.object.wait(async { request.await? })?;
             if self.block.len() as u64 != len {
-                return Err(io::Error::other("the store has sent a block of the wrong length"));
+                return Err(io::Error::other("the store sent a block of the wrong length"));
             }
         }
         (&mut self.block).reader().read(buffer)

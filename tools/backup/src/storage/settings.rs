@@ -38,8 +38,8 @@ pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3
     let has_web_identity = has([Key::WebIdentityTokenFile, Key::RoleArn]);
     if !has_keys && !has_web_identity && !storage.instance_credentials {
         return Err(Error::Usage(
-            "s3:// needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To ask the metadata service of this machine or \
-             container for credentials, give --instance-credentials"
+            "s3:// requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. To get credentials from the instance or \
+             container metadata service, pass --instance-credentials"
                 .into(),
         ));
     }

@@ -98,7 +98,7 @@ impl Upload {
         self.is_published = true;
         match stored.size {
             size if size == self.bytes => Ok(()),
-            size => Err(io::Error::other(format!("the store has kept {size} of {} bytes", self.bytes))),
+            size => Err(io::Error::other(format!("the store saved {size} of {} bytes", self.bytes))),
         }
     }
 }

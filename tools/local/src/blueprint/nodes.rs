@@ -9,6 +9,7 @@ use crate::process;
 use client::topology::BUS_PORT_OFFSET;
 use std::collections::BTreeSet;
 use survey::Error;
+use survey::table::plural;
 
 /// The first server has the given values of these directives, and the others have the following ports.
 const PORTS: [&str; 6] = [
@@ -53,12 +54,12 @@ impl Blueprint<'_> {
         };
         if let Some(port) = sentinels.iter().find(|port| taken.contains(port)) {
             return Err(Error::Usage(format!(
-                "port {port} is for a server and for a Sentinel: give --sentinel-port"
+                "port {port} is assigned to both a server and a Sentinel: pass --sentinel-port"
             )));
         }
         let mut seen = BTreeSet::new();
         if let Some(port) = taken.iter().find(|&port| !seen.insert(port)) {
-            return Err(Error::Usage(format!("the settings need port {port} twice: give another --port")));
+            return Err(Error::Usage(format!("the settings use port {port} twice: pass a different --port")));
         }
         taken.iter().chain(&sentinels).try_for_each(|&port| process::check_port_free(port))?;
 
@@ -129,13 +130,16 @@ fn is_listening(name: &str) -> bool {
 
 fn series(first: u16, count: u16, step: u16, role: Role) -> Result<Vec<u16>, Error> {
     let (highest, bus) = match role {
-        Role::ClusterNode => (u16::MAX - BUS_PORT_OFFSET, format!(", each bus is {BUS_PORT_OFFSET} above")),
+        Role::ClusterNode => {
+            (u16::MAX - BUS_PORT_OFFSET, format!(", and each bus port is {BUS_PORT_OFFSET} higher"))
+        }
         _ => (u16::MAX, String::new()),
     };
     let ports: Vec<u16> = (first..=highest).step_by(step.into()).take(count.into()).collect();
     if ports.len() < count.into() {
         return Err(Error::Usage(format!(
-            "{count} nodes from port {first} on: ports go from 1 to {highest}{bus}"
+            "{} starting at port {first}: ports range from 1 to {highest}{bus}",
+            plural(count, "node")
         )));
     }
     Ok(ports)

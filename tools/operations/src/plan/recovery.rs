@@ -36,8 +36,8 @@ pub fn advice(view: &View, answers: impl Fn(&Node) -> bool) -> Option<String> {
     let has_replica = lost.iter().any(|master| view.replicas_of(&master.id).any(&answers));
     (has_replica && !is_majority(running.len(), masters)).then(|| {
         format!(
-            "Only {} of {masters} masters can vote, so no replica is elected. Start the others, or keep the keys with \
-             'balas cluster recover', which promotes the best replicas by CLUSTER FAILOVER TAKEOVER",
+            "Only {} of {masters} masters can vote, so no replica can be elected. Start the others, or keep the \
+             keys with 'balas cluster recover', which promotes the best replicas with CLUSTER FAILOVER TAKEOVER",
             running.len()
         )
     })

@@ -87,8 +87,8 @@ impl Facts {
         let share = receiver.map(|master| match self.0[master].lacks_replicas {
             false => self.share_for(master),
             true => Step::Note(
-                "Move no slots yet, because the node refuses writes without replicas. 'add-node --replica' moves them \
-                 when it has enough."
+                "Do not move slots yet, because the node rejects writes without replicas. 'add-node --replica' \
+                 moves them when it has enough."
                     .to_owned(),
             ),
         });
@@ -148,9 +148,7 @@ impl Facts {
             .ok_or_else(|| Error::Usage("the last master of a cluster cannot be removed".into()))?;
         let remaining = (0..masters.len()).filter(|at| shares[*at] > 0 || owners.contains(at)).count();
         let warning = (!slots[old].is_empty() && remaining < MASTERS_MIN).then(|| {
-            format!(
-                "Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a master that fails."
-            )
+            format!("Warning: with fewer than {MASTERS_MIN} masters, no replica can replace a failed master.")
         });
         let transfers = transfers::reach(&slots, &shares);
         Ok(warning
@@ -164,8 +162,8 @@ impl Facts {
     fn warning_of_orphan(&self, replica: usize) -> Option<Step> {
         let master = self.masters().into_iter().find(|&master| self.replicas_of(master).eq([replica]))?;
         let Node { address, slots, .. } = self.node(master);
-        let advice = format!("'add-node --replica-of {address}' gives it a new or a spare one.");
-        (!slots.is_empty()).then(|| Step::Note(format!("Warning: {address} then has no replica. {advice}")))
+        let advice = format!("Use 'add-node --replica-of {address}' to assign it a new or spare one.");
+        (!slots.is_empty()).then(|| Step::Note(format!("Warning: {address} will have no replica. {advice}")))
     }
 }
 

@@ -56,7 +56,7 @@ impl Layout {
         let members = self.shards.iter_mut().flat_map(|shard| &mut shard.nodes).chain(&mut self.sentinels);
         for member in members.skip(NODES_MAX) {
             member.target = None;
-            member.fault = Some(format!("only {NODES_MAX} nodes are asked"));
+            member.fault = Some(format!("only {NODES_MAX} nodes are queried"));
         }
     }
 }

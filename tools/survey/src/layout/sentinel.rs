@@ -78,8 +78,9 @@ impl Sentinels {
         if is_current {
             layout.sentinel_group = self.answers_of(&layout, known, targets);
         } else if !self.answers.is_empty() {
-            layout.doubt =
-                Some(Severity::Critical.problem("no Sentinel answers, so the roles may be outdated".into()));
+            layout.doubt = Some(
+                Severity::Critical.problem("no Sentinel is reachable, so the roles may be outdated".into()),
+            );
         }
         layout
     }

@@ -43,8 +43,8 @@ fn describe(links: &[Link], nodes: &[Node]) -> Option<String> {
     }
     if !links.iter().any(|link| link.is_authenticated || link.has_tls) {
         return Some(
-            "The nodes do not authenticate each other: to switch this on, set the same cluster-secret on all of them, \
-             or use TLS with tls-cluster."
+            "The nodes do not authenticate each other: to enable this, set the same cluster-secret on all of \
+             them, or use TLS with tls-cluster."
                 .to_owned(),
         );
     }
@@ -52,7 +52,10 @@ fn describe(links: &[Link], nodes: &[Node]) -> Option<String> {
         nodes.iter().find(|node| node.id == id).map_or(id.to_owned(), |node| node.address.to_string())
     };
     let names: Vec<String> = unauthenticated(links).into_iter().map(name).collect();
-    Some(format!("Not authenticated by the other nodes, like all stock nodes: {}", names.join(", ")))
+    Some(format!(
+        "Not authenticated by the other nodes, like all Redis and Valkey nodes: {}",
+        names.join(", ")
+    ))
 }
 
 /// Returns the nodes that are the reason for links without authentication: those with no other links. If both nodes of

@@ -11,7 +11,7 @@ use client::topology::{SlotRange, View};
 use std::collections::BTreeSet;
 
 /// The effect of slots that no node serves, unless `cluster-require-full-coverage` is `no`.
-pub(super) const ALL_REFUSE: &str = ", so the whole cluster refuses commands (CLUSTERDOWN)";
+pub(super) const ALL_REFUSE: &str = ", so the whole cluster rejects commands (CLUSTERDOWN)";
 
 /// Returns a sentence for each problem that makes the cluster unhealthy.
 pub fn problems(survey: &Survey) -> Vec<String> {
@@ -91,7 +91,7 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
     let moved = slots::subject(&SlotRange::join(open_slots), ["is", "are"]);
     for (severity, text, nodes) in [
         (Severity::Critical, "the cluster is down for", down),
-        (Severity::Warning, "the cluster is not yet known completely to", joining),
+        (Severity::Warning, "the cluster is not yet fully known to", joining),
         (Severity::Warning, "other nodes cannot reach", suspects),
         (Severity::Warning, "nodes, roles or slots look different to", disagreeing),
         (Severity::Warning, &format!("{moved} being moved, or left open by a move, on"), movers),

@@ -31,14 +31,14 @@ fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
     let cause = match node.number("compression_enabled") {
         Some(0) => "has value-compression off",
         Some(_) => return None,
-        None => "lacks value-compression",
+        None => "does not support value-compression",
     };
     let text =
         format!("{address} {cause}, so it needs about {} for the uncompressed dataset", bytes(plain_bytes));
     let limits = LIMITS.iter().filter_map(|name| Some((node.number(name).filter(|limit| *limit > 0)?, name)));
     match limits.min().filter(|(limit, _)| *limit < plain_bytes) {
         Some((limit, name)) => Some(format!(
-            "{text}, and has {} ({name}): after a failover or a restart, it loses keys or refuses writes",
+            "{text}, but has {} ({name}): after a failover or a restart, it loses keys or rejects writes",
             bytes(limit)
         )),
         // Where the directive exists, its difference is reported.

@@ -5,6 +5,7 @@ use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{Layout, Member, by_text, listed};
 use crate::overview::{Problem, Role, Severity, Shard, Verdict};
 use crate::sentinel::address_of;
+use crate::table::plural;
 use crate::target::Targets;
 use client::{Address, Info};
 use protocol::restart_wait::RestartWait;
@@ -139,7 +140,8 @@ impl Findings {
             let (address, members) = (&master.address, master.in_sync.set.len() as u64);
             if members < replicas {
                 self.outsiders.push(format!(
-                    "master {address} has {members} of {replicas} replicas in its in-sync set"
+                    "master {address} has {members} of {} in its in-sync set",
+                    plural(replicas, "replica")
                 ));
             }
         }
@@ -149,10 +151,12 @@ impl Findings {
     fn check_master(&mut self, answers: &Answers<'_>) {
         let Some(master) = &answers.master else { return };
         let (list, predicate) = match master.in_sync.status {
-            InSyncStatus::Waiting => (&mut self.outages, "serves no keys, because it waits for other nodes"),
+            InSyncStatus::Waiting => {
+                (&mut self.outages, "serves no keys because it is waiting for other nodes")
+            }
             InSyncStatus::TooFew => (
                 &mut self.refusals,
-                "refuses writes, because fewer replicas than min-sync-replicas are in sync",
+                "rejects writes because fewer replicas than min-sync-replicas are in sync",
             ),
             InSyncStatus::Alone => {
                 (&mut self.warnings, "is alone: it acknowledges writes without an in-sync replica")
@@ -191,7 +195,7 @@ fn way_out(answers: &Answers<'_>) -> Option<String> {
     }
     let newest = answers.replicas.iter().max_by_key(|replica| replica.info.replica_offset())?;
     Some(format!(
-        "No replica that answers is in the in-sync set, so the shard waits for its master. To accept the loss of \
+        "No reachable replica is in the in-sync set, so the shard waits for its master. To accept the loss of \
          acknowledged writes, send CLUSTER FAILOVER FORCE to {}",
         newest.address
     ))

@@ -35,7 +35,7 @@ const EXPLAINED_CODES: [&str; 10] = [
     "NOSCRIPT",
 ];
 
-const REFUSED: &str = "writes are refused";
+const REFUSED: &str = "writes are rejected";
 
 /// Nodes with the same finding share a problem.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -96,17 +96,17 @@ impl Sample {
             replied("READONLY", REFUSED, "clients send them to a replica"),
             replied(
                 "MASTERDOWN",
-                "reads are refused",
+                "reads are rejected",
                 "replica-serve-stale-data is no, and the link to the master is down",
             ),
-            replied("CLUSTERDOWN", "commands were refused", "the cluster was down a moment ago")
+            replied("CLUSTERDOWN", "commands were rejected", "the cluster was down a moment ago")
                 .filter(|_| !has_outage),
             self.pause(),
             self.restore(),
             self.clients(),
             self.evictions(),
             has_failed("aof_last_bgrewrite_status")
-                .then(|| finding(Severity::Warning, "the AOF keeps growing", "its last rewrite has failed")),
+                .then(|| finding(Severity::Warning, "the AOF keeps growing", "its last rewrite failed")),
         ];
         findings.into_iter().flatten().chain(self.frequent_errors())
     }
@@ -137,7 +137,7 @@ impl Sample {
         let number = |name| self.info.number(name).unwrap_or(0);
         let limits = [
             (number("maxmemory"), "maxmemory"),
-            (number("container_maxmemory"), "the memory limit of the container"),
+            (number("container_maxmemory"), "the container's memory limit"),
         ];
         let (limit, name) = limits.into_iter().filter(|(limit, _)| *limit > 0).min().unwrap_or(limits[0]);
         let policy = printable(self.info.text("maxmemory_policy"));
@@ -146,7 +146,7 @@ impl Sample {
         let obstacle = match &*policy {
             "noeviction" => Some("maxmemory-policy is noeviction".to_owned()),
             _ if policy.starts_with("volatile") && !has_expiring => {
-                Some(format!("{policy} finds no key with an expiry time to evict"))
+                Some(format!("{policy} finds no keys with a TTL to evict"))
             }
             _ => None,
         };
@@ -154,21 +154,23 @@ impl Sample {
         let is_limited = limit > 0 && obstacle.is_some() && self.is_master();
         let counted = self.info.counted_bytes();
         let share = if is_limited { counted as f64 / limit as f64 } else { 0.0 };
-        let obstacle = obstacle.unwrap_or_else(|| "eviction does not free enough".to_owned());
+        let obstacle = obstacle.unwrap_or_else(|| "eviction does not free enough memory".to_owned());
         if share >= 1.0 || self.has_replied("OOM") && limit > 0 {
             return Some(self.refusal("OOM", REFUSED, &format!("{name} is reached, and {obstacle}")));
         }
         if self.has_replied("OOM") {
-            return Some(self.refusal("OOM", "writes were refused", "the memory was full a moment ago"));
+            return Some(self.refusal("OOM", "writes were rejected", "memory was full a moment ago"));
         }
         let cause = format!("{name} is nearly reached, and {obstacle}");
-        (share >= NEARLY_FULL).then(|| finding(Severity::Warning, "writes will soon be refused", &cause))
+        (share >= NEARLY_FULL).then(|| finding(Severity::Warning, "writes will soon be rejected", &cause))
     }
 
     fn restore(&self) -> Option<Rated> {
         let cause = match self.info.restore().filter(|_| self.is_master())? {
-            RestoreState::Running => "it is running, and backups are refused",
-            RestoreState::Unfinished => "backups are refused. Run it again, or 'balas restore --abandon'",
+            RestoreState::Running => "it is running, and backups are rejected",
+            RestoreState::Unfinished => {
+                "backups are rejected. Run it again, or run 'balas restore --abandon'"
+            }
             RestoreState::Saving => "its keys are not on disk",
         };
         Some(finding(Severity::Warning, "a restore is unfinished", cause))
@@ -178,14 +180,14 @@ impl Sample {
         let has_failed = |name| self.info.text(name) == "err";
         let (effect, cause) = match (has_failed("rdb_last_bgsave_status"), self.has_replied("MISCONF")) {
             _ if has_failed("aof_last_write_status") => {
-                (REFUSED, "the AOF cannot be written. The log says why")
+                (REFUSED, "the AOF cannot be written. See the log for details")
             }
-            (true, true) => (REFUSED, "the last snapshot could not be saved. The log says why"),
+            (true, true) => (REFUSED, "the last snapshot could not be saved. See the log for details"),
             (true, false) => (
-                "saving fails",
-                "the last snapshot could not be saved, which can stop writes. The log says why",
+                "saves are failing",
+                "the last snapshot could not be saved, which can stop writes. See the log for details",
             ),
-            (false, true) => ("writes were refused", "the disk could not be written a moment ago"),
+            (false, true) => ("writes were rejected", "the disk could not be written a moment ago"),
             (false, false) => return None,
         };
         Some(self.refusal("MISCONF", effect, cause))
@@ -202,11 +204,13 @@ impl Sample {
             return None;
         }
         Some(match good {
-            Some(_) => {
-                self.refusal("NOREPLICAS", REFUSED, "fewer replicas than min-replicas-to-write keep up")
-            }
+            Some(_) => self.refusal(
+                "NOREPLICAS",
+                REFUSED,
+                "fewer replicas than min-replicas-to-write are keeping up",
+            ),
             None => {
-                self.refusal("NOREPLICAS", "writes were refused", "there were too few replicas a moment ago")
+                self.refusal("NOREPLICAS", "writes were rejected", "there were too few replicas a moment ago")
             }
         })
     }
@@ -236,18 +240,18 @@ impl Sample {
             } else {
                 "maxclients or protected-mode forbids them"
             };
-            return Some(finding(Severity::Critical, "new clients are turned away", cause));
+            return Some(finding(Severity::Critical, "new clients are rejected", cause));
         }
         is_nearly_full.then(|| {
-            finding(Severity::Warning, "new clients will soon be turned away", "maxclients is nearly reached")
+            finding(Severity::Warning, "new clients will soon be rejected", "maxclients is nearly reached")
         })
     }
 
     fn evictions(&self) -> Option<Rated> {
         let rate = self.recent.evictions as f64 / self.recent.seconds;
         let is_storm = rate >= STORM_PER_S && rate * 60.0 >= STORM_SHARE_PER_MINUTE * self.info.keys() as f64;
-        let cause = "the memory is too small for the keys that clients write".to_owned();
-        let effect = "there is a storm of evictions";
+        let cause = "there is not enough memory for the keys that clients write".to_owned();
+        let effect = "the eviction rate is very high";
         is_storm
             .then(|| (Finding { severity: Severity::Warning, effect, cause, unit: "keys".to_owned() }, rate))
     }
@@ -264,13 +268,13 @@ impl Sample {
         errors.map(|(code, _)| {
             let cause = match code.as_str() {
                 "NOAUTH" | "WRONGPASS" => "clients have no password, or a wrong one",
-                "NOPERM" => "ACL rules forbid them. ACL LOG names the users",
+                "NOPERM" => "ACL rules deny them. ACL LOG lists the users",
                 "CROSSSLOT" => "their keys are in different slots",
                 "TRYAGAIN" => "their keys are in a slot that is being moved",
-                "WRONGTYPE" => "their keys have another type",
+                "WRONGTYPE" => "their keys have the wrong type",
                 _ => "INFO commandstats shows which",
             };
-            let (finding, rate) = self.refusal(code, "many commands fail", cause);
+            let (finding, rate) = self.refusal(code, "many commands are failing", cause);
             (Finding { severity: Severity::Warning, ..finding }, rate)
         })
     }
@@ -309,9 +313,13 @@ mod tests {
         for none in [with(89, "noeviction", 0), with(101, "allkeys-lru", 0), with(101, "volatile-ttl", 1)] {
             assert_eq!(none, [""; 0]);
         }
-        assert_one(with(90, "noeviction", 0), "Warning writes will soon be refused", "is noeviction");
-        assert_one(with(101, "noeviction", 0), "Critical writes are refused on a:1 and a:2", "is noeviction");
-        assert_one(with(101, "volatile-ttl", 0), "Critical writes are refused", "expiry time to evict");
+        assert_one(with(90, "noeviction", 0), "Warning writes will soon be rejected", "is noeviction");
+        assert_one(
+            with(101, "noeviction", 0),
+            "Critical writes are rejected on a:1 and a:2",
+            "is noeviction",
+        );
+        assert_one(with(101, "volatile-ttl", 0), "Critical writes are rejected", "TTL to evict");
     }
 
     #[test]
@@ -323,15 +331,19 @@ mod tests {
                 "OOM",
                 "container is reached, and eviction does not free enough",
             ),
-            ("rdb_last_bgsave_status:err", "MISCONF", "could not be saved. The log says why"),
-            ("aof_last_write_status:err", "MISCONF", "cannot be written. The log says why"),
-            ("min_slaves_good_slaves:1", "NOREPLICAS", "min-replicas-to-write keep up"),
+            ("rdb_last_bgsave_status:err", "MISCONF", "could not be saved. See the log for details"),
+            ("aof_last_write_status:err", "MISCONF", "cannot be written. See the log for details"),
+            ("min_slaves_good_slaves:1", "NOREPLICAS", "min-replicas-to-write are keeping up"),
             ("role:slave", "READONLY", "to a replica"),
         ] {
             let found = texts(fields, &[(code, 300), ("EXECABORT", 300)], 0);
-            assert_one(found, "Critical writes are refused", &format!("{cause} (300 {code} errors/s)"));
+            assert_one(found, "Critical writes are rejected", &format!("{cause} (300 {code} errors/s)"));
         }
-        assert_one(texts("min_slaves_good_slaves:0", &[], 0), "Critical writes are refused", "keep up");
+        assert_one(
+            texts("min_slaves_good_slaves:0", &[], 0),
+            "Critical writes are rejected",
+            "are keeping up",
+        );
         assert_eq!(texts("min_slaves_good_slaves:0 role:slave", &[], 0), [""; 0]);
     }
 
@@ -341,9 +353,13 @@ mod tests {
         assert_eq!(texts("db0:keys=10", &[], 100), [""; 0]);
         assert_one(
             texts("db0:keys=100000", &[], 2000),
-            "Warning there is a storm of evictions",
+            "Warning the eviction rate is very high",
             "(2000 keys/s)",
         );
-        assert_one(texts("", &[("NOPERM", 50)], 0), "Warning many commands fail", "(50 NOPERM errors/s)");
+        assert_one(
+            texts("", &[("NOPERM", 50)], 0),
+            "Warning many commands are failing",
+            "(50 NOPERM errors/s)",
+        );
     }
 }

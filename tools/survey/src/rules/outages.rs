@@ -92,11 +92,11 @@ fn predicate(node: &Node) -> Option<[&'static str; 2]> {
             ["is far behind its master", "are far behind their masters"]
         }
         State::Up | State::Connecting => return None,
-        State::Syncing => ["receives a full copy", "receive a full copy"],
-        State::Loading => ["loads its data", "load their data"],
+        State::Syncing => ["is receiving a full sync", "are receiving a full sync"],
+        State::Loading => ["is loading its data", "are loading their data"],
         State::NoLink => ["has no link to its master", "have no link to their masters"],
         State::Busy => ["is busy", "are busy"],
-        State::Refused => ["cannot be asked"; 2],
+        State::Refused => ["cannot be queried"; 2],
         State::NoAnswer => ["does not answer", "do not answer"],
         State::Down => ["is down", "are down"],
         State::Failed => ["has failed", "have failed"],
@@ -143,8 +143,8 @@ fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<P
             text += &format!(". No node serves {}{effect}", slots::named(&SlotRange::join(unserved)));
         }
         if lacks_majority && nodes().any(|node| !is_gone(node)) {
-            text += ". Too few masters are left to elect a replica, so start these. If that is impossible, 'balas cluster \
-                     recover' promotes their replicas (CLUSTER FAILOVER TAKEOVER)";
+            text += ". Too few masters are left to elect a replica, so start the failed ones. If that is impossible, \
+                'balas cluster recover' promotes their replicas (CLUSTER FAILOVER TAKEOVER)";
         } else if let Some(advice) =
             in_sync::no_successor(group[0].1, targets).filter(|_| kind == Kind::Cluster)
         {

@@ -40,7 +40,7 @@ fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
             // No node redirects to itself.
             for node in nodes.iter().filter(|node| ***node != master.address) {
                 misleading.push(node.to_string());
-                example.get_or_insert_with(|| format!("{node} names {address} for the master {usual}"));
+                example.get_or_insert_with(|| format!("{node} reports {address} for the master {usual}"));
             }
         }
     }
@@ -48,7 +48,8 @@ fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
     misleading.dedup();
     let mut problems = Vec::new();
     if let Some(example) = example {
-        let text = format!("clients are redirected to a wrong address by {}: {example}", listed(&misleading));
+        let text =
+            format!("clients are redirected to the wrong address by {}: {example}", listed(&misleading));
         problems.push(Severity::Critical.problem(text).on(misleading));
     }
     if !nameless.is_empty() {
@@ -71,7 +72,7 @@ fn unresolved(witnesses: &[Witness<'_>]) -> Option<Problem> {
         .filter_map(|(address, own)| Some((address.to_string(), own.unresolved_name.as_ref()?)))
         .unzip();
     let text = format!(
-        "clients cannot follow redirects to {} from here: the host name {} has no IP address",
+        "clients cannot follow redirects to {} from here: the hostname {} does not resolve",
         listed(&nodes),
         names.first()?
     );
@@ -111,7 +112,7 @@ mod tests {
         }
         for (first, endpoint, wrong) in [(named, "0a1b", "0a1b:1"), ("127.0.0.1:7@9", ip, "127.0.0.1:7")] {
             let expected = format!(
-                "clients are redirected to a wrong address by 127.0.0.1:3: 127.0.0.1:3 names {wrong} for the master 127.0.0.1:1"
+                "clients are redirected to the wrong address by 127.0.0.1:3: 127.0.0.1:3 reports {wrong} for the master 127.0.0.1:1"
             );
             assert_eq!(with_third(first, endpoint), [expected]);
         }
@@ -127,6 +128,6 @@ mod tests {
     fn a_host_name_needs_an_ip_address() {
         let mut views = [1, 2, 3].map(|port| view(port, "127.0.0.1:1@9,one", "one"));
         views[0].unresolved_name = Some("one".into());
-        assert!(texts(views)[0].ends_with("to 127.0.0.1:1 from here: the host name one has no IP address"));
+        assert!(texts(views)[0].ends_with("to 127.0.0.1:1 from here: the hostname one does not resolve"));
     }
 }

@@ -28,9 +28,10 @@ impl Refusals {
     pub fn of(group: &SentinelGroup) -> Refusals {
         let mut found = Vec::new();
         let mut add = |address: Address, needs: &Needs| {
-            let doubt = needs.doubt.iter().map(|doubt| {
-                (Weight::Doubt, format!("the commands of a failover are not verified: {doubt}"))
-            });
+            let doubt = needs
+                .doubt
+                .iter()
+                .map(|doubt| (Weight::Doubt, format!("the failover commands are not verified: {doubt}")));
             let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
             found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
         };
@@ -92,7 +93,8 @@ fn judge(need: &Need, obstacle: &Obstacle, group: &SentinelGroup) -> (Weight, St
         Obstacle::Renamed => (
             Weight::Doubt,
             format!(
-                "{command} is renamed or removed, and the name that the Sentinels use is not verified. 'balas sentinel failover-test' tries it"
+                "{command} is renamed or removed, and the name that the Sentinels use is not verified. 'balas \
+                 sentinel failover-test' tests it"
             ),
         ),
     }

@@ -34,11 +34,11 @@ pub(super) fn problems(
                 )
             }
             Some(wait) => format!(
-                "writes are refused on {address}: it {}. To serve with its data now, run: {command}",
+                "writes are rejected on {address}: it {}. To serve with its data now, run: {command}",
                 wait.cause()
             ),
             None => format!(
-                "{address} {}. To make its data win, run: {command}",
+                "{address} {}. To use its data for the whole shard, run: {command}",
                 stuck_replica(address, info, nodes)?
             ),
         };
@@ -67,13 +67,13 @@ fn stuck_replica(
         ));
     }
     if info.text("master_lost_data") == "1" && info.is_in_cluster() {
-        return Some(format!("keeps its data, because its master {master} lacks it"));
+        return Some(format!("keeps its data because its master {master} does not have it"));
     }
     let is_absent = |node: &Address| nodes.get(node).is_some_and(Option::is_none);
     // Under Sentinel, it may not have been pointed to the successor of that master yet.
     let has_master = !info.is_in_cluster() && nodes.values().flatten().any(|other| other.is_master());
     (is_absent(&master) && !has_master && info.text("master_link_down_since_seconds") == "-1")
-        .then(|| format!("has restarted, and waits for its master {master}, which may have newer data"))
+        .then(|| format!("has restarted and is waiting for its master {master}, which may have newer data"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{Problem, Severity};
 use crate::probe::Sample;
 use crate::sentinel::{View, address_of, has_flag, is_down};
+use crate::table::plural;
 use client::{Address, Info, MasterLink, printable};
 
 /// With fewer Sentinels, the failure of one can prevent a failover.
@@ -54,7 +55,7 @@ impl Findings {
 
     /// Finds Sentinels that do not answer, but count for the majority.
     fn check_sentinels(&mut self, group: &SentinelGroup) {
-        const FORGET: &str = "if it no longer exists, send SENTINEL RESET to the others, one after the other";
+        const FORGET: &str = "if it no longer exists, send SENTINEL RESET to the others, one at a time";
         for other in &group.others {
             match &other.answer {
                 // It exists, but we cannot log in, or it is another program.
@@ -64,7 +65,7 @@ impl Findings {
                 Err(error) => self.problem(format!("Sentinel {error}: {FORGET}")),
                 Ok(answer) if answer.id != other.id => {
                     self.problem(format!(
-                        "Sentinel {} has a new ID, and is counted twice: {FORGET}",
+                        "Sentinel {} has a new ID and is counted twice: {FORGET}",
                         other.address
                     ));
                 }
@@ -72,9 +73,7 @@ impl Findings {
             }
         }
         for (address, _) in group.answers().filter(|(_, answer)| answer.is_in_tilt) {
-            self.problem(format!(
-                "Sentinel {address} is in TILT mode: its clock has jumped, or it was stopped"
-            ));
+            self.problem(format!("Sentinel {address} is in TILT mode: its clock jumped, or it was stopped"));
         }
     }
 
@@ -117,8 +116,8 @@ impl Findings {
         let (name, count, quorum) = (view.name(), view.sentinel_count(), view.quorum());
         if count < SENTINELS_MIN {
             self.problem(format!(
-                "{name}: the number of Sentinels is {count}. At least {SENTINELS_MIN} are necessary, so that a majority \
-                 remains when one fails"
+                "{name}: the number of Sentinels is {count}. At least {SENTINELS_MIN} are required so that a \
+                 majority remains when one fails"
             ));
         } else if count.is_multiple_of(2) {
             self.problem(format!(
@@ -128,7 +127,8 @@ impl Findings {
         }
         if quorum > count {
             self.problem(format!(
-                "{name}: the quorum is {quorum}, but there are {count} Sentinels, so there can be no failover"
+                "{name}: the quorum is {quorum}, but the group has only {}, so failover is impossible",
+                plural(count, "Sentinel")
             ));
         } else if quorum == 1 && count > 1 {
             self.note(format!(
@@ -143,8 +143,7 @@ impl Findings {
         let master = view.master_address();
         if is_local(&master) && !is_local(&group.seed) {
             self.problem(format!(
-                "{}: clients on other machines get the address {master}: give its address in the network to \
-                 'sentinel monitor'",
+                "{}: clients on other machines get the address {master}: use the master's network address in 'sentinel monitor'",
                 view.name()
             ));
         }
@@ -157,7 +156,10 @@ impl Findings {
         }
         // A server that does not answer is reported as such.
         if is_down(&view.master) && group.info(&address).is_some() {
-            self.problem(format!("{name}: Sentinel {} says that the master {address} is down", group.seed));
+            self.problem(format!(
+                "{name}: Sentinel {} reports that the master {address} is down",
+                group.seed
+            ));
         }
         let Some(answer) = self.answer(name, &address, group) else { return };
         if !answer.info.is_master() {
@@ -166,14 +168,13 @@ impl Findings {
         self.check_password(name, &address, answer);
         if answer.info.text("sentinel_watch").contains("early_failover=0") {
             self.note(format!(
-                "{name}: a crash of {address} is noticed only after down-after-milliseconds. An early failover needs \
-                 crash-detection, a writable folder, and a master that can become a replica"
+                "{name}: a crash of {address} is detected only after down-after-milliseconds. An early failover \
+                 requires crash-detection, a writable directory, and a master that can become a replica"
             ));
         }
         if has_setting(answer, "min-replicas-to-write", "0") {
             self.note(format!(
-                "{name}: min-replicas-to-write is 0, so a master that is cut off from the others accepts writes that \
-                 are lost later"
+                "{name}: min-replicas-to-write is 0, so a partitioned master accepts writes that are lost later"
             ));
         }
     }
@@ -191,8 +192,8 @@ impl Findings {
             let address = address_of(replica);
             if is_down(replica) {
                 self.problem(format!(
-                    "{name}: Sentinel {} says that the replica {address} is down. If it no longer exists, send \
-                     SENTINEL RESET {name} to all Sentinels, one after the other",
+                    "{name}: Sentinel {} reports that the replica {address} is down. If it no longer exists, send \
+                     SENTINEL RESET {name} to all Sentinels, one at a time",
                     group.seed
                 ));
             }
@@ -222,7 +223,7 @@ impl Findings {
         let uses_own_password = answer.info.text("sentinel_watch").contains("early_failover=1");
         if has_password && has_setting(answer, "masterauth", "") && !uses_own_password {
             self.problem(format!(
-                "{name}: {address} has requirepass, but no masterauth, so it cannot become a replica of another master"
+                "{name}: {address} has requirepass but no masterauth, so it cannot become a replica of another master"
             ));
         }
     }
@@ -263,13 +264,13 @@ fn has_setting(server: &Sample, name: &str, value: &str) -> bool {
 
 /// Returns why a server is not a working replica of `master`, as the end of a sentence.
 fn replication_problem(info: &Info, master: &Address) -> Option<String> {
-    let Some(followed) = info.master() else { return Some("says that it is a master".to_owned()) };
+    let Some(followed) = info.master() else { return Some("reports that it is a master".to_owned()) };
     if !is_same(&followed, master) {
-        return Some(format!("follows {followed} instead of {master}"));
+        return Some(format!("replicates {followed} instead of {master}"));
     }
     if info.text("master_lost_data") == "1" {
         return Some(format!(
-            "keeps its data, because the master has lost its own. REPLICAOF {} {} gives it up",
+            "keeps its data because the master has lost its own. REPLICAOF {} {} discards it",
             followed.host, followed.port
         ));
     }
@@ -383,7 +384,7 @@ mod tests {
         assert_problem("number of Sentinels is even: 4", |group| {
             group.first.views[0].sentinels.push(entry(4, "flags:sentinel"));
         });
-        assert_problem("the quorum is 9, but there are 3 Sentinels", |group| {
+        assert_problem("the quorum is 9, but the group has only 3 Sentinels", |group| {
             group.first.views[0].master = entry(MASTER, "quorum:9");
             group.others.clear();
         });
@@ -394,8 +395,8 @@ mod tests {
         let set = |port, info: &'static str| {
             move |group: &mut SentinelGroup| drop(group.servers.insert(Address::local(port), server(info)))
         };
-        assert_problem("6380 says that it is a master", set(6380, "role:master"));
-        assert_problem("6380 follows 127.0.0.1:1 instead", {
+        assert_problem("6380 reports that it is a master", set(6380, "role:master"));
+        assert_problem("6380 replicates 127.0.0.1:1 instead", {
             set(6380, "role:slave\nmaster_host:127.0.0.1\nmaster_port:1\nmaster_link_status:up")
         });
         assert_problem("has no link to the master", {

@@ -65,10 +65,10 @@ fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String
             (_, None, _) => "missing".to_owned(),
             (Topic::Directive, Some(value), _) => format!("'{}'", printable(value)),
             (_, _, None) => "present only".to_owned(),
-            (Topic::Definition, ..) => "another definition or other aliases".to_owned(),
-            (Topic::Library, ..) => "other code".to_owned(),
-            (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "other passwords".to_owned(),
-            _ => "other rules".to_owned(),
+            (Topic::Definition, ..) => "a different definition or aliases".to_owned(),
+            (Topic::Library, ..) => "different code".to_owned(),
+            (_, Some(a), Some(b)) if rules::rights(a) == rules::rights(b) => "different passwords".to_owned(),
+            _ => "different rules".to_owned(),
         };
         format!("{what} on {}", listed(addresses))
     };
@@ -78,7 +78,7 @@ fn describe(topic: Topic, usual: &Variant<'_>, others: &[Variant<'_>]) -> String
 pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
     let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
     let finding = |(names, addresses): (String, Vec<String>)| {
-        let loss = format!("a restart of {} would lose unsaved changes of {names}", listed(&addresses));
+        let loss = format!("a restart of {} would lose unsaved changes to {names}", listed(&addresses));
         // A running node does not notice edits of its files.
         (format!("{loss}, unless you have made them in the files too"), addresses)
     };

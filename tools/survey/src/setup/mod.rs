@@ -215,8 +215,8 @@ impl Setup {
 /// Redis and Valkey do not tell whether their file includes others.
 pub fn include_warning(nodes: &str) -> String {
     format!(
-        "Warning: CONFIG REWRITE writes all users to the main file of {nodes}. If a file under 'include' has a user, too, \
-         delete one of the two lines: Redis and Valkey do not start with both."
+        "Warning: CONFIG REWRITE writes all users to the main file of {nodes}. If a file under 'include' also \
+         defines a user, delete one of the two lines: Redis and Valkey do not start with both."
     )
 }
 

@@ -4,7 +4,7 @@ use super::reader::{Rate, Reader};
 use super::report::{Balance, Compression, Report};
 use super::tally::Tally;
 use crate::error::Error;
-use crate::table::bytes;
+use crate::table::{bytes, plural};
 use crate::{Kind, Node, Overview, Role, State};
 use client::{Auth, Info};
 
@@ -91,7 +91,8 @@ pub fn measure(
         progress(done_keys)?;
     }
     if tally.moved_keys > 0.0 {
-        errors.push(format!("about {} keys have moved to other nodes meanwhile", tally.moved_keys));
+        errors
+            .push(format!("about {} moved to other nodes during the scan", plural(tally.moved_keys, "key")));
     }
     let mut hits = tally.hits;
     let saving = tally.strings.take().map(|strings| strings.saving(&finished, auth, &mut hits)).transpose();
@@ -111,11 +112,11 @@ pub fn measure(
     report.notes = notes(&report, hits);
     report
         .notes
-        .extend(saving.err().map(|error| format!("The gain of value-compression is unknown: {error}")));
+        .extend(saving.err().map(|error| format!("The savings from value-compression are unknown: {error}")));
     let replicas = nodes.iter().filter(|node| node.role == Role::Replica);
-    report
-        .notes
-        .extend(replicas.map(|node| format!("The replica {} stands in for its master.", node.address)));
+    report.notes.extend(
+        replicas.map(|node| format!("The replica {} was measured instead of its master.", node.address)),
+    );
     Ok(report)
 }
 
@@ -161,37 +162,36 @@ fn add_node(balance: &mut Balance, info: &Info) {
 
 fn notes(report: &Report, hits: u64) -> Vec<String> {
     let sample = format!(
-        "The figures come from a sample of {} keys, with margins for 95% confidence.",
-        report.measured_keys
+        "The results are based on a sample of {}, with 95% confidence margins.",
+        plural(report.measured_keys, "key")
     );
     let mut notes = vec![match report.certain_bytes {
         Some(0) if report.errors.is_empty() && report.hidden_keys == 0 => "Every key was counted.".to_owned(),
         Some(0) => "Every key that could be read was counted.".to_owned(),
-        Some(size) => format!("{sample} Every key of {} or more is in it.", bytes(size)),
-        None => format!("{sample} It can miss a few very large keys, which the margins do not cover."),
+        Some(size) => format!("{sample} Every key of {} or more is included.", bytes(size)),
+        None => format!("{sample} It may miss a few very large keys, which the margins do not cover."),
     }];
     if let Some(Balance { used_bytes, overhead_bytes, unexplained_bytes }) = report.balance {
         let [used, overhead, rest] = [used_bytes, overhead_bytes, unexplained_bytes].map(bytes);
-        let doubt = if report.certain_bytes.is_none() {
-            ", and any large keys that the sample has missed"
-        } else {
-            ""
-        };
+        let doubt =
+            if report.certain_bytes.is_none() { ", and any large keys that the sample missed" } else { "" };
         notes.push(format!(
-            "The measured nodes use {used}, of which {overhead} are the servers themselves, buffers and search indexes."
+            "The measured nodes use {used}, of which {overhead} is server overhead, buffers and search indexes."
         ));
         notes.extend((unexplained_bytes > 0).then(|| {
-            format!("The keys do not explain {rest}. This includes their tables and the rounding of the allocator{doubt}.")
+            format!(
+                "{rest} is not attributed to keys. This includes hash tables and allocator rounding{doubt}."
+            )
         }));
     }
     if report.hidden_keys > 0 {
         notes.push(format!(
-            "The user may not read about {} of the keys. They are left out.",
+            "The user may not read about {} of the keys. They are excluded.",
             report.hidden_keys
         ));
     }
     if hits > 0 {
-        notes.push(format!("This has added {hits} to keyspace_hits on Redis, Valkey or an earlier Balas."));
+        notes.push(format!("The scan added {hits} to keyspace_hits on Redis, Valkey or an earlier Balas."));
     }
     notes
 }

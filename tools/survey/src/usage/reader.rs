@@ -199,7 +199,7 @@ impl Pass {
             return (0..count).map(|_| reply()).collect();
         }
         let Ok([cursor, items]) = <[Value; 2]>::try_from(reply()?.into_items()) else {
-            return Err(ClientError::Reply("the reply of SCAN has no cursor".into()));
+            return Err(ClientError::Reply("the SCAN reply has no cursor".into()));
         };
         let mut items = items.into_items();
         items.truncate(self.wanted as usize);

@@ -20,7 +20,7 @@ fn table<T, const N: usize>(
         Row { cells: cells.into(), node: node.cloned(), key, ..Row::default() }
     });
     let notes = match part {
-        None => vec!["Asking the nodes.".to_owned()],
+        None => vec!["Querying the nodes.".to_owned()],
         Some(part) if part.rows.is_empty() && part.notes.is_empty() => vec![none.to_owned()],
         Some(part) => part.notes.clone(),
     };
@@ -41,7 +41,7 @@ pub(super) fn commands(overview: &Overview) -> Table {
         Column::figure("ERRORS/S"),
         Column::figure("CALLS").optional(1),
     ];
-    table(&overview.commands, "No command has run.", columns, |row| {
+    table(&overview.commands, "No commands have run.", columns, |row| {
         let cells = [
             Cell::text(&row.name),
             Cell::figure(row.calls_per_s, count),
@@ -70,7 +70,7 @@ pub(super) fn clients(overview: &Overview) -> Table {
         Column::figure("UNSENT").optional(4),
         Column::text("LIBRARY").cut_to(10).optional(6),
     ];
-    table(&overview.clients, "No other client is connected.", columns, |row| {
+    table(&overview.clients, "No other clients are connected.", columns, |row| {
         let cells = [
             Cell::text(&row.node),
             Cell::whole(row.id, exact),
@@ -117,7 +117,7 @@ pub(super) fn hot_slots(overview: &Overview) -> Table {
     let [slot, cpu, input, output, keys] = ["SLOT", "CPU", "IN/S", "OUT/S", "KEYS"].map(Column::figure);
     table(
         &overview.hot_slots,
-        "No slot has keys or work.",
+        "No slot has keys or activity.",
         [slot.key(), NODE, cpu, input, output, keys],
         |row| {
             let cells = [
@@ -135,7 +135,7 @@ pub(super) fn hot_slots(overview: &Overview) -> Table {
 
 pub(super) fn hot_keys(overview: &Overview) -> Table {
     let columns = [NODE, Column::figure("TIME"), Column::figure("NET"), Column::text("KEY").cut_to(20).key()];
-    table(&overview.hot_keys, "No key was used.", columns, |row| {
+    table(&overview.hot_keys, "No keys were accessed.", columns, |row| {
         let cells = [
             Cell::text(&row.node),
             Cell::whole(row.cpu_us, micros),

@@ -28,7 +28,7 @@ fn size(overview: &Overview) -> String {
     let (shards, servers) = (overview.shards.len(), overview.servers().count());
     let nodes = plural(servers, "node");
     match overview.kind {
-        Kind::Unknown => "no answer so far".to_owned(),
+        Kind::Unknown => "no answer yet".to_owned(),
         Kind::Standalone => format!("standalone: {nodes}"),
         Kind::Cluster => {
             let with_slots = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
@@ -117,7 +117,7 @@ pub(crate) fn problems(overview: &Overview, medium: Medium) -> Table {
             rows.push(Row { cells, is_attached: at > 0, ..Row::default() });
         }
     }
-    let notes = rows.is_empty().then(|| "There is no problem, and nothing has changed.".to_owned());
+    let notes = rows.is_empty().then(|| "No problems or changes.".to_owned());
     let columns = [Column::text("LEVEL"), Column::text("PROBLEMS AND CHANGES")];
     Table { notes: notes.into_iter().collect(), ..Table::new(&columns, rows.into_iter()) }
 }

@@ -79,10 +79,10 @@ fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
 pub(super) fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
         (Shape::Cluster, Some(port)) => promote(port, deployment),
-        (Shape::Cluster, None) => Err(Error::Usage("give the port of a master or of a replica".into())),
+        (Shape::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
         (Shape::SentinelGroup, None) => order_failover(deployment),
         (Shape::SentinelGroup, Some(_)) => {
-            Err(Error::Usage("give no port: the Sentinels choose the replica".into()))
+            Err(Error::Usage("omit the port: the Sentinels choose the replica".into()))
         }
         (Shape::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
     }?;
@@ -104,7 +104,9 @@ fn order_failover(deployment: &Temporary<'_>) -> Result<u16, Error> {
     let local = &deployment.local;
     let (sentinels, servers): (Vec<_>, Vec<_>) = running(local).partition(|node| node.role == Role::Sentinel);
     if servers.len() < 2 || 2 * sentinels.len() <= local.folder.with_role(Role::Sentinel).count() {
-        return Err(Error::Usage("a failover needs a running replica, and most of the Sentinels".into()));
+        return Err(Error::Usage(
+            "a failover requires a running replica and a majority of the Sentinels".into(),
+        ));
     }
     ready::wait(deployment, None)?;
     let old = status::master_of(local, 0)?;
@@ -125,7 +127,7 @@ fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
     if !has_flag(&entry, "failover_in_progress") {
         sentinel.request(&["SENTINEL", "FAILOVER", MASTER_NAME, "COORDINATED"])?;
     }
-    Err(Error::refused(sentinel.address(), "still names the old master"))
+    Err(Error::refused(sentinel.address(), "still reports the old master"))
 }
 
 /// Moves a slot with its keys to the master on `port`, or else to any other master. Returns the port of that master.
@@ -138,7 +140,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>
     };
     let target = cluster.node(member);
     if !target.is_master() {
-        return Err(Error::refused(&target.address, "is a replica, so it cannot get a slot"));
+        return Err(Error::refused(&target.address, "is a replica, so it cannot own a slot"));
     }
     let (port, goal) = (target.address.port, Goal { target: target.id.clone(), slots: vec![slot] });
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
@@ -174,5 +176,5 @@ fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
 
 fn member_at(cluster: &Cluster, port: u16) -> Result<usize, Error> {
     let member = cluster.members.iter().position(|member| member.node.address.port == port);
-    member.ok_or_else(|| Error::refused(&Address::local(port), "is no running node of this cluster"))
+    member.ok_or_else(|| Error::refused(&Address::local(port), "is not a running node in this cluster"))
 }

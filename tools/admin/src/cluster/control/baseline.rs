@@ -113,7 +113,7 @@ impl Baseline {
                 })?;
             }
             if link.info("keyspace")?.prefixed("db").next().is_some() {
-                return Err(Error::refused(&link.node.address(), "still gets writes"));
+                return Err(Error::refused(&link.node.address(), "is still receiving writes"));
             }
             link.run(&CLEAR)
         })
@@ -225,7 +225,7 @@ impl Link {
     /// Lets the node run all commands that have been sent to it, such as a pipeline whose replies the test has not
     /// awaited. Then returns the IDs of the waiting clients.
     fn waiting_clients(&mut self) -> Result<Vec<String>, Error> {
-        let clients = wait_for("the last commands of the test", PATIENCE_MS, &Interrupt::default(), || {
+        let clients = wait_for("the test's last commands", PATIENCE_MS, &Interrupt::default(), || {
             let (before, clients, after) = (self.test_calls()?, self.test_clients()?, self.test_calls()?);
             let is_quiet =
                 before == after && clients.iter().all(|client| client.is_waiting || !client.has_input);

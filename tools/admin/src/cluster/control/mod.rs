@@ -57,9 +57,10 @@ impl SlotOrKey {
     fn number(&self) -> Result<u16, Error> {
         match self {
             SlotOrKey::Slot(slot) if (0..SLOT_COUNT as i64).contains(slot) => Ok(*slot as u16),
-            SlotOrKey::Slot(slot) => {
-                Err(Error::Usage(format!("there is no slot {slot}: slots go from 0 to {}", SLOT_COUNT - 1)))
-            }
+            SlotOrKey::Slot(slot) => Err(Error::Usage(format!(
+                "there is no slot {slot}: slots range from 0 to {}",
+                SLOT_COUNT - 1
+            ))),
             SlotOrKey::Key(key) => Ok(slot_of(key.as_bytes()).get()),
             SlotOrKey::BinaryKey(key) => Ok(slot_of(key).get()),
         }
@@ -130,7 +131,7 @@ impl<'a> Session<'a> {
 
     fn node(&self, port: u16) -> Result<NodeFolder, Error> {
         let node = self.nodes().iter().find(|node| node.port == port);
-        node.cloned().ok_or_else(|| Error::Usage(format!("no node of this deployment has port {port}")))
+        node.cloned().ok_or_else(|| Error::Usage(format!("no node in this deployment uses port {port}")))
     }
 
     /// Returns the facts that never change.

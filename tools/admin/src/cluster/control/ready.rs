@@ -72,7 +72,7 @@ fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
 fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) -> Result<(), Error> {
     let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     if address_of(&entry) != *master || entry.text("flags") != "master" {
-        let reason = format!("names {} with the flags {}", address_of(&entry), entry.text("flags"));
+        let reason = format!("reports {} with the flags {}", address_of(&entry), entry.text("flags"));
         return Err(Error::not_ready(sentinel.address(), reason));
     }
     for list in ["REPLICAS", "SENTINELS"] {
@@ -80,7 +80,7 @@ fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) 
         let mut down =
             entries.items().iter().map(Info::from_pairs).filter(is_down).map(|entry| address_of(&entry));
         if let Some(address) = down.find(|address| running.contains(address)) {
-            return Err(Error::not_ready(sentinel.address(), format!("does not reach {address}")));
+            return Err(Error::not_ready(sentinel.address(), format!("cannot reach {address}")));
         }
     }
     Ok(())

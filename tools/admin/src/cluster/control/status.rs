@@ -85,6 +85,6 @@ pub(super) fn master_of(local: &LocalDeployment<'_>, slot: u16) -> Result<u16, E
     match masters.as_slice() {
         [master] => Ok(master.port),
         [] => Err(Error::Unhealthy("the master is not running, and no replica has replaced it yet".into())),
-        _ => Err(Error::Unhealthy("there are several masters: wait for the end of the failover".into())),
+        _ => Err(Error::Unhealthy("there are several masters: wait for the failover to finish".into())),
     }
 }
