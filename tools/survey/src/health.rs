@@ -138,6 +138,7 @@ fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
 fn totals(overview: &Overview) -> Totals {
     let all = || overview.servers().map(|node| &node.figures);
     let masters = || overview.servers().filter(|node| node.role == Role::Master).map(|node| &node.figures);
+    let replicas = overview.servers().filter(|node| node.role == Role::Replica);
     let rate = |of: fn(&Figures) -> Option<f64>| all().filter_map(of).fold(0.0, |sum, rate| sum + rate);
     let has_data = |shard: &&Shard| overview.kind != Kind::Cluster || !shard.slots.is_empty();
     let lacks_keys = |shard: &Shard| shard.nodes.first().is_some_and(|master| master.figures.keys.is_none());
@@ -147,6 +148,7 @@ fn totals(overview: &Overview) -> Totals {
         memory_bytes: masters().filter_map(|figures| figures.memory_bytes).fold(0, u64::saturating_add),
         clients: all().filter_map(|figures| figures.clients).fold(0, u64::saturating_add),
         ops_per_s: rate(|figures| figures.ops_per_s),
+        replica_ops_per_s: replicas.filter_map(|node| node.figures.ops_per_s).reduce(|sum, rate| sum + rate),
         hit_rate: hit_rate(rate(|figures| figures.hits_per_s), rate(|figures| figures.misses_per_s)),
         net_in_bytes_per_s: rate(|figures| figures.net_in_bytes_per_s),
         net_out_bytes_per_s: rate(|figures| figures.net_out_bytes_per_s),
@@ -169,6 +171,22 @@ mod tests {
         assert_eq!(url("node-1", "http_port:80\nhttp_tls:0").as_deref(), Some("http://node-1:80/"));
         assert_eq!(url("::1", "http_port:80\nhttp_tls:1").as_deref(), Some("https://[::1]:80/"));
         assert_eq!([url("a", "http_port:0"), url("a", ""), url("a@b/c", "http_port:80")], [None, None, None]);
+    }
+
+    #[test]
+    fn replicated_writes_do_not_count_toward_the_masters() {
+        let node = |role, ops| Node {
+            role,
+            figures: Figures { ops_per_s: Some(ops), ..Figures::default() },
+            ..Node::default()
+        };
+        let shard =
+            Shard { nodes: vec![node(Role::Master, 30.0), node(Role::Replica, 10.0)], ..Shard::default() };
+        let totals = totals(&Overview { shards: vec![shard], ..Overview::default() });
+        assert_eq!(
+            (totals.ops_per_s, totals.master_ops_per_s(), totals.replica_ops_per_s),
+            (40.0, 30.0, Some(10.0))
+        );
     }
 
     #[test]

@@ -221,6 +221,9 @@ pub struct Totals {
     pub clients: u64,
     /// A write counts on the master and on each replica.
     pub ops_per_s: f64,
+    /// The part of `ops_per_s` that runs on replicas, if any reports it.
+    #[serde(skip)]
+    pub replica_ops_per_s: Option<f64>,
     pub hit_rate: Option<f64>,
     pub net_in_bytes_per_s: f64,
     pub net_out_bytes_per_s: f64,
@@ -234,6 +237,13 @@ pub struct Totals {
     pub cpu: Option<f64>,
     /// That of the replica that is furthest behind.
     pub lag_bytes: Option<u64>,
+}
+
+impl Totals {
+    /// Counts a write once, like the keys and the memory.
+    pub fn master_ops_per_s(&self) -> f64 {
+        (self.ops_per_s - self.replica_ops_per_s.unwrap_or(0.0)).max(0.0)
+    }
 }
 
 /// One cause, with its effects.

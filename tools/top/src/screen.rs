@@ -43,7 +43,7 @@ struct Chart {
 const CHARTS: [Chart; 4] = [
     Chart {
         title: "OPS/S",
-        value: |totals| totals.ops_per_s,
+        value: Totals::master_ops_per_s,
         format: format::count,
         full_from: 100.0,
         colour: Color::Cyan,

@@ -53,7 +53,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     // Without a sign, a master that is down would look like lost data.
     let at_least = |sum: String| if totals.is_partial { format!("{sum}+?") } else { sum };
     let mut all = vec![
-        ("ops/s", format::count(totals.ops_per_s)),
+        ("ops/s", format::count(totals.master_ops_per_s())),
         ("err/s", format::count(totals.errors_per_s)),
         ("keys", at_least(format::count(totals.keys as f64))),
         ("mem", at_least(format::bytes(totals.memory_bytes as f64))),
@@ -71,6 +71,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         ("clients", format::count(totals.clients as f64)),
         ("cpu", totals.cpu.map_or("-".to_owned(), format::percent)),
     ]);
+    all.extend(totals.replica_ops_per_s.map(|ops| ("replica ops/s", format::count(ops))));
     all.extend(totals.lag_bytes.map(|bytes| ("lag", format::bytes(bytes as f64))));
     all
 }
