@@ -135,7 +135,7 @@ fn a_restore_maps_one_database_to_another() {
         |target: &str, options: &str| balas(&format!("restore {} {target} {options}", folder.file("b")));
     let own = server.address();
     assert_output(restore(&own, "--map-db 3:5"), 1, "the target has 2 keys");
-    assert_output(restore(&own, "--map-db 4:5 --replace"), 1, "no keys of database 4");
+    assert_output(restore(&own, "--map-db 4:5 --replace"), 1, "no keys in database 4");
     assert_output(restore(&own, "--map-db 3:99"), 1, "database 99");
     assert_output(restore(&format!("redis://{own}/1"), "--map-db 3:2"), 1, "the URL selects database 1");
     assert_output(restore(&own, "--map-db 3:5 --replace"), 0, "Restored 2 keys");

@@ -112,7 +112,7 @@ fn databases_and_commands_with_several_keys_matter_in_a_cluster() {
         assert_output(check(&server, &["--to-cluster"]), 0, "in different slots: EXEC, MSET, RENAME (");
         client.call_line("MOVE a 2");
         let output = check(&server, &["--to-cluster"]);
-        assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 keys");
+        assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 key,");
         assert_output(output, 1, "BLOCKS: multi-database commands are in use: MOVE");
         assert_eq!(check(&server, &[]).0, Some(0));
     }

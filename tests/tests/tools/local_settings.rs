@@ -87,8 +87,8 @@ fn the_files_of_typical_deployments_start_and_resume() {
         let up = &format!("cluster up -d --shards 1 --config redis.conf -p {port}");
         assert_output(project.run(up), 0, &format!("replica of 127.0.0.1:{port}"));
         assert_output(project.run(up), 0, "were already running");
-        assert_output(project.run(&format!("{up} --set hz=11")), 1, "has its settings already");
-        assert_output(project.run("cluster up -d --replicas 0"), 1, "in 1 shards");
+        assert_output(project.run(&format!("{up} --set hz=11")), 1, "already has its settings");
+        assert_output(project.run("cluster up -d --replicas 0"), 1, "in 1 shard;");
     }
 
     let (project, port, authority) = (Project(TempFolder::new()), free_ports(7), Authority::new());

@@ -268,7 +268,7 @@ fn a_running_migration_is_shown_cancelled_and_continued_after_a_failover() {
     assert_output(
         balas(&format!("cluster check {seed}")),
         0,
-        &format!("Moving {shown}: waiting-to-pause, 1 keys"),
+        &format!("Moving {shown}: waiting-to-pause, 1 key"),
     );
     assert_output(balas(&format!("top {seed} --once -i 0.5")), 0, &shown);
     signal(child.id(), "INT");

@@ -154,7 +154,7 @@ fn the_example_files_work_with_balas_and_redis() {
         wait_until("the only problem is the number of Sentinels", SOON, || {
             let (_, output) = folder.run(&["check", &local(port)]);
             let problems: Vec<&str> = output.lines().filter(|line| line.contains("PROBLEM")).collect();
-            output.contains("1 replicas") && problems.iter().all(|line| line.contains("Sentinel"))
+            output.contains("1 replica,") && problems.iter().all(|line| line.contains("Sentinel"))
         });
     }
 }

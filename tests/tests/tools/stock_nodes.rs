@@ -309,7 +309,7 @@ fn create_refuses_nodes_that_cannot_form_a_cluster() {
     test.run(&["create", a, b, "no-such-host.invalid:1"]).fails(&["no-such-host.invalid:1: cannot connect"]);
     // The failed commands have not changed the nodes.
     test.run(&["create", a, b, c]).ok(&["0-5460", "All slots are covered"]);
-    test.run(&["create", a, b, c]).fails(&["is not empty: it knows other nodes"]);
+    test.run(&["create", a, b, c]).fails(&["is not empty: it already knows other nodes"]);
 }
 
 #[test]

@@ -28,8 +28,7 @@ pub fn run(
     } else {
         DeploymentFolder::find(dir, deployment)?
     };
-    let Words { nodes: noun, no_node, .. } =
-        folder.as_ref().map_or(deployment.words(), DeploymentFolder::words);
+    let words = folder.as_ref().map_or(deployment.words(), DeploymentFolder::words);
     let nodes = folder.as_ref().map_or(&[][..], |folder| &folder.nodes);
     let mut plan = folder.as_ref().map(plan_stop).unwrap_or_default();
     let loss = |port| Loss::deletion(&Address::local(port), Data::Keys(Keys::all()), None);

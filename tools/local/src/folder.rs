@@ -49,6 +49,8 @@ pub struct Words {
     pub tool: &'static str,
     pub noun: &'static str,
     pub nodes: &'static str,
+    /// One of them.
+    pub node: &'static str,
     pub no_node: &'static str,
     pub subject: &'static str,
     pub object: &'static str,
@@ -62,7 +64,7 @@ pub struct Words {
 impl Words {
     /// Such as `1 node` or `5 servers and Sentinels`.
     pub(crate) fn count(&self, nodes: usize) -> String {
-        counted(nodes as u64, "node", self.nodes)
+        counted(nodes as u64, self.node, self.nodes)
     }
 }
 
@@ -71,12 +73,12 @@ impl Deployment {
     pub fn words(self) -> Words {
         match self {
             Deployment::Cluster => Words {
-                tool: "cluster", noun: "cluster", nodes: "nodes", no_node: "No node in",
+                tool: "cluster", noun: "cluster", node: "node", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
             Deployment::Sentinel => Words {
-                tool: "sentinel", noun: "deployment", nodes: "servers and Sentinels", no_node: "Nothing in",
+                tool: "sentinel", noun: "deployment", node: "node", nodes: "servers and Sentinels", no_node: "Nothing in",
                 subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
                 content: "servers", has_its: "have their",
             },
@@ -258,7 +260,7 @@ impl DeploymentFolder {
         if self.nodes[0].role != Role::Standalone {
             return words;
         }
-        Words { nodes: "server", subject: "the server", object: "this server", content: "a server", ..words }
+        Words { node: "server", subject: "the server", object: "this server", content: "a server", ..words }
     }
 
     pub fn record(&self) -> Option<Record> {

@@ -35,7 +35,7 @@ pub(super) fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
         let mut wanted = job.scope.keys_in(&job.selection.slots);
         wanted.db = job.map.map(|map| map.from).or(wanted.db);
         return Err(Error::Usage(format!(
-            "the files have no {wanted}, but {} elsewhere. Each key keeps its slot, and without --map-db its database",
+            "the files have no {wanted}, but {} elsewhere. Each key keeps its slot and, unless you pass --map-db, its database",
             counted(contents.other_keys, "key", "keys")
         )));
     }
