@@ -17,8 +17,6 @@ use crate::directives::Directives;
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Tls};
 use common::invocation::{program, shell_word};
-use common::invocation::{program, shell_word};
-use common::progress::counted;
 use common::progress::counted;
 use config::{bytes_of, path_of};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};

@@ -18,12 +18,12 @@
 
 #![forbid(unsafe_code)]
 
+pub mod table;
 mod error;
 pub mod prompt;
 pub mod aftermath;
 mod interrupt;
 pub mod clock;
-pub mod table;
 mod logins;
 pub mod machines;
 pub mod migration;
