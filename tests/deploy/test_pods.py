@@ -164,7 +164,7 @@ class Pods(unittest.TestCase):
         shutil.rmtree(lost.volume)
         lost.start()
         self.assertIn("Skipping a node: ", other.execute("balas", "cluster", "fix", other.address).stdout)
-        self.assertIn("Give 16384 slots", lost.execute("balas", "cluster", "fix", lost.address).stdout)
+        self.assertIn("Assign 16384 slots", lost.execute("balas", "cluster", "fix", lost.address).stdout)
         self.assertIn(f"Saved {len(KEYS)} keys", namespace.run_backup())
         namespace.run_job()
         self.expect_shards(namespace, 3)

@@ -125,7 +125,7 @@ fn a_change_locks_nobody_out() {
         ("delete-user link", "would not let the links"),
         ("set masterauth -", "would reject"),
         ("set requirepass -", "add-password"),
-        ("set maxclients 1", "undone"),
+        ("set maxclients 1", "rolled back"),
         ("keep-password link", "does not have this password"),
         ("add-password default", "needs no password"),
         ("add-password sesame", "has no such user"),
@@ -346,7 +346,7 @@ fn another_definition_of_an_index_is_a_difference() {
     }
     replica.wait_until_in_sync(master);
     replica.ok(&["FT.ALTER", "films", "SCHEMA", "ADD", "title", "TEXT"]);
-    let warning = "the index 'films': another definition";
+    let warning = "the index 'films': a different definition";
     wait_until("top names it", SOON, || run(master, "top --once", "").1.contains(warning));
 }
 

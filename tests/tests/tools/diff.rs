@@ -180,7 +180,11 @@ fn what_cannot_be_read_is_not_equal() {
     assert_output(diff(&a, &b, "--rate 1000 --progress"), 0, "keys from both sides");
     assert!(a.ask(&["OBJECT", "FREQ", "other"]) <= frequency);
 
-    assert_output(diff(&a, &b, "--user some -a x"), 2, "NOT COMPARED: key 'other': on A, the user lacks");
+    assert_output(
+        diff(&a, &b, "--user some -a x"),
+        2,
+        "NOT COMPARED: key 'other': on A, the user does not have permission",
+    );
     assert_output(diff(&a, &b, "--b-user some --b-pass x --match own:*"), 0, "equal: 2 keys.");
     run(&b, &["ACL SETUSER reader on >x ~* +@read +@connection +info +function|list -ft._list"]);
     assert_output(diff(&a, &b, "--b-user reader --b-pass x"), 0, "equal: 3 keys, 1 function library.");

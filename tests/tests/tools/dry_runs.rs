@@ -144,7 +144,7 @@ impl Examples {
         );
         self.ports = cluster.ports();
         let [master, other, seed, replica, new] = [0, 1, 2, 3, 4].map(|node| cluster.nodes[node].address());
-        self.check(&format!("cluster create {master} {other} {seed}"), "Give slots 0-5460 to");
+        self.check(&format!("cluster create {master} {other} {seed}"), "Assign slots 0-5460 to");
         let spare = cluster.nodes.pop().unwrap();
         spare.call(&["FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('f', function() end)"]);
         cluster.form(3);

@@ -168,6 +168,6 @@ fn redirects_that_clients_cannot_follow_are_a_problem() {
     configure(second, "cluster-announce-client-ipv4 127.0.0.2");
     wait_for_one_problem(
         stock,
-        &[&format!("{} names 127.0.0.2:{} for the master", third.address(), second.port)],
+        &[&format!("{} reports 127.0.0.2:{} for the master", third.address(), second.port)],
     );
 }

@@ -41,7 +41,7 @@ fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
         assert_output(balas(&format!("restore {sources} {}{options}", target.address())), 1, reason);
         assert_eq!(target.call(&["KEYS", "*"]).texts(), ["old"]);
     };
-    refused(&directory, "", "the target has 1 key. Give --replace");
+    refused(&directory, "", "the target has 1 key. Pass --replace");
 
     let file = format!("{directory}/shard-1.rdb");
     let intact = fs::read(&file).unwrap();
@@ -74,7 +74,7 @@ fn a_damaged_backup_or_an_unfit_target_changes_nothing() {
     assert_output(
         balas(&format!("restore {directory} {} --replace --match o* --dry-run", target.address())),
         0,
-        "take 1 key",
+        "provide 1 key",
     );
     assert_eq!(target.call(&["KEYS", "*"]).texts(), ["old"]);
     let small = Server::start(Kind::Balas, &["databases 2"]);

@@ -171,7 +171,7 @@ fn only_replacing_all_documents_replaces_an_index() {
         ("", 1, "Pass --replace to use the definitions", "0"),
         ("--merge", 0, "Keeps the target's index 'items'", "0"),
         ("--replace --slots 0-8191", 0, "Keeps the target's index 'items'", "0"),
-        ("--replace --dry-run", 0, "the index 'items' of database 0", "0"),
+        ("--replace --dry-run", 0, "the index 'items' in database 0", "0"),
         ("--replace --user plain -a x", 0, "is complete", "300"),
         ("--replace", 0, "is complete", "300"),
     ] {

@@ -260,6 +260,6 @@ fn a_cache_without_the_state_loses_no_key_silently() {
         run_all(&server, &["SETRANGE own 6000000 x", "EXPIRE own 100000"]);
         limit_to_present(&server, 15_000_000);
         assert_output(balas(&line), 1, "Raise the limit");
-        assert_output(balas(&format!("{line} --no-memory-check")), 0, "has evicted 1 key");
+        assert_output(balas(&format!("{line} --no-memory-check")), 0, "target evicted 1 key");
     }
 }

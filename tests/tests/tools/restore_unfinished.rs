@@ -80,7 +80,7 @@ fn a_restore_continues_only_if_the_rest_still_fits() {
     run_all(&server, &["ACL SETUSER default +scard", &limit, "SETRANGE new 4000000 x"]);
     assert_output(balas(&line), 1, "Raise the limit");
     run_all(&server, &["DEL new"]);
-    assert_output(balas(&format!("{line} --dry-run")), 0, "Overwrites 1 key of database 5");
+    assert_output(balas(&format!("{line} --dry-run")), 0, "Overwrites 1 key in database 5");
     assert_output(balas(&line), 0, "Continuing");
     assert_eq!(server.info_number("evicted_keys"), 0);
 }

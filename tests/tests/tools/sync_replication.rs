@@ -78,7 +78,7 @@ fn up_waits_for_the_members_and_the_failover_test_loses_no_write() {
 
     let test = tools.run("cluster failover-test");
     assert!(!test.1.contains(" 0 of 0 "), "{}", test.1);
-    assert_output(test, 0, "until the kill: 0 of ");
+    assert_output(test, 0, "was killed: 0 of ");
     let status = tools.run(&format!("cluster status 127.0.0.1:{port} --json"));
     assert_eq!(statuses(status), ["member", "replicated"]);
 }
@@ -98,7 +98,7 @@ fn check_says_why_a_shard_is_unsafe_and_how_to_accept_a_loss() {
     assert_output(tools.run(&check), 1, &format!("WARNING: master {master} is alone"));
     cluster.nodes[0].ok(&["SET", "b", "only on the master"]);
     cluster.nodes[0].ok(&["CONFIG", "SET", "min-sync-replicas", "1"]);
-    tools.wait_for(&check, 1, &format!("PROBLEM: master {master} refuses writes"));
+    tools.wait_for(&check, 1, &format!("PROBLEM: master {master} rejects writes"));
 
     cluster.nodes[0].kill();
     cluster.nodes[3].restart();
@@ -173,7 +173,7 @@ fn the_tools_name_an_asynchronous_master_among_synchronous_ones() {
     let (tools, cluster, new) = (Tools::new(), Cluster::of_six(&[SYNC]), Cluster::start(&[Kind::Balas], &[]));
     let (seed, master) = (cluster.nodes[0].address(), new.nodes[0].address());
     let plan = tools.run(&format!("cluster add-node {master} {seed} --dry-run"));
-    assert_output(plan, 0, &format!("Give {master} replication-mode 'sync'"));
+    assert_output(plan, 0, &format!("Copy replication-mode 'sync' from the other nodes to {master}"));
     let added = tools.run(&format!("cluster add-node {master} {seed} --keep-settings"));
     assert_output(added, 0, &format!("{master} does not use 'replication-mode sync'"));
     tools.wait_for(&format!("cluster check {seed}"), 0, &format!("replication-mode is async on {master}"));

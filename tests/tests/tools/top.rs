@@ -253,7 +253,7 @@ fn a_user_without_rights_sees_the_shards_and_the_reasons() {
     let mut top = Top::start_with(&node.address(), &["--user", "viewer", "-a", "secret"], &[]);
     top.expect(&[&node.address(), "master 0-16383 - - -"]);
     top.press("3").expect(&["the user may not run CLIENT LIST"]);
-    top.press("7").expect(&["NOTE", "figures are missing: the user may not run INFO"]);
+    top.press("7").expect(&["NOTE", "metrics are missing: the user may not run INFO"]);
     // Each command was tried once: INFO, LATENCY HISTOGRAM and CLIENT LIST.
     assert_eq!(node.info_number("acl_access_denied_cmd"), 3);
     node.ok(&["ACL", "SETUSER", "viewer", "-cluster"]);

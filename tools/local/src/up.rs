@@ -19,8 +19,8 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::Command;
 use survey::clock::pause;
-use survey::table::plural;
-use survey::{Error, Interrupt, table};
+use survey::table::{self, plural};
+use survey::{Error, Interrupt};
 
 /// The time between two updates of the printed state.
 const WATCH_PERIOD_MS: u64 = 1000;
