@@ -200,7 +200,9 @@ fn a_waiting_master_names_the_cause_and_check_prints_the_command_that_ends_the_w
             assert_output(output.clone(), 1, &advice);
             output.1
         });
-        let command = output.split_once("run: balas ").unwrap().1.split_once(&advice).unwrap().0;
+        let command = output.split_once("run: ").unwrap().1.split_once(&advice).unwrap().0;
+        let command =
+            &command[command.find("cluster recover").or(command.find("sentinel recover")).unwrap()..];
         assert_output(balas(&format!("{command}{advice}")), 1, "nothing has changed");
         assert_output(balas(&format!("{command}{advice} --yes")), 0, &format!("{address} is the master"));
         shard.second.ok(&["SET", "{b}new", "1"]);
@@ -225,7 +227,7 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
         );
         assert!(shard.first.is_master());
         for _ in 0..2 {
-            assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other nodes have copied it");
+            assert_output(balas(&format!("{recover} --yes")), 0, "1 of 1 other node synced from it");
             assert!(shard.second.log().contains("An operator has chosen the dataset"));
             assert_eq!(shard.first.call(&["KEYS", "*"]).texts(), ["{b}old"]);
         }

@@ -74,9 +74,9 @@ fn a_refused_command_leaves_the_check_incomplete() {
 fn a_server_that_refuses_replicas_cannot_move_live() {
     const NOBODY: &str = "BLOCKS: no user may run PSYNC";
     for (directives, code, finding) in [
-        ("rename-command PSYNC ''", 1, "BLOCKS: it has no PSYNC"),
-        ("rename-command PSYNC secret", 1, "BLOCKS: it has no PSYNC"),
-        ("rename-command REPLCONF secret", 1, "BLOCKS: it has no REPLCONF"),
+        ("rename-command PSYNC ''", 1, "BLOCKS: it does not support PSYNC"),
+        ("rename-command PSYNC secret", 1, "BLOCKS: it does not support PSYNC"),
+        ("rename-command REPLCONF secret", 1, "BLOCKS: it does not support REPLCONF"),
         ("user default on nopass ~* +@all -psync -acl|dryrun", 1, NOBODY),
         (
             "user default on nopass ~* +@all -replconf\nuser locked on +@all\nuser gone off nopass +@all",
@@ -98,7 +98,7 @@ fn a_server_that_refuses_replicas_cannot_move_live() {
 #[test]
 fn an_aof_needs_a_check_on_its_machine() {
     let server = Server::start(Kind::Stock, &["appendonly yes"]);
-    assert_output(check(&server, &[]), 0, "'balas check-config --load-data'");
+    assert_output(check(&server, &[]), 0, "balas check-config --load-data'");
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn databases_and_commands_with_several_keys_matter_in_a_cluster() {
         assert_output(check(&server, &["--to-cluster"]), 0, "in different slots: EXEC, MSET, RENAME (");
         client.call_line("MOVE a 2");
         let output = check(&server, &["--to-cluster"]);
-        assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 keys");
-        assert_output(output, 1, "BLOCKS: commands for several databases are in use: MOVE");
+        assert_output(output.clone(), 1, "BLOCKS: database 2 has 1 key,");
+        assert_output(output, 1, "BLOCKS: multi-database commands are in use: MOVE");
         assert_eq!(check(&server, &[]).0, Some(0));
     }
 }

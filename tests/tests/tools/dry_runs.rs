@@ -87,7 +87,12 @@ impl Examples {
         assert_output(self.run(&up), 0, "is ready");
         self.ports = (port..port + 6).collect();
         self.check("cluster test", "temporary keys");
-        self.check("cluster failover-test", "unreplicated writes to keys of all databases in slots 0-5460");
+        self.check(
+            "cluster failover-test",
+            &format!(
+                "May lose unreplicated writes on 127.0.0.1:{port}: keys in all databases, in slots 0-5460"
+            ),
+        );
         self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
         self.check("cluster restart --command false", "[6/6] Restart the master");
         self.check("cluster rebalance --roles", "Nothing is deleted");
@@ -97,7 +102,7 @@ impl Examples {
         assert_output(self.run("cluster down"), 0, "Stopped 6");
         self.ports.clear();
         self.check(&up, &format!("Start 127.0.0.1:{port}."));
-        assert_output(self.run("cluster down"), 0, "No node of");
+        assert_output(self.run("cluster down"), 0, "No node in");
 
         let port = free_ports(6);
         let up = format!("sentinel up --detach --port {port} --sentinel-port {}", port + 3);
@@ -108,7 +113,7 @@ impl Examples {
         self.check("sentinel failover --dir balas-sentinel", "Replace the master");
         self.check(
             &format!("sentinel recover --dir balas-sentinel --data-from 127.0.0.1:{}", port + 1),
-            "the master. It waits for no",
+            "the master, without waiting",
         );
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");
@@ -141,7 +146,7 @@ impl Examples {
         );
         self.ports = cluster.ports();
         let [master, other, seed, replica, new] = [0, 1, 2, 3, 4].map(|node| cluster.nodes[node].address());
-        self.check(&format!("cluster create {master} {other} {seed}"), "Give slots 0-5460 to");
+        self.check(&format!("cluster create {master} {other} {seed}"), "Assign slots 0-5460 to");
         let spare = cluster.nodes.pop().unwrap();
         spare.call(&["FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('f', function() end)"]);
         cluster.form(3);
@@ -155,14 +160,17 @@ impl Examples {
         self.check(&format!("restore saved {seed} --replace"), &format!("Deletes on {other}: keys"));
         self.check(
             &format!("cluster restart {seed} --command false --allow-outage"),
-            &format!("Deletes on {other}: keys of all databases in slots 5462-10923 (up to 1)"),
+            &format!("Deletes on {other}: keys in all databases, in slots 5462-10923 (up to 1)"),
         );
 
         start_migration(16000, &cluster.nodes[2], &cluster.nodes[1]);
         self.check(&format!("cluster fix {seed}"), "Finish moving 1 slot");
         self.check(&format!("cluster add-node {new} {seed}"), &format!("from {master} to {new}"));
         self.check(&format!("cluster add-node {new} {seed} --replica"), "the function library 'own'");
-        self.check(&format!("cluster remove-node {master}"), &format!("Give its replica {replica} another"));
+        self.check(
+            &format!("cluster remove-node {master}"),
+            &format!("Move its replica {replica} to another"),
+        );
         self.check(&format!("cluster remove-node {replica}"), "its copy of a master's keys (up to 1)");
         self.check(&format!("cluster rebalance {seed} --weight {master}=0"), &format!("from {master} to"));
 
@@ -170,13 +178,13 @@ impl Examples {
         self.ports.remove(0);
         self.check(
             &format!("cluster recover {seed} --yes"),
-            &format!("Deletes on {master}: unreplicated writes"),
+            &format!("May lose unreplicated writes on {master}"),
         );
         cluster.nodes[3].kill();
         self.ports.remove(2);
         self.check(
             &format!("cluster fix {seed} --abandon-unreachable"),
-            &format!("Deletes on {master}: keys of all databases in slots 0-5461\n"),
+            &format!("Deletes on {master}: keys in all databases, in slots 0-5461\n"),
         );
     }
 }

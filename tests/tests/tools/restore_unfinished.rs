@@ -45,13 +45,17 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
         assert_output(
             balas(&format!("backup {} {} --only-node", second.address(), shard.file("b"))),
             0,
-            "can lack keys",
+            "may be missing keys",
         );
-        assert_output(balas(&format!("backup --list {}", shard.display())), 0, "b was made during a restore");
+        assert_output(
+            balas(&format!("backup --list {}", shard.display())),
+            0,
+            "b was taken during a restore",
+        );
         let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
-        assert_output(balas(&backup), 0, "is unfinished, so this backup can lack keys");
+        assert_output(balas(&backup), 0, "is unfinished, so this backup may be missing keys");
         assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
-        assert_output(balas(&restore), 1, "--latest can mean each of these");
+        assert_output(balas(&restore), 1, "--latest could refer to any of these");
         assert_output(
             balas(&format!("restore {source} {} {options}", first.address())),
             0,
@@ -76,7 +80,7 @@ fn a_restore_continues_only_if_the_rest_still_fits() {
     run_all(&server, &["ACL SETUSER default +scard", &limit, "SETRANGE new 4000000 x"]);
     assert_output(balas(&line), 1, "Raise the limit");
     run_all(&server, &["DEL new"]);
-    assert_output(balas(&format!("{line} --dry-run")), 0, "Overwrites 1 key of database 5");
+    assert_output(balas(&format!("{line} --dry-run")), 0, "Overwrites 1 key in database 5");
     assert_output(balas(&line), 0, "Continuing");
     assert_eq!(server.info_number("evicted_keys"), 0);
 }

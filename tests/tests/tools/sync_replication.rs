@@ -59,7 +59,7 @@ fn wait_for_status(node: &Server, status: &str) {
 #[test]
 fn up_waits_for_the_members_and_the_failover_test_loses_no_write() {
     let (tools, port) = (Tools::new(), free_ports(6));
-    assert_output(tools.run("cluster up --sync --min-sync-replicas 2"), 1, "needs at least --replicas 2");
+    assert_output(tools.run("cluster up --sync --min-sync-replicas 2"), 1, "requires at least --replicas 2");
     let statuses = |(code, output): (Option<i32>, String)| {
         assert_eq!(code, Some(0), "{output}");
         let report: Value = serde_json::from_str(output.lines().next().unwrap()).unwrap();
@@ -78,7 +78,7 @@ fn up_waits_for_the_members_and_the_failover_test_loses_no_write() {
 
     let test = tools.run("cluster failover-test");
     assert!(!test.1.contains(" 0 of 0 "), "{}", test.1);
-    assert_output(test, 0, "until the kill: 0 of ");
+    assert_output(test, 0, "was killed: 0 of ");
     let status = tools.run(&format!("cluster status 127.0.0.1:{port} --json"));
     assert_eq!(statuses(status), ["member", "replicated"]);
 }
@@ -98,7 +98,7 @@ fn check_says_why_a_shard_is_unsafe_and_how_to_accept_a_loss() {
     assert_output(tools.run(&check), 1, &format!("WARNING: master {master} is alone"));
     cluster.nodes[0].ok(&["SET", "b", "only on the master"]);
     cluster.nodes[0].ok(&["CONFIG", "SET", "min-sync-replicas", "1"]);
-    tools.wait_for(&check, 1, &format!("PROBLEM: master {master} refuses writes"));
+    tools.wait_for(&check, 1, &format!("PROBLEM: master {master} rejects writes"));
 
     cluster.nodes[0].kill();
     cluster.nodes[3].restart();
@@ -141,15 +141,11 @@ fn add_shard_with(directives: [&str; 2]) {
     let library = "#!lua name=lib\nredis.register_function('one', function() return 'one' end)";
     cluster.nodes[0].ask(&["FUNCTION", "LOAD", library]);
     assert_output(tools.run(&format!("cluster add-node {master} {seed}")), 0, "a master with 0 slots");
-    assert_output(
-        tools.run(&format!("cluster add-node {replica} {seed} --replica")),
-        0,
-        "Done with 4096 slots",
-    );
+    assert_output(tools.run(&format!("cluster add-node {replica} {seed} --replica")), 0, "Done: 4096 slots");
     assert_eq!(new.nodes[0].ask_line("FCALL one 0"), "one");
     let removal = tools.run(&format!("cluster remove-node {replica} --dry-run"));
-    assert_output(removal.clone(), 0, &format!("{master} then has no replica"));
-    assert_output(removal, 0, &format!("{master} then refuses writes"));
+    assert_output(removal.clone(), 0, &format!("{master} will have no replica"));
+    assert_output(removal, 0, &format!("{master} will then reject writes"));
 }
 
 #[test]
@@ -168,7 +164,7 @@ fn a_new_master_gets_its_replica_although_another_shard_lacks_one_for_a_moment()
     let has_waited = lines.any(|line| line.contains(&format!("{master} needs the replica")));
     cluster.nodes[3].restart();
     let rest: String = lines.collect();
-    assert_output((tool.wait().unwrap().code(), rest), 0, "Done with 4096 slots");
+    assert_output((tool.wait().unwrap().code(), rest), 0, "Done: 4096 slots");
     assert!(has_waited);
 }
 
@@ -177,9 +173,9 @@ fn the_tools_name_an_asynchronous_master_among_synchronous_ones() {
     let (tools, cluster, new) = (Tools::new(), Cluster::of_six(&[SYNC]), Cluster::start(&[Kind::Balas], &[]));
     let (seed, master) = (cluster.nodes[0].address(), new.nodes[0].address());
     let plan = tools.run(&format!("cluster add-node {master} {seed} --dry-run"));
-    assert_output(plan, 0, &format!("Give {master} replication-mode 'sync'"));
+    assert_output(plan, 0, &format!("Copy replication-mode 'sync' from the other nodes to {master}"));
     let added = tools.run(&format!("cluster add-node {master} {seed} --keep-settings"));
-    assert_output(added, 0, &format!("{master} lacks 'replication-mode sync'"));
+    assert_output(added, 0, &format!("{master} does not use 'replication-mode sync'"));
     tools.wait_for(&format!("cluster check {seed}"), 0, &format!("replication-mode is async on {master}"));
 }
 

@@ -16,6 +16,8 @@ use crate::certificates::Certificates;
 use crate::directives::Directives;
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, Auth, Tls};
+use common::invocation::{program, shell_word};
+use common::progress::counted;
 use config::{bytes_of, path_of};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use std::fs;
@@ -45,6 +47,8 @@ pub struct Words {
     pub tool: &'static str,
     pub noun: &'static str,
     pub nodes: &'static str,
+    /// One of them.
+    pub node: &'static str,
     pub no_node: &'static str,
     pub subject: &'static str,
     pub object: &'static str,
@@ -55,17 +59,24 @@ pub struct Words {
     pub has_its: &'static str,
 }
 
+impl Words {
+    /// Such as `1 node` or `5 servers and Sentinels`.
+    pub(crate) fn count(&self, nodes: usize) -> String {
+        counted(nodes as u64, self.node, self.nodes)
+    }
+}
+
 impl Deployment {
     #[rustfmt::skip]
     pub fn words(self) -> Words {
         match self {
             Deployment::Cluster => Words {
-                tool: "cluster", noun: "cluster", nodes: "nodes", no_node: "No node of",
+                tool: "cluster", noun: "cluster", node: "node", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
             Deployment::Sentinel => Words {
-                tool: "sentinel", noun: "deployment", nodes: "servers and Sentinels", no_node: "Nothing in",
+                tool: "sentinel", noun: "deployment", node: "node", nodes: "servers and Sentinels", no_node: "Nothing in",
                 subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
                 content: "servers", has_its: "have their",
             },
@@ -213,7 +224,7 @@ impl DeploymentFolder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::file("open", path, error)),
         };
-        let entries = fs::read_dir(&path).map_err(|error| Error::file("read the folder", &path, error))?;
+        let entries = fs::read_dir(&path).map_err(|error| Error::file("read the directory", &path, error))?;
         let mut nodes: Vec<NodeFolder> =
             entries.filter_map(|entry| node_in(entry.ok()?.path(), wanted)).collect();
         nodes.sort_by_key(|node| (node.role, node.port));
@@ -229,7 +240,7 @@ impl DeploymentFolder {
         let folder = DeploymentFolder { path, nodes, created: Vec::new() };
         if folder.deployment() != wanted {
             let tool = folder.deployment().words().tool;
-            return Err(Error::Usage(format!("{} was made by 'balas {tool} up'", folder.path.display())));
+            return Err(Error::Usage(format!("{} was created by 'balas {tool} up'", folder.path.display())));
         }
         Ok(Some(folder))
     }
@@ -247,7 +258,7 @@ impl DeploymentFolder {
         if self.nodes[0].role != Role::Standalone {
             return words;
         }
-        Words { nodes: "server", subject: "the server", object: "this server", content: "a server", ..words }
+        Words { node: "server", subject: "the server", object: "this server", content: "a server", ..words }
     }
 
     pub fn record(&self) -> Option<Record> {
@@ -260,7 +271,7 @@ impl DeploymentFolder {
     pub fn open(path: &Path, wanted: Deployment) -> Result<DeploymentFolder, Error> {
         DeploymentFolder::find(path, wanted)?.ok_or_else(|| {
             let Words { noun, tool, .. } = wanted.words();
-            Error::Usage(format!("{} holds no {noun} made by 'balas {tool} up'", path.display()))
+            Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
         })
     }
 
@@ -372,15 +383,18 @@ impl DeploymentFolder {
 
     /// Returns the command with which the user connects to a node.
     pub fn cli_command(&self, node: &NodeFolder, auth: &Auth) -> String {
+        if node.role != Role::Sentinel && self.password().is_some() {
+            return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
+        }
         let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
-        let mut options = format!("balas cli {cluster}-p {}", node.port);
+        let mut options = format!("{} cli {cluster}-p {}", program(), node.port);
         if self.has_tls() {
             options.push_str(" --tls");
             for (name, path) in node.files_for_clients() {
                 options.push_str(&format!(" --{name} {}", shell_word(&path)));
             }
         }
-        options + if auth.password.is_some() { " -a PASSWORD" } else { "" }
+        options + if auth.password.is_some() { " --askpass" } else { "" }
     }
 
     /// Returns the URL of a node, with the password.
@@ -417,12 +431,6 @@ fn node_in(path: PathBuf, deployment: Deployment) -> Option<NodeFolder> {
     };
     let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
     Some(NodeFolder { role, port, path })
-}
-
-/// Returns a word for the command line of a shell, in quotes if necessary.
-fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
-    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Creates a file that only the user can read, because it can contain a password.

@@ -5,6 +5,7 @@ use crate::process;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use survey::Error;
+use survey::table::plural;
 
 /// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
 const CANDIDATES: Range<u16> = 10_000..20_000;
@@ -25,7 +26,10 @@ impl ReservedPorts {
         let free = candidates.into_iter().filter(is_unused).filter_map(|port| Some((port, reserve(port)?)));
         let (mut ports, locks): (Vec<u16>, Vec<OwnedFd>) = free.take(count.into()).unzip();
         if ports.len() < count.into() {
-            return Err(Error::Usage(format!("there are free ports for only {} nodes", ports.len())));
+            return Err(Error::Usage(format!(
+                "there are free ports for only {}",
+                plural(ports.len(), "node")
+            )));
         }
         self.locks.extend(locks);
         ports.sort_unstable();

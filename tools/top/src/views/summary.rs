@@ -4,6 +4,7 @@ use super::Medium;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
+use survey::table::plural;
 use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 
 /// The width of the widest label of a problem.
@@ -25,20 +26,20 @@ pub(crate) fn deployment(overview: &Overview) -> String {
 
 fn size(overview: &Overview) -> String {
     let (shards, servers) = (overview.shards.len(), overview.servers().count());
-    let nodes = format::counted(servers, "node");
+    let nodes = plural(servers, "node");
     match overview.kind {
-        Kind::Unknown => "no answer so far".to_owned(),
+        Kind::Unknown => "no answer yet".to_owned(),
         Kind::Standalone => format!("standalone: {nodes}"),
         Kind::Cluster => {
             let with_slots = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
             match with_slots {
                 0 => format!("cluster: {nodes}"),
-                _ => format!("cluster: {}, {nodes}", format::counted(with_slots, "shard")),
+                _ => format!("cluster: {}, {nodes}", plural(with_slots, "shard")),
             }
         }
         Kind::Sentinel => {
-            let sentinels = format::counted(overview.sentinels.len(), "Sentinel");
-            format!("{sentinels}: {}, {nodes}", format::counted(shards, "group"))
+            let sentinels = plural(overview.sentinels.len(), "Sentinel");
+            format!("{sentinels}: {}, {nodes}", plural(shards, "group"))
         }
     }
 }
@@ -52,7 +53,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
     // Without a sign, a master that is down would look like lost data.
     let at_least = |sum: String| if totals.is_partial { format!("{sum}+?") } else { sum };
     let mut all = vec![
-        ("ops/s", format::count(totals.ops_per_s)),
+        ("ops/s", format::count(totals.master_ops_per_s())),
         ("err/s", format::count(totals.errors_per_s)),
         ("keys", at_least(format::count(totals.keys as f64))),
         ("mem", at_least(format::bytes(totals.memory_bytes as f64))),
@@ -70,6 +71,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         ("clients", format::count(totals.clients as f64)),
         ("cpu", totals.cpu.map_or("-".to_owned(), format::percent)),
     ]);
+    all.extend(totals.replica_ops_per_s.map(|ops| ("replica ops/s", format::count(ops))));
     all.extend(totals.lag_bytes.map(|bytes| ("lag", format::bytes(bytes as f64))));
     all
 }
@@ -79,12 +81,12 @@ pub(crate) const MIGRATION_LABEL: &str = "MOVING";
 /// Such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. A narrow screen cuts off the end.
 pub(crate) fn migration(migration: &Migration) -> String {
     let Migration { source, target, slots, state, .. } = migration;
-    let keys = || migration.keys.map(|keys| format!("{} keys", format::count(keys as f64)));
+    let keys = || migration.keys.map(|keys| plural(format::count(keys as f64), "key"));
     let parts = [
         migration.done().map(format::percent).or_else(keys),
         migration.keys_per_s.map(|speed| format!("{} keys/s", format::count(speed))),
         migration.bytes_per_s.map(|speed| format!("{}/s", format::bytes(speed))),
-        Some(format!("{} from {source} to {target}, {state}", format::counted(*slots, "slot"))),
+        Some(format!("{} from {source} to {target}, {state}", plural(*slots, "slot"))),
     ];
     format::visible(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }
@@ -116,7 +118,7 @@ pub(crate) fn problems(overview: &Overview, medium: Medium) -> Table {
             rows.push(Row { cells, is_attached: at > 0, ..Row::default() });
         }
     }
-    let notes = rows.is_empty().then(|| "There is no problem, and nothing has changed.".to_owned());
+    let notes = rows.is_empty().then(|| "No problems or changes.".to_owned());
     let columns = [Column::text("LEVEL"), Column::text("PROBLEMS AND CHANGES")];
     Table { notes: notes.into_iter().collect(), ..Table::new(&columns, rows.into_iter()) }
 }
