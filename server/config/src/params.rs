@@ -60,103 +60,101 @@ table! {
         recorded_from_bytes: usize,
     }
 
-    /// Whether RDB files get a checksum, and whether it is verified when they are loaded.
+    /// Whether to write a checksum to RDB files and verify it on load.
     Param::bool("rdbchecksum", true).immutable() => rdb_checksum: bool;
     /// The server for which [files are written](../tasks/moving-back.md#the-way-back). `auto` keeps the dialect of the
     /// data directory.
     Param::choice("rdb-dialect", <Option<Dialect>>::NAMES, "auto").hidden().only_in_balas() =>
         rdb_dialect: Option<Dialect>;
-    /// The [semantics](types.md#json-writes-of-other-servers) of the JSON writes of a Redis or Valkey master, and of those that another
-    /// server has appended to the AOF. `auto` follows the server that has logged them.
+    /// The [semantics](types.md#json-writes-of-other-servers) of JSON writes from a Redis or Valkey master, and of those that
+    /// another server has appended to the AOF. `auto` follows the server that logged them.
     Param::choice("json-log-rules", <Option<Rules>>::NAMES, "auto").hidden().only_in_balas() =>
         json_log_rules: Option<Rules>;
-    /// `strict` refuses an RDB file or a RESTORE payload of an unknown version. `relaxed` loads it if it has only known
+    /// `strict` rejects an RDB file or RESTORE payload with an unknown version. `relaxed` loads it if it contains only known
     /// types.
     Param::choice("rdb-version-check", VersionCheck::NAMES, "strict") => rdb_version_check: VersionCheck;
-    /// Whether the server detaches from the terminal and runs in the background. It does not if `supervised` finds a
-    /// service manager.
+    /// Whether the server detaches from the terminal and runs in the background. Ignored if `supervised` detects a service
+    /// manager.
     Param::bool("daemonize", false).immutable() => daemonize: bool;
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("io-threads-do-reads", false).immutable().harmless();
     /// Whether the log begins with the logo even if it does not go to a terminal. Only `log-format legacy` has a logo.
     Param::bool("always-show-logo", false).immutable() => always_show_logo: bool;
-    /// Whether clients on other machines are refused while the user `default` has no password.
+    /// Whether to reject remote clients while the `default` user has no password.
     Param::bool("protected-mode", true) => protected_mode: bool;
     /// Whether strings in RDB files are compressed. `lzf`, `lz4` and `zstd` mean `yes`: Balas always writes LZF, which
     /// every server reads.
     Param::bool("rdbcompression", true).or_one_of(&["lzf", "lz4", "zstd"]).differs() => rdb_compression: bool;
-    /// Whether the RDB file of a full sync is deleted after its use. A replica deletes it only if it has no
-    /// persistence. A master without `save` rules never keeps it.
+    /// Whether to delete the RDB file after a full sync. A replica deletes it only if persistence is disabled. A master without
+    /// `save` rules never keeps it.
     Param::bool("rdb-del-sync-files", false).differs() => rdb_del_sync_files: bool;
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("activerehashing", true).harmless();
-    /// Whether a server with `save` rules refuses writes after a failed save, until a save succeeds.
+    /// Whether a server with `save` rules rejects writes after a failed save, until a save succeeds.
     Param::bool("stop-writes-on-bgsave-error", true) => stop_writes_on_bgsave_error: bool;
     /// Whether `ps` shows `proc-title-template` instead of the command line.
     Param::bool("set-proc-title", true).immutable() => set_proc_title: bool;
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("dynamic-hz", true).harmless();
     /// Whether the large values of evicted keys are freed in the background.
     Param::bool("lazyfree-lazy-eviction", false).in_valkey("yes") => lazyfree_eviction: bool;
     /// Whether the large values of expired keys are freed in the background.
     Param::bool("lazyfree-lazy-expire", false).in_valkey("yes") => lazyfree_expire: bool;
-    /// Whether replicas and the AOF get UNLINK instead of DEL when SPOP or RESTORE deletes a key. Large values that a
-    /// command replaces, as RENAME can, are freed in the background in any case.
+    /// Whether replicas and the AOF get UNLINK instead of DEL when SPOP or RESTORE deletes a key. Large values that a command
+    /// replaces, as RENAME can, are always freed in the background.
     Param::bool("lazyfree-lazy-server-del", false).in_valkey("yes").differs() => lazyfree_server_del: bool;
     /// Whether DEL frees large values in the background, as UNLINK does.
     Param::bool("lazyfree-lazy-user-del", false).in_valkey("yes") => lazyfree_user_del: bool;
-    /// FLUSHDB and FLUSHALL free a large database in the background, unless they have the option SYNC.
+    /// FLUSHDB and FLUSHALL free a large database in the background, unless you specify SYNC.
     Param::bool("lazyfree-lazy-user-flush", false).in_valkey("yes").harmless();
     /// Replication always uses `TCP_NODELAY`.
     Param::bool("repl-disable-tcp-nodelay", false);
-    /// Whether a master sends the snapshot of a full sync without first writing it to a file.
+    /// Whether a master streams the snapshot for a full sync directly, without writing it to disk first.
     Param::bool("repl-diskless-sync", true) => repl_diskless_sync: bool;
-    /// Whether a rewrite of the AOF syncs its file in steps, and not only at the end.
+    /// Whether an AOF rewrite calls fsync incrementally instead of only at the end.
     Param::bool("aof-rewrite-incremental-fsync", true) => aof_rewrite_incremental_fsync: bool;
-    /// With `appendfsync everysec`, whether replies to writes wait while the disk is two seconds behind. This [limits
-    /// the loss](../concepts/durability.md) on a slow disk.
+    /// With `appendfsync everysec`, whether replies to writes wait while the disk is two seconds behind. This
+    /// [limits data loss](../concepts/durability.md) on a slow disk.
     Param::bool("aof-strict-everysec", false).hidden().only_in_balas() => aof_strict_everysec: bool;
-    /// Whether the AOF goes without fsync while a snapshot is taken. This applies to any snapshot.
+    /// Whether to skip AOF fsync calls while any snapshot is in progress.
     Param::bool("no-appendfsync-on-rewrite", false).differs() => no_appendfsync_on_rewrite: bool;
     /// Whether this node stops serving keys while any slot of the cluster has no working master.
     Param::bool("cluster-require-full-coverage", true) => cluster_require_full_coverage: bool;
-    /// Whether a save syncs the RDB file in steps, and not only at the end.
+    /// Whether an RDB save calls fsync incrementally instead of only at the end.
     Param::bool("rdb-save-incremental-fsync", true) => rdb_save_incremental_fsync: bool;
-    /// Whether the server starts with an AOF that ends inside a command, and cuts that command off.
+    /// Whether to load an AOF that ends with an incomplete command. That command is removed from the file.
     Param::bool("aof-load-truncated", true) => aof_load_truncated: bool;
-    /// Whether a rewrite stores the base of the AOF in the RDB format, and not as commands.
+    /// Whether an AOF rewrite stores the base file in RDB format instead of as commands.
     Param::bool("aof-use-rdb-preamble", true) => aof_use_rdb_preamble: bool;
-    /// Whether the AOF gets timestamps, so that it can be cut at a point in time.
+    /// Whether to write timestamps to the AOF for point-in-time recovery.
     Param::bool("aof-timestamp-enabled", false) => aof_timestamp_enabled: bool;
-    /// Keeps this replica from replacing a failed master by itself. With `if-empty`, this holds only while it has
-    /// received no data.
+    /// Disables automatic failover to this replica. With `if-empty`, this applies only until the replica has received data.
     Param::bool("cluster-replica-no-failover", false).alias("cluster-slave-no-failover").or_one_of(&["if-empty"]) =>
         cluster_replica_no_failover: NoFailover;
-    /// Of the replicas with the same data, the one with the lowest value asks for votes first. Valkey nodes and Balas
-    /// nodes see each other's value as 0.
+    /// Among replicas with the same data, the one with the lowest value requests votes first. Valkey nodes and Balas nodes see
+    /// each other's value as 0.
     Param::int("cluster-replica-priority", 0, 0..=U32_MAX).differs() => cluster_replica_priority: u32;
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("replica-lazy-flush", false).alias("slave-lazy-flush").in_valkey("yes").harmless();
-    /// Whether a replica answers reads while it has no link to its master.
+    /// Whether a replica serves reads while disconnected from its master.
     Param::bool("replica-serve-stale-data", true).alias("slave-serve-stale-data") =>
         replica_serve_stale_data: bool;
-    /// Whether a replica refuses writes from clients.
+    /// Whether a replica rejects writes from clients.
     Param::bool("replica-read-only", true).alias("slave-read-only") => replica_read_only: bool;
     /// Whether a replica leaves eviction to its master.
     Param::bool("replica-ignore-maxmemory", true).alias("slave-ignore-maxmemory") =>
         replica_ignore_maxmemory: bool;
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("jemalloc-bg-thread", true).harmless();
-    /// Whether the server [defragments its memory](memory.md#defragmentation) in the background. The default
-    /// of Redis is `no`.
+    /// Whether the server [defragments its memory](memory.md#defragmentation) in the background. The Redis default is `no`.
     Param::bool("activedefrag", true).differs() => activedefrag: bool;
     /// For tests: with `activedefrag yes`, defragmentation runs and moves values even if no memory is wasted.
     Param::bool("active-defrag-always", false).hidden().only_in_balas() => defrag_always: bool;
     /// Whether the log also goes to syslog.
     Param::bool("syslog-enabled", false).immutable() => syslog_enabled: bool;
-    /// Whether the server is a node of a cluster.
+    /// Whether the server runs in cluster mode.
     Param::bool("cluster-enabled", false).immutable() => cluster_enabled: bool;
-    /// Whether writes are recorded in the append-only file (AOF), from which the server loads its data at the start.
+    /// Whether writes are recorded in the append-only file (AOF), from which the server loads its data at startup.
     Param::bool("appendonly", false).not_while_loading().on_change(&[SwitchAof]) => appendonly: bool;
     /// Whether a node serves reads of its own slots while the cluster is down.
     Param::bool("cluster-allow-reads-when-down", false) => cluster_allow_reads_when_down: bool;
@@ -164,35 +162,35 @@ table! {
     Param::bool("cluster-allow-pubsubshard-when-down", true) => cluster_allow_pubsubshard_when_down: bool;
     /// This is always on, or automatic.
     Param::bool("crash-log-enabled", true);
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("crash-memcheck-enabled", true).harmless();
-    /// Whether an internal error ends the process with exit code 1 instead of SIGABRT.
+    /// Whether an internal error terminates the process with exit code 1 instead of SIGABRT.
     Param::bool("use-exit-on-panic", false).hidden() => use_exit_on_panic: bool;
-    /// Whether the process turns transparent huge pages off for itself. Values of 64 MB or more still use them.
+    /// Whether to disable transparent huge pages for the process. Values of 64 MB or more still use them.
     Param::bool("disable-thp", true).immutable().differs() => disable_thp: bool;
-    /// Whether a node may change its master by itself: to a master without replicas, or to the one that took its
-    /// shard's last slot.
+    /// Whether a node may automatically become a replica of a master that has none, or of the master that took over its shard's
+    /// last slot.
     Param::bool("cluster-allow-replica-migration", true) => cluster_allow_replica_migration: bool;
-    /// Whether Sentinels name this replica to clients.
+    /// Whether Sentinels report this replica to clients.
     Param::bool("replica-announced", true) => replica_announced: bool;
-    /// Whether the running times of each command are recorded, for LATENCY HISTOGRAM, INFO and the metrics.
+    /// Whether to record per-command latency for LATENCY HISTOGRAM, INFO and metrics.
     Param::bool("latency-tracking", true).on_change(&[TrackLatency]) => latency_tracking: bool;
-    /// This debugs Redis.
+    /// This is a debugging option for Redis.
     Param::bool("aof-disable-auto-gc", false).hidden();
-    /// A replica always applies the writes of its master, even if its own disk fails.
+    /// A replica always applies its master's writes, even if its own disk fails.
     Param::bool("replica-ignore-disk-write-errors", false);
-    /// The file with the users, which the start and ACL LOAD read, and ACL SAVE writes.
+    /// The file that defines ACL users. It is read at startup and by ACL LOAD, and written by ACL SAVE.
     Param::text("aclfile", "").immutable() => aclfile: String;
-    /// The path of a Unix socket for clients. Balas never replaces a file there that is no socket.
+    /// The path of a Unix socket for clients. Balas never replaces an existing file that is not a socket.
     Param::text("unixsocket", "").immutable().differs() => unixsocket: String;
-    /// The file to which the server writes its process ID. If it is empty, `daemonize yes` uses `/var/run/redis.pid`,
-    /// or `valkey.pid` with the identity `valkey`.
+    /// The file to which the server writes its process ID. If it is empty, `daemonize yes` uses `/var/run/redis.pid`, or
+    /// `valkey.pid` with `server-identity valkey`.
     Param::text("pidfile", "").immutable() => pidfile: String;
-    /// The address under which the master lists this replica, if it is not that of the connection.
+    /// The address that this replica advertises to its master. If it is empty, the connection's source address is used.
     Param::text("replica-announce-ip", "").alias("slave-announce-ip") => replica_announce_ip: String;
-    /// The user as which this node logs in to its master and to other nodes. It has no effect without `masterauth`.
+    /// The username for authenticating to the master and other nodes. It has no effect without `masterauth`.
     Param::text("masteruser", "").alias("primaryuser").sensitive() => masteruser: String;
-    /// The IP address at which others reach this node, as behind NAT. If it is empty, the address is detected.
+    /// The IP address that this node advertises, for example behind NAT. If it is empty, the address is detected automatically.
     Param::text("cluster-announce-ip", "") => cluster_announce_ip: String;
     /// Hosts through which this node finds the others at [new addresses](../tasks/cluster.md#addresses). Each is
     /// `HOST`, `HOST:PORT` or `HOST:PORT@BUS-PORT`.
@@ -200,71 +198,71 @@ table! {
         cluster_seeds: String;
     /// The file in which a node keeps its ID and its view of the cluster.
     Param::text("cluster-config-file", "nodes.conf").immutable() => cluster_config_file: String;
-    /// The host name of this node for clients. See `cluster-preferred-endpoint-type`.
+    /// The hostname that this node advertises to clients. See `cluster-preferred-endpoint-type`.
     Param::custom("cluster-announce-hostname", "", custom::hostname) => cluster_announce_hostname: String;
-    /// A name that logs show beside the ID of this node.
+    /// A name shown next to this node's ID in logs.
     Param::custom("cluster-announce-human-nodename", "", custom::nodename) =>
         cluster_announce_human_nodename: String;
-    /// The name of the program in syslog.
+    /// The program name in syslog.
     Param::text("syslog-ident", "redis").in_valkey("valkey").immutable() => syslog_ident: String;
     /// The name of the RDB file in `dir`.
     Param::custom("dbfilename", "dump.rdb", custom::dbfilename).protected() => dbfilename: String;
-    /// The beginning of the names of the AOF's files.
+    /// The prefix for AOF file names.
     Param::custom("appendfilename", "appendonly.aof", custom::appendfilename).immutable() =>
         appendfilename: String;
-    /// The name of the directory in `dir` that holds the AOF's files.
+    /// The subdirectory of `dir` that holds the AOF files.
     Param::custom("appenddirname", "appendonlydir", custom::appenddirname).immutable() =>
         appenddirname: String;
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("server_cpulist", "").alias("server-cpulist").constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("bio_cpulist", "").alias("bio-cpulist").constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("aof_rewrite_cpulist", "").alias("aof-rewrite-cpulist").constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("bgsave_cpulist", "").alias("bgsave-cpulist").constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("ignore-warnings", "");
     /// The title that `ps` shows. It can contain `{title}`, `{listen-addr}`, `{server-mode}`, `{port}`, `{tls-port}`,
     /// `{unixsocket}` and `{config-file}`.
     Param::custom("proc-title-template", "{title} {listen-addr} {server-mode}", custom::proc_title_template)
         .on_change(&[SetTitle]) =>
         proc_title_template: String;
-    /// The local address of connections to other nodes. If it is empty, the system chooses.
+    /// The source address for connections to other nodes. If it is empty, the operating system chooses one.
     Param::text("bind-source-addr", "") => bind_source_addr: String;
-    /// The file of the log. If it is empty, the log goes to standard output.
+    /// The path of the log file. If it is empty, the log goes to standard output.
     Param::text("logfile", "").immutable() => logfile: String;
-    /// The file of the [audit log](log.md#audit-log). If it is empty, there is none.
+    /// The path of the [audit log](log.md#audit-log). If it is empty, audit logging is disabled.
     Param::text("audit-log-file", "").protected().hidden().on_change(&[OpenAuditLog]).only_in_balas() =>
         audit_log_file: String;
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("locale-collate", "");
-    /// The password with which this node logs in to its master and to other nodes.
+    /// The password for authenticating to the master and other nodes.
     Param::text("masterauth", "").alias("primaryauth").sensitive() => masterauth: String;
-    /// The password of the user `default`.
+    /// The password for the `default` user.
     Param::text("requirepass", "").sensitive().on_change(&[SetDefaultPassword]) => requirepass: String;
-    /// A second password with which the user `default` starts, for [a rotation by
-    /// restarts](../tasks/kubernetes-updates.md#rotate-the-password). CONFIG SET removes it when it changes
-    /// `requirepass`. It has no effect without `requirepass`.
+    /// A second password that the `default` user gets at startup, for
+    /// [password rotation with rolling restarts](../tasks/kubernetes-updates.md#rotate-the-password). Changing `requirepass` with
+    /// CONFIG SET removes it. It has no effect without `requirepass`.
     Param::text("requirepass-extra", "").immutable().hidden().sensitive().only_in_balas() =>
         requirepass_extra: String;
-    /// The service manager that is told when the server is ready. `auto` finds it from the environment.
+    /// The service manager to notify when the server is ready. `auto` detects it from the environment.
     Param::choice("supervised", &["upstart", "systemd", "auto", "no"], "no").immutable() =>
         supervised: String;
-    /// The facility of the messages to syslog.
+    /// The syslog facility.
     Param::choice("syslog-facility", SYSLOG_FACILITIES, "local0").immutable() => syslog_facility: String;
-    /// Whether a replica loads a full sync from the connection, without a file. `on-empty-db` does so only if it has no
-    /// keys. `swapdb` keeps the old data until the new data is complete. `flushdb` drops the old data when the snapshot
-    /// begins to arrive, so a later failure leaves the replica empty.
+    /// Whether a replica loads a full sync directly from the socket instead of from a file. `on-empty-db` does so only if it has
+    /// no keys. `swapdb` keeps the old data until the new data is complete. `flushdb` drops the old data when the snapshot begins
+    /// to arrive, so a later failure leaves the replica empty.
     Param::choice("repl-diskless-load", DisklessLoad::NAMES, "disabled").not_while_loading().differs() =>
         repl_diskless_load: DisklessLoad;
-    /// The least important kind of message that is logged.
+    /// The minimum severity of logged messages.
     Param::choice("loglevel", &["debug", "verbose", "notice", "warning", "nothing"], "notice")
         .on_change(&[ConfigureLog]) =>
         loglevel: String;
     /// Which keys are evicted at `maxmemory`. With `noeviction`, writes that need memory fail instead.
     Param::choice("maxmemory-policy", Policy::NAMES, "noeviction") => maxmemory_policy: Policy;
-    /// When the AOF is synced to disk: each second, before each reply to a write, or when the system chooses. See
+    /// When the AOF is synced to disk: every second, before each reply to a write, or when the operating system chooses. See
     /// [durability](../concepts/durability.md).
     Param::choice("appendfsync", AppendFsync::NAMES, "everysec").on_change(&[ChangeFsync, ReviewCommits]) =>
         appendfsync: AppendFsync;
@@ -272,116 +270,115 @@ table! {
     /// `relative`), or replace it (`absolute`).
     Param::choice("oom-score-adj", OomScore::NAMES, "no").on_change(&[AdjustOomScore]) =>
         oom_score_adj: OomScore;
-    /// Whether a new user may use all channels or none.
+    /// Whether new users have access to all Pub/Sub channels or to none.
     Param::choice("acl-pubsub-default", PubsubDefault::NAMES, "resetchannels") =>
         acl_pubsub_default: PubsubDefault;
-    /// Balas always checks the payloads of RESTORE. With `no`, INFO does not count these checks.
+    /// Balas always validates RESTORE payloads. With `no`, INFO does not count these checks.
     Param::choice("sanitize-dump-payload", Sanitize::NAMES, "no").differs() =>
         sanitize_dump_payload: Sanitize;
-    /// Whether CONFIG SET may change the directives that choose where files are written. `local` allows it to clients
-    /// on this machine.
+    /// Whether CONFIG SET may change the directives that control where files are written. `local` allows this only for local
+    /// clients.
     Param::choice("enable-protected-configs", Access::NAMES, "no").immutable() =>
         enable_protected_configs: Access;
-    /// Whether clients may run DEBUG. `local` allows it to clients on this machine.
+    /// Whether clients may run DEBUG. `local` allows this only for local clients.
     Param::choice("enable-debug-command", Access::NAMES, "no").immutable() => enable_debug: Access;
-    /// Whether clients may send MODULE LOAD, LOADEX and UNLOAD. Balas loads no library in any case.
+    /// Whether clients may send MODULE LOAD, LOADEX and UNLOAD. Balas never loads external modules, regardless of this setting.
     Param::choice("enable-module-command", Access::NAMES, "no").immutable().differs() => enable_module_command: Access;
-    /// How redirects and CLUSTER SLOTS name a node. With `unknown-endpoint`, they give only its port.
+    /// How redirects and CLUSTER SLOTS identify a node. With `unknown-endpoint`, they include only its port.
     Param::choice("cluster-preferred-endpoint-type", Endpoint::NAMES, "ip") =>
         cluster_preferred_endpoint: Endpoint;
-    /// What a read-only replica does if it cannot apply a write of its master. With `ignore`, it asks for a full sync.
-    /// With the other values, it exits. A writable replica never exits for this, and ignores errors that its own writes
-    /// can have caused.
+    /// What a read-only replica does if it cannot apply a write from its master. With `ignore`, it requests a full sync. With the
+    /// other values, it exits. A writable replica never exits for this reason, and ignores errors that its own writes may have
+    /// caused.
     Param::choice("propagation-error-behavior", OnPropagationError::NAMES, "ignore").differs() =>
         on_propagation_error: OnPropagationError;
     /// Like `shutdown-on-sigterm`, for SIGINT.
     Param::custom("shutdown-on-sigint", "default", custom::shutdown_flags).multi().differs() =>
         shutdown_on_sigint: String;
-    /// The options of SHUTDOWN that apply at SIGTERM: `default`, or any of `save`, `nosave`, `now`, `force`, `safe` and
-    /// `failover`. With `failover`, a master [hands over first](../tasks/restarts.md#restart-a-node), as in Valkey.
+    /// The SHUTDOWN options to use on SIGTERM: `default`, or any of `save`, `nosave`, `now`, `force`, `safe` and `failover`. With
+    /// `failover`, a master [hands over its role first](../tasks/restarts.md#restart-a-node), as in Valkey.
     Param::custom("shutdown-on-sigterm", "default", custom::shutdown_flags).multi().differs() =>
         shutdown_on_sigterm: String;
     /// The number of databases outside a cluster.
     Param::int("databases", 16, 1..=I32_MAX).immutable() => databases: usize;
-    /// The TCP port for clients without TLS; 0 for none.
+    /// The TCP port for unencrypted client connections. 0 disables it.
     Param::int("port", 6379, 0..=65535).on_change(&[Listen]) => port: u16;
     /// The number of [threads that serve clients](configuration.md#io-threads), up to 128, or `auto`. Unlike in Redis,
     /// they also run commands.
     Param::custom("io-threads", "1", io_threads::parse).differs() => io_threads: IoThreads;
-    /// The AOF is rewritten when it has grown by this percentage since the last rewrite; 0 for never.
+    /// The AOF is rewritten when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     Param::int("auto-aof-rewrite-percentage", 100, 0..=I32_MAX) => aof_rewrite_percentage: u64;
-    /// A replica does not replace its master if their link was down for longer than about this many node timeouts; 0
-    /// for no limit. The limit does not apply if the master has lost its data or is gone for good.
+    /// A replica does not replace its master if their link was down for longer than about this many node timeouts. 0 means no
+    /// limit. The limit does not apply if the master has lost its data or is permanently gone.
     Param::int("cluster-replica-validity-factor", 10, 0..=I32_MAX).alias("cluster-slave-validity-factor").differs() =>
         cluster_replica_validity_factor: u64;
-    /// The most elements in one node of a list. The values -1 to -5 limit a node to 4, 8, 16, 32 or 64 KB instead.
+    /// The maximum number of elements per list node. The values -1 to -5 limit a node to 4, 8, 16, 32 or 64 KB instead.
     Param::int("list-max-listpack-size", -2, I32_MIN..=I32_MAX).alias("list-max-ziplist-size") =>
         .limits.list_max_listpack_size;
-    /// The seconds of silence after which TCP probes whether a client is still there; 0 for never.
+    /// The idle time in seconds before TCP keepalive probes are sent to a client. 0 disables them.
     Param::int("tcp-keepalive", 300, 0..=I32_MAX).on_change(&[SetKeepalive]) => tcp_keepalive_seconds: u64;
     /// The number of working replicas that a master must keep when one moves to a master without replicas.
     Param::int("cluster-migration-barrier", 1, 0..=I32_MAX) => cluster_migration_barrier: usize;
-    /// The percentage of CPU time for defragmentation at the lower threshold. The default of Redis is 1.
+    /// The percentage of CPU time for defragmentation at the lower threshold. The Redis default is 1.
     Param::int("active-defrag-cycle-min", 5, 1..=99).differs() => defrag_cpu_min_percent: u32;
-    /// The percentage of CPU time for defragmentation at the upper threshold. Near a memory limit, it takes more than
-    /// this. The default of Redis is 25.
+    /// The percentage of CPU time for defragmentation at the upper threshold. Near a memory limit, it uses more. The Redis
+    /// default is 25.
     Param::int("active-defrag-cycle-max", 10, 1..=99).differs() => defrag_cpu_max_percent: u32;
     /// The percentage of wasted memory at which defragmentation begins. Near a memory limit, it can begin sooner.
     Param::int("active-defrag-threshold-lower", 10, 0..=1000).differs() => defrag_lower_percent: u32;
-    /// The percentage of wasted memory at which defragmentation works hardest.
+    /// The percentage of wasted memory at which defragmentation runs at maximum effort.
     Param::int("active-defrag-threshold-upper", 100, 0..=1000) => defrag_upper_percent: u32;
-    /// The higher it is, the more uses of a key it takes to raise its counter for LFU eviction.
+    /// How slowly a key's LFU counter grows. Higher values require more accesses per increment.
     Param::int("lfu-log-factor", 10, 0..=I32_MAX) => lfu_log_factor: u32;
-    /// The minutes without a use after which the LFU counter of a key falls by one; 0 for never.
+    /// The idle time in minutes after which a key's LFU counter is decremented. 0 disables decay.
     Param::int("lfu-decay-time", 1, 0..=I32_MAX) => lfu_decay_minutes: u32;
     /// Sentinels prefer the replica with the lowest value as the new master, and never promote one with 0.
     Param::int("replica-priority", 100, 0..=I32_MAX).alias("slave-priority") => replica_priority: i64;
-    /// The seconds that a master waits for more replicas before it begins a diskless sync.
+    /// How many seconds a master waits for more replicas before starting a diskless sync.
     Param::int("repl-diskless-sync-delay", 5, 0..=I32_MAX) => repl_diskless_sync_delay_seconds: u64;
-    /// The number of keys that eviction compares at a time. More keys give a better choice, and cost more CPU time.
+    /// The number of keys sampled for eviction. Higher values are more accurate but use more CPU time.
     Param::int("maxmemory-samples", 5, 1..=I32_MAX) => maxmemory_samples: usize;
-    /// The higher it is, the longer eviction may delay a command. With 100, there is no limit.
+    /// How aggressively to evict keys. Higher values let eviction delay a command for longer, and 100 removes the time limit.
     Param::int("maxmemory-eviction-tenacity", 10, 0..=100) => maxmemory_eviction_tenacity: u32;
-    /// The seconds after which an idle client is disconnected; 0 for never. Subscribers, monitors, blocked clients and
-    /// the links of replication are exempt.
+    /// The idle time in seconds after which a client is disconnected. 0 disables the timeout. Subscribers, monitors, blocked
+    /// clients and replication links are exempt.
     Param::int("timeout", 0, 0..=I32_MAX) => timeout_seconds: u64;
-    /// The port under which the master lists this replica; 0 for the port on which it listens.
+    /// The port that this replica advertises to its master. 0 uses the listening port.
     Param::int("replica-announce-port", 0, 0..=65535).alias("slave-announce-port") =>
         replica_announce_port: u16;
     /// The number of new connections that the system queues until the server accepts them.
     Param::int("tcp-backlog", 511, 0..=I32_MAX).immutable() => tcp_backlog: i32;
-    /// The port of the cluster bus; 0 for the port for clients plus 10000.
+    /// The cluster bus port. 0 uses the client port plus 10000.
     Param::int("cluster-port", 0, 0..=65535).immutable() => cluster_port: u16;
-    /// The port at which other nodes reach this node's bus; 0 for the port on which it listens.
+    /// The cluster bus port that this node advertises. 0 uses the listening port.
     Param::int("cluster-announce-bus-port", 0, 0..=65535) => cluster_announce_bus_port: u16;
-    /// The port at which clients and replicas reach this node; 0 for the port on which it listens.
+    /// The port that this node advertises to clients and replicas. 0 uses the listening port.
     Param::int("cluster-announce-port", 0, 0..=65535) => cluster_announce_port: u16;
-    /// The address of this node for IPv4 clients, if it is not the one that other nodes use.
+    /// The address advertised to IPv4 clients, if it differs from the one that other nodes use.
     Param::custom("cluster-announce-client-ipv4", "", custom::ipv4) => cluster_announce_client_ipv4: String;
-    /// The address of this node for IPv6 clients, if it is not the one that other nodes use.
+    /// The address advertised to IPv6 clients, if it differs from the one that other nodes use.
     Param::custom("cluster-announce-client-ipv6", "", custom::ipv6) => cluster_announce_client_ipv6: String;
-    /// The port of this node for clients; 0 for the one that other nodes use.
+    /// The port advertised to clients. 0 uses the port advertised to other nodes.
     Param::int("cluster-announce-client-port", 0, 0..=65535) => cluster_announce_client_port: u16;
     /// Like `cluster-announce-client-port`, for TLS.
     Param::int("cluster-announce-client-tls-port", 0, 0..=65535) => cluster_announce_client_tls_port: u16;
-    /// The name of this node's zone, by which clients can choose a replica near them.
+    /// This node's availability zone, which clients can use to choose a nearby replica.
     Param::text("availability-zone", "") => availability_zone: String;
     /// The number of databases in a cluster.
     Param::int("cluster-databases", 1, 1..=I32_MAX).constant() => cluster_databases: usize;
-    /// The seconds after CLUSTER FORGET during which gossip does not bring the node back.
+    /// How many seconds gossip is prevented from adding a node back after CLUSTER FORGET.
     Param::int("cluster-blacklist-ttl", 60, 0..=i64::MAX) => cluster_blacklist_ttl_seconds: i64;
-    /// The milliseconds after which CLUSTER FAILOVER is given up. It also limits the handover of an atomic slot
-    /// migration.
+    /// The CLUSTER FAILOVER timeout in milliseconds. It also limits the handover of an atomic slot migration.
     Param::int("cluster-manual-failover-timeout", 5000, 1..=I32_MAX) => cluster_manual_failover_timeout_ms: i64;
     /// A node that cannot save `cluster-config-file` keeps running, and tries again.
     Param::choice("cluster-config-save-behavior", &["sync", "best-effort"], "sync");
-    /// What CLUSTER SLOT-STATS shows besides the number of keys: `no`, `yes` for everything, or any of `cpu`, `net` and
-    /// `mem`. The identity `valkey` does not show `mem`.
+    /// What CLUSTER SLOT-STATS shows besides the number of keys: `no`, `yes` for everything, or any of `cpu`, `net` and `mem`.
+    /// With `server-identity valkey`, `mem` is not shown.
     Param::custom("cluster-slot-stats-enabled", "no", SlotMetrics::parse).multi() => slot_metrics: SlotMetrics;
-    /// Keeps a master from deleting expired keys and from evicting, while a tool copies keys from another server. At
-    /// `maxmemory`, writes that need memory fail.
+    /// Suspends expiry and eviction on a master while a tool copies keys from another server. At `maxmemory`, writes that need
+    /// memory fail.
     Param::bool("import-mode", false) => import_mode: bool;
-    /// The secret with which nodes authenticate each other on [the cluster bus](../tasks/security.md#the-cluster-bus).
+    /// The shared secret that nodes use to authenticate each other on [the cluster bus](../tasks/security.md#the-cluster-bus).
     Param::text("cluster-secret", "").hidden().sensitive().only_in_balas() => cluster_secret: String;
     /// A second secret that is accepted while you change `cluster-secret`.
     Param::text("cluster-old-secret", "").hidden().sensitive().only_in_balas() => cluster_old_secret: String;
@@ -389,48 +386,47 @@ table! {
     /// where they disagree.
     Param::choice("server-identity", Identity::NAMES, "redis").hidden().on_change(&[SetIdentity]).only_in_balas() =>
         identity: Identity;
-    /// Whether the identity `valkey` calls itself Redis, for clients that insist on Redis.
+    /// Whether a server with `server-identity valkey` reports its name as Redis, for clients that require it.
     Param::bool("extended-redis-compatibility", false).on_change(&[SetIdentity]) =>
         extended_redis_compatibility: bool;
-    /// The form of the lines of the log. `legacy` is that of Redis.
+    /// The format of log lines. `legacy` is the Redis format.
     Param::choice("log-format", LogFormat::NAMES, "legacy").on_change(&[ConfigureLog]) =>
         log_format: LogFormat;
-    /// The form of the times in the log. `milliseconds` is Unix time.
+    /// The format of log timestamps. `milliseconds` is Unix time.
     Param::choice("log-timestamp-format", LogTimestamps::NAMES, "legacy").on_change(&[ConfigureLog]) =>
         log_timestamps: LogTimestamps;
-    /// Whether keys and values are left out of the log. This does not apply to what scripts log, and to the audit log.
+    /// Whether to omit keys and values from the log. This does not apply to messages from scripts or to the audit log.
     Param::bool("hide-user-data-from-log", false).in_valkey("yes").on_change(&[ConfigureLog]).differs() =>
         hide_user_data_from_log: bool;
     /// The group that owns the Unix socket.
     Param::text("unixsocketgroup", "").constant() => unixsocketgroup: String;
-    /// A text from which the hash function of keys gets its seed, which decides the order of SCAN. If it is empty, the
-    /// seed is random.
+    /// A string that seeds the key hash function, which determines SCAN order. If it is empty, the seed is random.
     Param::text("hash-seed", "").constant().sensitive() => hash_seed: String;
-    /// The largest damaged end of the AOF that the server cuts off in order to start; 0 for none.
+    /// The maximum amount of corrupt data to truncate from the end of the AOF at startup. 0 disables this repair.
     Param::memory("aof-load-corrupt-tail-max-size", 0, 0..=i64::MAX) => aof_corrupt_tail_max_bytes: u64;
 
     // Directives of Redis 7.4 to 8.8 without effect.
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("array-slice-size", 4096, 256..=65536);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("array-sparse-kmax", 10, 0..=256);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("array-sparse-kmin", 5, 0..=256);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("vset-force-single-threaded-execution", false);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("cluster-compatibility-sample-ratio", 0, 0..=100);
     /// Slots are handed over when the target has caught up.
     Param::memory("cluster-slot-migration-handoff-max-lag-bytes", 1048576, 0..=i64::MAX);
     /// `cluster-manual-failover-timeout` limits the pause while slots are handed over.
     Param::int("cluster-slot-migration-write-pause-timeout", 10000, 0..=i64::MAX);
-    /// `cluster-slot-migration-log-max-len` limits the migrations that a node remembers.
+    /// `cluster-slot-migration-log-max-len` limits the migration history.
     Param::int("cluster-slot-migration-max-archived-tasks", 32, 0..=I32_MAX).hidden();
     /// Slots are handed over when the target has caught up.
     Param::int("cluster-slot-migration-sync-buffer-drain-timeout", 60000, 0..=i64::MAX).hidden();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("key-memory-histograms", false);
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("lookahead", 16, 1..=I32_MAX).harmless();
     /// Replication uses one connection.
     Param::bytes("replica-full-sync-buffer-limit", 0);
@@ -442,43 +438,44 @@ table! {
     Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden();
 
     // Directives of Valkey 8 to 9.1 without effect.
-    /// The microseconds that defragmentation works at a time. Values above 10000 count as 10000.
+    /// The duration of one defragmentation step, in microseconds. Values above 10000 are treated as 10000.
     Param::int("active-defrag-cycle-us", 500, 0..=100_000).differs() => defrag_cycle_micros: u64;
-    /// This tunes another implementation.
+    /// This tunes internals that Balas does not have.
     Param::int("cluster-message-gossip-perc", 10, 1..=100).hidden();
-    /// The number of atomic slot migrations that a node remembers. Running ones count, but are never forgotten.
+    /// The number of atomic slot migrations kept in a node's history. Running migrations count toward the limit but are never
+    /// removed.
     Param::int("cluster-slot-migration-log-max-len", 1000, 0..=i64::MAX) => slot_migration_log_max_len: usize;
     /// Slots are handed over when the target has caught up.
     Param::custom("slot-migration-max-failover-repl-bytes", "0", custom::memory_or_unlimited);
     /// Replication uses one connection.
     Param::bool("dual-channel-replication-enabled", false);
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("prefetch-batch-max-size", 16, 0..=128).harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("events-per-io-thread", 2, 0..=I32_MAX).hidden().harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("io-threads-always-active", false).hidden().harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("min-io-threads-avoid-copy-reply", 7, 0..=I32_MAX).hidden().harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::memory("min-string-size-avoid-copy-reply", 16384, 0..=I32_MAX).hidden().harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::memory("min-string-size-avoid-copy-reply-threaded", 65536, 0..=I32_MAX).hidden().harmless();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("mptcp", false).constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("repl-mptcp", false).constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::custom("rdma-bind", "", custom::bind).multi();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("rdma-port", 0, 0..=65535);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("rdma-rx-size", 1048576, 65536..=16_777_216).constant();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("rdma-completion-vector", -1, -1..=1024).constant();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("enable-debug-assert", false).immutable().hidden().harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::text("debug-context", "").hidden().harmless();
 
     // Directives of Redis 8.10 and 8.12 without effect.
@@ -492,21 +489,21 @@ table! {
     Param::int("hash-rdb-load-max-template-entries", 0, 0..=i64::MAX);
     /// Balas stores plain hashes and strings, which can take more memory.
     Param::int("hash-rdb-load-template-disassembly-threshold", 0, 0..=i64::MAX);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("backupdirname", "backupdir");
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("backup-sealed-ttl", 0, 0..=i64::MAX);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::custom("repl-compression", "0", custom::repl_compression).in_valkey("no");
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("repl-compression-max-latency", 100, 0..=i64::MAX).harmless();
     /// Balas stores plain hashes and strings, which can take more memory.
     Param::bool("bitmap-default-roaring", false);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("stream-stats", false);
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("off-cpu-tracking", true).harmless();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::text("json-legacy-rdb-depth-limit", "no");
     /// Create the parents of a path before JSON.SET.
     Param::bool("json-auto-create-deep-paths", false)
@@ -516,22 +513,22 @@ table! {
         .only_default("Balas loads only dbfilename and appenddirname: copy the files there, and remove preload-file");
 
     // Directives of Valkey 9.2 without effect.
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::bool("forkless-infrastructure-enabled", false).harmless();
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::text("forkless-policy", "require-fork").harmless();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::bool("repl-throttling-enabled", false);
-    /// Balas does this by itself, or has no such part.
+    /// Balas handles this automatically, or has no equivalent component.
     Param::int("priority-preemptive-poll-interval-us", 2000, 0..=i64::MAX).harmless();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("hotkeys-top-k", 0, 0..=I32_MAX);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("hotkeys-sampling-percentage", 1, 0..=100);
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("hotkeys-window-seconds", 1, 0..=I32_MAX);
 
-    /// Whether a cluster node insists on `tls-cluster yes`. The default of Redis 8.12 is `yes`.
+    /// Whether a cluster node requires `tls-cluster yes`. The default in Redis 8.12 is `yes`.
     Param::bool("cluster-bus-port-protected-mode", false).differs() => cluster_bus_needs_tls: bool;
     /// Whether other nodes must authenticate on the bus. `auto` means `required` if there is a `cluster-secret`, and
     /// otherwise `optional`.
@@ -539,228 +536,223 @@ table! {
         cluster_auth: ClusterAuth;
     /// Like `cluster-announce-port`, for TLS.
     Param::int("cluster-announce-tls-port", 0, 0..=65535) => cluster_announce_tls_port: u16;
-    /// The seconds of silence after which a master or a replica closes their link. It also applies to atomic slot
-    /// migrations.
+    /// The inactivity timeout for replication links, in seconds. It also applies to atomic slot migrations.
     Param::int("repl-timeout", 60, 1..=I32_MAX) => repl_timeout_seconds: u64;
-    /// The seconds between the pings of a master to its replicas.
+    /// The interval in seconds at which a master pings its replicas.
     Param::int("repl-ping-replica-period", 10, 1..=I32_MAX).alias("repl-ping-slave-period") =>
         repl_ping_period_seconds: u64;
-    /// The number of nodes at each end of a list that stay uncompressed; 0 for no compression.
+    /// The number of nodes at each end of a list that stay uncompressed. 0 disables list compression.
     Param::int("list-compress-depth", 0, 0..=I32_MAX) => .limits.list_compress_depth;
     /// For tests: the pause after each saved key, in microseconds. A negative value pauses once in that many keys.
     Param::int("rdb-key-save-delay", 0, I32_MIN..=I32_MAX).hidden() => rdb_key_save_delay_micros: i64;
     /// For tests: the pause after each loaded key, in microseconds. A negative value pauses once in that many keys.
     Param::int("key-load-delay", 0, I32_MIN..=I32_MAX).hidden() => key_load_delay_micros: i64;
-    /// The higher it is, the more CPU time goes into removing expired keys in the background.
+    /// How much effort goes into deleting expired keys in the background. Higher values use more CPU time.
     Param::int("active-expire-effort", 1, 1..=10) => active_expire_effort: usize;
-    /// How often per second the server does its periodic work.
+    /// How many times per second the server runs its periodic tasks.
     Param::int("hz", 10, 0..=I32_MAX).clamped(1..=500) => hz: u64;
-    /// A master refuses writes while fewer replicas than this are within `min-replicas-max-lag`.
+    /// A master rejects writes while fewer replicas than this are within `min-replicas-max-lag`.
     Param::int("min-replicas-to-write", 0, 0..=I32_MAX)
         .alias("min-slaves-to-write")
         .on_change(&[CountGoodReplicas]) =>
         min_replicas_to_write: usize;
-    /// The seconds after its last acknowledgement for which a replica counts for `min-replicas-to-write`. 0 turns that
-    /// check off.
+    /// The maximum time in seconds since a replica's last acknowledgment for it to count toward `min-replicas-to-write`. 0
+    /// disables that check.
     Param::int("min-replicas-max-lag", 10, 0..=I32_MAX)
         .alias("min-slaves-max-lag")
         .on_change(&[CountGoodReplicas]) =>
         min_replicas_max_lag_seconds: u64;
-    /// This debugs Redis.
+    /// This is a debugging option for Redis.
     Param::int("watchdog-period", 0, 0..=I32_MAX).hidden();
-    /// The seconds that a master waits at a shutdown for its replicas to catch up.
+    /// How many seconds a master waits for its replicas to catch up before shutting down.
     Param::int("shutdown-timeout", 10, 0..=I32_MAX) => shutdown_timeout_seconds: u64;
-    /// A diskless sync begins before the end of its delay when this many replicas are waiting; 0 for never.
+    /// Starts a diskless sync as soon as this many replicas are waiting. With 0, the full delay always applies.
     Param::int("repl-diskless-sync-max-replicas", 0, 0..=I32_MAX) => repl_diskless_sync_max_replicas: usize;
-    /// The most clients that can be connected at once.
+    /// The maximum number of concurrent client connections.
     Param::int("maxclients", 10000, 1..=U32_MAX).on_change(&[RaiseOpenFiles]) => maxclients: usize;
-    /// The number of new connections that a thread takes on before it serves its clients again.
+    /// The number of new connections that a thread accepts before it returns to serving existing clients.
     Param::int("max-new-connections-per-cycle", 10, 1..=1000) =>
         max_new_connections_per_cycle: usize;
     /// Like `max-new-connections-per-cycle`, for TLS.
     Param::int("max-new-tls-connections-per-cycle", 1, 1..=1000) =>
         max_new_tls_connections_per_cycle: usize;
-    /// The most connections from [one address](limits.md#before-authentication); 0 for no limit.
+    /// The maximum number of connections from [one address](limits.md#before-authentication). 0 means no limit.
     Param::int("maxclients-per-address", 0, 0..=U32_MAX).hidden().only_in_balas() =>
         maxclients_per_address: usize;
-    /// The part of `maxclients` that is kept for `priority-subnets`. Without such subnets, it is a number of further
-    /// connections [for administrators](limits.md#before-authentication), of which there are at most 16.
+    /// The portion of `maxclients` that is reserved for `priority-subnets`. Without such subnets, it is the number of additional
+    /// connections [for administrators](limits.md#before-authentication), up to 16.
     Param::int("maxclients-reserved", 0, 0..=U32_MAX).differs() => maxclients_reserved: usize;
-    /// The addresses that may use `maxclients-reserved`, as in `"10.0.0.0/8 ::1"`. They are not served sooner than
-    /// others.
+    /// The addresses that may use `maxclients-reserved`, for example `"10.0.0.0/8 ::1"`. Their commands get no higher priority.
     Param::custom("priority-subnets", "", subnet::parse_list).differs() => priority_subnets: Vec<Subnet>;
-    /// The longest [delay after a wrong password](limits.md#before-authentication), in milliseconds.
+    /// The maximum [delay after a wrong password](limits.md#before-authentication), in milliseconds.
     Param::int("auth-delay-max", 5000, 0..=60_000).hidden().only_in_balas() => auth_delay_max_ms: u64;
-    /// The permissions of the Unix socket; 0 leaves them to the umask.
+    /// The file permissions of the Unix socket. With 0, the umask determines them.
     Param::octal("unixsocketperm", 0, 0..=0o777).immutable() => unixsocketperm: u32;
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("socket-mark-id", 0, 0..=U32_MAX).immutable();
-    /// Balas lacks the feature.
+    /// Balas does not support this feature.
     Param::int("client-default-resp", 2, 2..=3).immutable().hidden();
-    /// Limits the number of allocations that defragmentation looks at in one step. Values above 32, such as the
-    /// default, count as 32.
+    /// Limits the number of allocations that defragmentation examines in one step. Values above 32, including the default, are
+    /// treated as 32.
     Param::int("active-defrag-max-scan-fields", 1000, 1..=i64::MAX).differs() => defrag_step_blocks: usize;
     /// The number of entries that the slow log keeps.
     Param::int("slowlog-max-len", 128, 0..=i64::MAX).alias("commandlog-slow-execution-max-len") =>
         slowlog_max_len: usize;
-    /// The number of arguments that an entry of the slow log keeps.
+    /// The maximum number of arguments stored per slow log entry.
     Param::int("slowlog-entry-max-argc", 32, 2..=I32_MAX) => slowlog_entry_max_args: usize;
-    /// The bytes of each argument that an entry of the slow log keeps.
+    /// The maximum number of bytes stored per argument in the slow log.
     Param::int("slowlog-entry-max-string-len", 128, 1..=i64::MAX) => slowlog_entry_max_arg_bytes: usize;
-    /// The size in bytes from which COMMANDLOG records a request; -1 for never.
+    /// The size threshold in bytes for recording a request in COMMANDLOG. -1 disables this log.
     Param::int("commandlog-request-larger-than", 1048576, -1..=i64::MAX) => large_request_bytes: i64;
     /// The number of large requests that COMMANDLOG keeps.
     Param::int("commandlog-large-request-max-len", 128, 0..=i64::MAX) => large_request_log_max_len: usize;
-    /// The size in bytes from which COMMANDLOG records a reply; -1 for never.
+    /// The size threshold in bytes for recording a reply in COMMANDLOG. -1 disables this log.
     Param::int("commandlog-reply-larger-than", 1048576, -1..=i64::MAX) => large_reply_bytes: i64;
     /// The number of large replies that COMMANDLOG keeps.
     Param::int("commandlog-large-reply-max-len", 128, 0..=i64::MAX) => large_reply_log_max_len: usize;
     /// The number of entries that ACL LOG keeps.
     Param::int("acllog-max-len", 128, 0..=i64::MAX) => acllog_max_len: usize;
-    /// The milliseconds that a script can run before other clients get `BUSY` and can kill it; 0 for no limit.
+    /// How many milliseconds a script can run before other clients get `BUSY` and can kill it. 0 means no limit.
     Param::int("busy-reply-threshold", 5000, 0..=i64::MAX).alias("lua-time-limit") =>
         busy_reply_threshold_ms: u64;
-    /// The milliseconds without an answer after which a node suspects that another has failed.
+    /// How many milliseconds a node can be unresponsive before other nodes suspect that it has failed.
     Param::int("cluster-node-timeout", 15000, 0..=i64::MAX) => cluster_node_timeout_ms: u64;
-    /// The milliseconds after which a node pings another again; 0 for half of `cluster-node-timeout`.
+    /// The interval between pings to each node, in milliseconds. 0 uses half of `cluster-node-timeout`.
     Param::int("cluster-ping-interval", 0, 0..=i64::MAX).hidden() => cluster_ping_interval_ms: u64;
-    /// The running time in microseconds from which the slow log records a command; -1 for never.
+    /// The execution time threshold for the slow log, in microseconds. -1 disables the slow log.
     Param::int("slowlog-log-slower-than", 10000, -1..=i64::MAX).alias("commandlog-execution-slower-than") =>
         slowlog_slower_than_micros: i64;
-    /// The duration in milliseconds from which LATENCY records an event; 0 for never.
+    /// The threshold in milliseconds for recording a LATENCY event. 0 disables the latency monitor.
     Param::int("latency-monitor-threshold", 0, 0..=i64::MAX) => latency_monitor_threshold_ms: u64;
-    /// The largest argument of a command, and the largest string.
+    /// The maximum size of a command argument or a string value.
     Param::memory("proto-max-bulk-len", 536870912, 1048576..=i64::MAX) => proto_max_bulk_len: i64;
-    /// The most entries in one node of a stream; 0 for no limit.
+    /// The maximum number of entries per stream node. 0 means no limit.
     Param::int("stream-node-max-entries", 100, 0..=i64::MAX) => .limits.stream_node_max_entries;
-    /// How much of its latest writes a master keeps, so that a replica can reconnect without a full sync.
+    /// How much recent replication data a master keeps, so that a replica can reconnect without a full sync.
     Param::memory("repl-backlog-size", 1048576, 1..=i64::MAX)
         .in_valkey("10mb")
         .clamped(16384..=i64::MAX)
         .on_change(&[ResizeBacklog]) =>
         repl_backlog_bytes: u64;
-    /// The memory at which `maxmemory-policy` applies. With 0, the limit of a container still applies. Unlike in Redis,
+    /// The memory limit at which `maxmemory-policy` applies. With 0, a container's memory limit still applies. Unlike in Redis,
     /// it can be [a percentage](../tasks/memory.md#in-a-container).
     Param::bytes_or_share("maxmemory", 0).on_change(&[CheckMemory]).differs() => maxmemory_bytes: u64;
     /// With [`sync`](../tasks/sync-replication.md), a master replies to a write only when its in-sync replicas have it.
     Param::choice("replication-mode", ReplicationMode::NAMES, "async").on_change(&[ReviewCommits]).only_in_balas() =>
         replication_mode: ReplicationMode;
-    /// With `replication-mode sync`, a master refuses writes while it has fewer [in-sync
-    /// replicas](../tasks/sync-replication.md#in-sync-replicas) than this.
+    /// With `replication-mode sync`, a master rejects writes while it has fewer
+    /// [in-sync replicas](../tasks/sync-replication.md#in-sync-replicas) than this.
     Param::int("min-sync-replicas", 0, 0..=I32_MAX).on_change(&[ReviewCommits]).only_in_balas() =>
         min_sync_replicas: usize;
     /// With `replication-mode sync`, writers wait while the in-sync replicas are this far behind.
     Param::memory("uncommitted-buffer-limit", 16 << 20, 1..=i64::MAX).only_in_balas() =>
         uncommitted_limit_bytes: u64;
-    /// Writes wait while [a snapshot's memory](memory.md#during-a-snapshot) is above this size. With 0, only the free
-    /// memory limits it. The snapshot is given up if writes have waited too long, and on a replica at once.
+    /// Writes wait while [a snapshot's memory](memory.md#during-a-snapshot) is above this size. With 0, only the free memory
+    /// limits it. The snapshot is aborted if writes wait too long. On a replica, it is aborted immediately.
     Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX).only_in_balas() =>
         snapshot_buffer_limit_bytes: u64;
     /// [Compresses strings](../tasks/compression.md) of 100 bytes to 64 KB in memory. Turning it off leaves the stored
     /// strings as they are.
     Param::bool("value-compression", false).on_change(&[SwitchCompression]).only_in_balas() =>
         value_compression: bool;
-    /// A link of the cluster bus is closed if more than this waits to be sent. With 0, the free memory limits it, and
-    /// so does `maxmemory` if that is set. A `maxmemory` below 256 MB counts as 256 MB here.
+    /// A cluster bus link is closed if its send buffer exceeds this size. With 0, the buffer is limited by free memory and by
+    /// `maxmemory`, if set. For this purpose, a `maxmemory` below 256 MB is treated as 256 MB.
     Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX).differs() =>
         cluster_link_sendbuf_limit_bytes: usize;
-    /// The most fields of a hash in the compact encoding.
+    /// The maximum number of fields in a listpack-encoded hash.
     Param::int("hash-max-listpack-entries", 512, 0..=i64::MAX).alias("hash-max-ziplist-entries") =>
         .limits.hash_max_listpack_entries;
-    /// The most members of a set in the encoding for integers.
+    /// The maximum number of members in an intset-encoded set.
     Param::int("set-max-intset-entries", 512, 0..=i64::MAX) => .limits.set_max_intset_entries;
-    /// The most members of a set in the compact encoding.
+    /// The maximum number of members in a listpack-encoded set.
     Param::int("set-max-listpack-entries", 128, 0..=i64::MAX) => .limits.set_max_listpack_entries;
-    /// The longest member of a set in the compact encoding, in bytes.
+    /// The maximum member size in a listpack-encoded set, in bytes.
     Param::int("set-max-listpack-value", 64, 0..=i64::MAX) => .limits.set_max_listpack_value_bytes;
-    /// The most members of a sorted set in the compact encoding.
+    /// The maximum number of members in a listpack-encoded sorted set.
     Param::int("zset-max-listpack-entries", 128, 0..=i64::MAX).alias("zset-max-ziplist-entries") =>
         .limits.zset_max_listpack_entries;
-    /// Defragmentation does not begin for less wasted memory than this, unless memory is about to run out. The default
-    /// of Redis is `100mb`.
+    /// The minimum amount of wasted memory that triggers defragmentation, unless memory is about to run out. The Redis default is
+    /// `100mb`.
     Param::memory("active-defrag-ignore-bytes", 4 << 20, 1..=i64::MAX).differs() => defrag_ignored_bytes: u64;
-    /// The longest field or value of a hash in the compact encoding.
+    /// The maximum field or value size in a listpack-encoded hash.
     Param::memory("hash-max-listpack-value", 64, 0..=i64::MAX).alias("hash-max-ziplist-value") =>
         .limits.hash_max_listpack_value_bytes;
-    /// The seconds for which a stream remembers a message of XADD IDMP or IDMPAUTO, unless XCFGSET changes them.
+    /// How many seconds a stream remembers a message ID from XADD IDMP or IDMPAUTO. XCFGSET overrides this per stream.
     Param::int("stream-idmp-duration", 100, 1..=86400) => .limits.stream_idmp_duration_seconds;
-    /// How many messages of XADD IDMP or IDMPAUTO a stream remembers for each producer, unless XCFGSET changes that.
+    /// How many message IDs from XADD IDMP or IDMPAUTO a stream remembers per producer. XCFGSET overrides this per stream.
     Param::int("stream-idmp-maxsize", 100, 1..=10000) => .limits.stream_idmp_max_size;
-    /// The largest size of one node of a stream; 0 for no limit.
+    /// The maximum size of a stream node. 0 means no limit.
     Param::memory("stream-node-max-bytes", 4096, 0..=i64::MAX) => .limits.stream_node_max_bytes;
-    /// The longest member of a sorted set in the compact encoding.
+    /// The maximum member size in a listpack-encoded sorted set.
     Param::memory("zset-max-listpack-value", 64, 0..=i64::MAX).alias("zset-max-ziplist-value") =>
         .limits.zset_max_listpack_value_bytes;
     /// The size above which a HyperLogLog changes to the dense encoding.
     Param::memory("hll-sparse-max-bytes", 3000, 0..=i64::MAX) => .limits.hll_sparse_max_bytes;
-    /// The capacity of a new Bloom filter, if the command gives none.
+    /// The default capacity of a new Bloom filter.
     Param::int("bf-initial-size", 100, 1..=bloom::CAPACITY_MAX).alias("bf.bloom-capacity") => bloom_capacity: u64;
-    /// The rate of false positives of a new Bloom filter, if the command gives none. It lies between 0 and 1, and more
-    /// than 0.25 counts as 0.25.
+    /// The default false positive rate of a new Bloom filter, between 0 and 1. Values above 0.25 are treated as 0.25.
     Param::custom("bf-error-rate", "0.01", custom::error_rate).alias("bf.bloom-fp-rate") => bloom_error_rate: f64;
-    /// How many times larger each new layer of a Bloom filter is, if the command does not say. With 0, the filter does
-    /// not grow.
+    /// The default growth factor for each new layer of a Bloom filter. With 0, the filter does not grow.
     Param::int("bf-expansion-factor", 2, 0..=bloom::EXPANSION_MAX).alias("bf.bloom-expansion") => bloom_expansion: u32;
-    /// The memory that all running searches together may use; 0 for [an automatic limit](search.md#memory).
+    /// The combined memory limit for all running searches. 0 selects [an automatic limit](search.md#memory).
     Param::memory("search-max-memory", 0, 0..=i64::MAX).only_in_balas() => search_max_memory_bytes: u64;
-    /// The milliseconds after which a search without the option TIMEOUT fails; 0 for no limit. In a transaction or a
-    /// script, such a search gets at most 500 ms.
+    /// The timeout in milliseconds for searches that do not specify TIMEOUT. 0 means no limit. In a transaction or a script, such
+    /// a search gets at most 500 ms.
     Param::int("search-timeout", 10000, 0..=I32_MAX).differs() => search_timeout_ms: u64;
-    /// The dialect of a query without the option DIALECT.
+    /// The dialect for queries that do not specify DIALECT.
     Param::int("search-default-dialect", 1, 1..=4) => search_default_dialect: u32;
-    /// The milliseconds without a read after which the cursor of an aggregation expires. MAXIDLE can only shorten this
-    /// time.
+    /// The idle time in milliseconds after which an aggregation cursor expires. MAXIDLE can only shorten this time.
     Param::int("search-cursor-max-idle", 300000, 1..=i64::MAX) => search_cursor_max_idle_ms: u64;
-    /// The most cursors that a user can have for one index.
+    /// The maximum number of cursors per user and index.
     Param::int("search-index-cursor-limit", 128, 0..=i64::MAX).differs() => search_index_cursor_limit: usize;
-    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
+    /// A [search](search.md#settings) that times out always fails, and all nodes index words the same way.
     Param::choice("search-on-timeout", &["return", "fail", "return-strict"], "fail");
-    /// The largest number in the LIMIT of FT.SEARCH; -1 for no limit.
+    /// The maximum LIMIT offset or count in FT.SEARCH. -1 means no limit.
     Param::int("search-max-search-results", 1000000, -1..=i64::MAX) => search_max_search_results: i64;
-    /// The largest number in the LIMIT of FT.AGGREGATE; -1 for no limit.
+    /// The maximum LIMIT offset or count in FT.AGGREGATE. -1 means no limit.
     Param::int("search-max-aggregate-results", 1 << 31, -1..=i64::MAX) => search_max_aggregate_results: i64;
-    /// The most words that a pattern in a query matches on each shard.
+    /// The maximum number of words that a pattern in a query matches on each shard.
     Param::int("search-max-prefix-expansions", 1000000, 1..=i64::MAX) => search_max_prefix_expansions: usize;
     /// A prefix, suffix or infix in a query matches nothing if it has fewer bytes than this.
     Param::int("search-min-prefix", 2, 1..=i64::MAX) => search_min_prefix_bytes: usize;
-    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
+    /// A [search](search.md#settings) that times out always fails, and all nodes index words the same way.
     Param::int("search-min-stem-len", 4, 2..=i64::MAX);
-    /// A [search](search.md#settings) that is late fails, and all nodes index words alike.
+    /// A [search](search.md#settings) that times out always fails, and all nodes index words the same way.
     Param::int("search-min-phonetic-term-len", 3, 1..=i64::MAX);
-    /// This tunes the search of Redis.
+    /// This tunes the Redis search module.
     Param::int("search-workers", 0, 0..=i64::MAX).harmless();
-    /// This tunes the search of Redis.
+    /// This tunes the Redis search module.
     Param::int("search-max-doctablesize", 1000000, 1..=i64::MAX).constant().harmless();
-    /// This tunes the search of Redis.
+    /// This tunes the Redis search module.
     Param::int("search-fork-gc-run-interval", 30, 0..=i64::MAX).harmless();
-    /// This tunes the search of Redis.
+    /// This tunes the Redis search module.
     Param::int("search-fork-gc-clean-threshold", 100, 0..=i64::MAX).harmless();
-    /// This tunes the search of Redis.
+    /// This tunes the Redis search module.
     Param::bool("search-enable-unstable-features", false).harmless();
-    /// The most keys that the server remembers for CLIENT TRACKING before it invalidates some; 0 for no limit.
+    /// The maximum number of keys that the server remembers for CLIENT TRACKING before it invalidates some. 0 means no limit.
     Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
     /// A client is disconnected if its unprocessed requests are larger than this.
     Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
         query_buffer_limit_bytes: usize;
-    /// The memory that all clients together may use before the largest are disconnected; 0 for no limit. A limit below
-    /// 128 KB counts as 128 KB.
+    /// The combined memory limit for all clients, above which the largest are disconnected. 0 means no limit. Other values below
+    /// 128 KB are treated as 128 KB.
     Param::memory_or_percent("maxmemory-clients", 0, -100..=i64::MAX) =>
         /// Bytes, or a percentage if negative. See `client_memory_limit_bytes`.
         maxmemory_clients: i64;
-    /// The memory for the scripts that EVAL has cached; 0 for no limit. Unlike in Valkey, a lower value applies only
-    /// when the next script is cached. A limit below 128 KB counts as 128 KB.
+    /// The memory limit for scripts cached by EVAL. 0 means no limit. Unlike in Valkey, a lower value applies only when the next
+    /// script is cached. A limit below 128 KB is treated as 128 KB.
     Param::memory_or_percent("maxmemory-scripts", 0, -100..=i64::MAX).differs() => maxmemory_scripts: i64;
-    /// The seconds without replicas after which a master frees its backlog; 0 for never.
+    /// How many seconds a master keeps its backlog after the last replica disconnects. 0 keeps it indefinitely.
     Param::int("repl-backlog-ttl", 3600, 0..=i64::MAX) => repl_backlog_ttl_seconds: u64;
     /// An AOF below this size is not rewritten automatically.
     Param::memory("auto-aof-rewrite-min-size", 67108864, 0..=i64::MAX) => aof_rewrite_min_bytes: u64;
-    /// Files of up to this many bytes are loaded at the start before clients are served. A replica with little data
-    /// loads the file of a full sync in the same way. Unlike in Redis, this is no interval.
+    /// Files of up to this many bytes are loaded at startup before clients are served. A replica with little data loads a full
+    /// sync file in the same way. Unlike in Redis, this is not an interval.
     Param::int("loading-process-events-interval-bytes", 2097152, 1024..=I32_MAX).hidden().differs() =>
         loading_interval_bytes: u64;
-    /// The port for [metrics, health checks and the dashboard](../tasks/monitoring.md); 0 for none.
+    /// The port for [metrics, health checks and the dashboard](../tasks/monitoring.md). 0 disables it.
     Param::int("http-port", 0, 0..=65535).hidden().on_change(&[ListenHttp]).only_in_balas() => http_port: u16;
-    /// Whether `/metrics` needs the login of a user who may run INFO.
+    /// Whether `/metrics` requires authentication as a user who may run INFO.
     Param::bool("http-metrics-login", false).hidden().only_in_balas() => http_metrics_login: bool;
     /// Whether the HTTP port uses TLS. With `auto`, it does if `tls-port` is set.
     Param::choice("http-tls", <Option<bool>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
@@ -769,76 +761,74 @@ table! {
     /// is `yes`.
     Param::choice("http-tls-auth-clients", <Option<ClientAuth>>::NAMES, "auto").hidden().on_change(&[ReloadTls]).only_in_balas() =>
         .tls.options.http_client_auth;
-    /// [The host names of the dashboard](http.md#host-names-and-reverse-proxies), without ports. Each may
-    /// begin with `*.`.
+    /// [The allowed hostnames for the dashboard](http.md#host-names-and-reverse-proxies), without ports. Each may begin with
+    /// `*.`.
     Param::custom("http-dashboard-hosts", "", custom::host_names).multi().hidden().only_in_balas() =>
         http_dashboard_hosts: Vec<String>;
-    /// The port for clients with [TLS](../tasks/tls.md); 0 for none.
+    /// The port for [TLS](../tasks/tls.md) connections. 0 disables it.
     Param::int("tls-port", 0, 0..=65535).on_change(&[ReloadTls, Listen]) => .tls.port;
-    /// TLS sessions are resumed with tickets, so the server has no cache of them.
+    /// TLS sessions are resumed with tickets, so the server needs no session cache.
     Param::int("tls-session-cache-size", 20480, 0..=I32_MAX);
-    /// The seconds for which a client can resume a TLS session.
+    /// How many seconds a TLS session remains resumable.
     Param::int("tls-session-cache-timeout", 300, 0..=I32_MAX).on_change(&[ReloadTls]) =>
         .tls.options.session_timeout_seconds;
     /// Whether the cluster bus and MIGRATE use TLS.
     Param::bool("tls-cluster", false).on_change(&[ReloadTls]) => .tls.cluster;
-    /// Whether replication, atomic slot migrations, searches across shards and the connections of a Sentinel use TLS.
+    /// Whether replication, atomic slot migrations, searches across shards and a Sentinel's connections use TLS.
     Param::bool("tls-replication", false).on_change(&[ReloadTls]) => .tls.replication;
     /// Whether TLS clients need a certificate. With `optional`, a certificate is checked only if the client sends one.
     Param::choice("tls-auth-clients", ClientAuth::NAMES, "yes").on_change(&[ReloadTls]) =>
         .tls.options.client_auth;
-    /// The part of a client's certificate that names the ACL user as which it is logged in.
+    /// The client certificate field that identifies the ACL user to authenticate as.
     Param::choice("tls-auth-clients-user", Option::<CertificateName>::NAMES, "off").on_change(&[ReloadTls]) =>
         .tls.user_name;
-    /// The seconds between checks for [renewed certificates](../tasks/tls.md#renew-certificates); 0 for never. Unlike
-    /// in Valkey, this is on by default.
+    /// The interval in seconds between checks for [renewed certificates](../tasks/tls.md#renew-certificates). 0 disables the
+    /// checks. Unlike in Valkey, this is on by default.
     Param::int("tls-auto-reload-interval", 10, 0..=I32_MAX).on_change(&[ReloadTls]).differs() =>
         .tls.reload_seconds;
-    /// Whether the server's order of ciphers decides, and not the client's.
+    /// Whether the server's cipher order takes precedence over the client's.
     Param::bool("tls-prefer-server-ciphers", false).on_change(&[ReloadTls]) =>
         .tls.options.prefers_own_ciphers;
     /// Whether clients can resume TLS sessions, which makes a new connection cheaper.
     Param::bool("tls-session-caching", true).on_change(&[ReloadTls]) => .tls.options.resumes_sessions;
-    /// The PEM file with the certificate of this node.
+    /// The PEM file that contains this node's certificate.
     Param::text("tls-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.cert_file;
     /// The PEM file with the private key for `tls-cert-file`.
     Param::text("tls-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.key_file;
-    /// The password of `tls-key-file`, if that is encrypted.
+    /// The passphrase for an encrypted `tls-key-file`.
     Param::text("tls-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.key_password;
-    /// The certificate with which this node connects to others. If it or `tls-client-key-file` is empty,
-    /// `tls-cert-file` is used.
+    /// The certificate for outgoing connections to other nodes. If it or `tls-client-key-file` is empty, `tls-cert-file` is used.
     Param::text("tls-client-cert-file", "").rereads_files().on_change(&[ReloadTls]) =>
         .tls.options.client_cert_file;
     /// The private key for `tls-client-cert-file`.
     Param::text("tls-client-key-file", "").rereads_files().on_change(&[ReloadTls]) =>
         .tls.options.client_key_file;
-    /// The password of `tls-client-key-file`, if that is encrypted.
+    /// The passphrase for an encrypted `tls-client-key-file`.
     Param::text("tls-client-key-file-pass", "").sensitive().on_change(&[ReloadTls]) =>
         .tls.options.client_key_password;
     /// A second certificate, for clients that cannot use the key type of `tls-cert-file`.
     Param::text("tls-alt-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.alt_cert_file;
     /// The private key for `tls-alt-cert-file`.
     Param::text("tls-alt-key-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.alt_key_file;
-    /// The password of `tls-alt-key-file`, if that is encrypted.
+    /// The passphrase for an encrypted `tls-alt-key-file`.
     Param::text("tls-alt-key-file-pass", "").sensitive().on_change(&[ReloadTls]) => .tls.options.alt_key_password;
-    /// DNS names in one argument. The certificates of other nodes [must have one of
-    /// them](tls.md#names-in-certificates).
+    /// A list of DNS names, passed as one argument. The certificates of other nodes
+    /// [must contain one of them](tls.md#names-in-certificates).
     Param::custom("tls-expected-peer-name", "", custom::peer_names).on_change(&[ReloadTls]) => .tls.options.peer_names;
-    /// The groups for the key exchange. Balas has only [some of OpenSSL's](tls.md#differences-to-openssl).
+    /// The allowed key exchange groups. Balas supports [a subset of OpenSSL's groups](tls.md#differences-to-openssl).
     Param::text("tls-groups", "").on_change(&[ReloadTls]).differs() => .tls.options.groups;
-    /// Balas has no ciphers that use such parameters.
+    /// Balas supports no ciphers that use DH parameters.
     Param::text("tls-dh-params-file", "");
-    /// The PEM file with the CAs that the certificates of clients and other nodes are checked against.
+    /// The PEM file with the CA certificates used to verify clients and other nodes.
     Param::text("tls-ca-cert-file", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_file;
     /// Like `tls-ca-cert-file`, but a directory of such files.
     Param::text("tls-ca-cert-dir", "").rereads_files().on_change(&[ReloadTls]) => .tls.options.ca_folder;
-    /// The allowed versions, as in `"TLSv1.2 TLSv1.3"`. Balas has only [modern
-    /// ones](tls.md#differences-to-openssl).
+    /// The allowed TLS versions, for example `"TLSv1.2 TLSv1.3"`. Balas supports only
+    /// [modern versions](tls.md#differences-to-openssl).
     Param::text("tls-protocols", "").on_change(&[ReloadTls]).differs() => .tls.options.protocols;
-    /// The allowed ciphers of TLS 1.2. Balas has only [modern ones](tls.md#differences-to-openssl).
+    /// The allowed TLS 1.2 ciphers. Balas supports only [modern ciphers](tls.md#differences-to-openssl).
     Param::text("tls-ciphers", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphers;
-    /// The allowed cipher suites of TLS 1.3. Balas has only [some of
-    /// OpenSSL's](tls.md#differences-to-openssl).
+    /// The allowed TLS 1.3 cipher suites. Balas supports [a subset of OpenSSL's suites](tls.md#differences-to-openssl).
     Param::text("tls-ciphersuites", "").on_change(&[ReloadTls]).differs() => .tls.options.ciphersuites;
     /// The data directory, which holds the RDB file, the AOF and `cluster-config-file`.
     Param::custom("dir", ".", custom::dir)
@@ -847,13 +837,13 @@ table! {
         .rereads_files()
         .on_change(&[ChangeDirectory, SwitchAof]) =>
         dir: PathBuf;
-    /// Pairs of seconds and changes. The RDB file is saved when both numbers of a pair are reached since the last save.
-    /// `""` turns this off.
+    /// Snapshot rules, as `seconds changes` pairs. The RDB file is saved when both thresholds of any pair have been reached since
+    /// the last save. `""` disables automatic saves.
     Param::custom("save", "3600 1 300 100 60 10000", custom::save).multi().layout(Layout::SavePoints) =>
         save: Vec<Save>;
-    /// Groups of a class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and seconds. A client is
-    /// disconnected if its unsent replies exceed the hard limit, or the soft limit for that long. 0 means no limit. A
-    /// replica is disconnected only when it also lags by more than `repl-backlog-size`.
+    /// Output buffer limits. Each consists of a client class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and a
+    /// duration in seconds. A client is disconnected if its unsent replies exceed the hard limit, or the soft limit for that
+    /// long. 0 means no limit. A replica is disconnected only when it also lags by more than `repl-backlog-size`.
     Param::custom("client-output-buffer-limit", BUFFER_LIMITS, custom::client_output_buffer_limit)
         .multi()
         .layout(Layout::WordsPerLine(4))
@@ -866,24 +856,24 @@ table! {
         .on_change(&[AdjustOomScore])
         .differs() =>
         oom_score_adj_values: [i32; 3];
-    /// Letters that choose which events of keys are published. `K` and `E` choose the channels by key and by event, and
-    /// `S`, `T`, `I` and `V` those that name the fields of hashes. The events are `g` (any type), `$` (strings), `l`
-    /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `d` (module types), `x` (expiry) and `e`
-    /// (eviction), or `A` for all of these. Further events are `m` (misses), `n` (new keys), `o` (overwritten keys) and
-    /// `c` (changed types).
+    /// Letters that select which keyspace notifications are published. `K` and `E` enable the per-key and per-event channels, and
+    /// `S`, `T`, `I` and `V` enable the channels that include hash fields. The events are `g` (any type), `$` (strings), `l`
+    /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `d` (module types), `x` (expiry) and `e` (eviction),
+    /// or `A` for all of these. Additional events are `m` (misses), `n` (new keys), `o` (overwritten keys) and `c` (changed
+    /// types).
     Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(Layout::Quoted) =>
         notify: Classes;
-    /// Up to 16 addresses on which the server listens. `*` and `::*` mean all of IPv4 and of IPv6. An address with `-`
-    /// before it is skipped if the machine lacks it.
+    /// Up to 16 addresses on which the server listens. `*` and `::*` mean all IPv4 and all IPv6 addresses. An address prefixed
+    /// with `-` is skipped if it is not available.
     Param::custom("bind", "* -::*", custom::bind).multi().on_change(&[Listen, ListenHttp]) => bind: Vec<String>;
-    /// The host and port of the master of this server. At run time, use the command REPLICAOF.
+    /// The host and port of the master to replicate. At runtime, use the REPLICAOF command.
     Param::custom("replicaof", "", custom::replicaof)
         .immutable()
         .multi()
         .alias("slaveof")
         .layout(Layout::Master) =>
         replicaof: Option<(String, u16)>;
-    /// The percentiles of running times that INFO and the metrics show, each from 0 to 100.
+    /// The latency percentiles reported in INFO and metrics, each from 0 to 100.
     Param::custom("latency-tracking-info-percentiles", "50 99 99.9", custom::percentiles).multi() =>
         latency_percentiles: Vec<f64>;
 }

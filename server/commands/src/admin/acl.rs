@@ -320,7 +320,7 @@ fn acl_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "CAT [<category>]",
             "    Lists the ACL categories, or the commands in one.",
             "DELROLE <rolename> [<rolename> ...]",
-            "    Deletes roles that no user has.",
+            "    Deletes roles that are not assigned to any user.",
             "DELUSER <username> [<username> ...]",
             "    Deletes users and closes their connections.",
             "DIGEST",
@@ -340,7 +340,7 @@ fn acl_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "LOG [<count> | RESET]",
             "    Returns or clears the log of denied commands and failed logins.",
             "ROLES",
-            "    Lists the names of roles.",
+            "    Lists role names.",
             "SAVE",
             "    Writes the users to the ACL file.",
             "SETROLE <rolename> [<rule> ...]",
@@ -348,7 +348,7 @@ fn acl_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "SETUSER <username> [<rule> ...]",
             "    Creates a user, or applies the rules to an existing one.",
             "USERS",
-            "    Lists the names of users.",
+            "    Lists usernames.",
             "WHOAMI",
             "    Returns the user of this connection.",
         ],
@@ -368,7 +368,7 @@ const ACL: &[CommandSpec] = &[
         acl_delrole,
     )
     .since("9.2.0")
-    .summary("Deletes roles that no user has.")
+    .summary("Deletes roles that are not assigned to any user.")
     .complexity("O(N) for N users.")
     .syntax("rolename...")
     .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
@@ -454,7 +454,7 @@ const ACL: &[CommandSpec] = &[
         acl_roles,
     )
     .since("9.2.0")
-    .summary("Lists the names of roles.")
+    .summary("Lists role names.")
     .complexity("O(N) for N roles."),
     row::server("save", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL), acl_save)
         .since("6.0.0")
@@ -492,7 +492,7 @@ const ACL: &[CommandSpec] = &[
         acl_users,
     )
     .since("6.0.0")
-    .summary("Lists the names of users.")
+    .summary("Lists usernames.")
     .complexity("O(N) for N users."),
     row::server("whoami", 2, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), acl_whoami)
         .since("6.0.0")

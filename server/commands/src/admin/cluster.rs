@@ -63,7 +63,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     row::cluster("cancelslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::cancelslotmigrations)
         .databases(DatabaseSpec::All)
         .since("9.0.0")
-        .summary("Cancels the atomic slot migrations away from this node.")
+        .summary("Cancels this node's outgoing atomic slot migrations.")
         .complexity("O(N) for N running migrations."),
     row::cluster("migration", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE), migrations::migration)
         .databases(DatabaseSpec::All)
@@ -112,7 +112,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .databases(DatabaseSpec::All)
         .acl(acl!(KEYSPACE))
         .since("9.0.0")
-        .summary("Deletes the keys of a slot in all databases.")
+        .summary("Deletes a slot's keys from all databases.")
         .complexity("O(N) for N keys in the slot.")
         .syntax("slot:integer [flush-type(ASYNC|SYNC)]"),
     slot_stats::SLOT_STATS,

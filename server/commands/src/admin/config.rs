@@ -216,7 +216,7 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "SET <directive> <value> [<directive> <value> ...]",
             "    Changes directives. If one is refused, none is changed.",
             "RESETSTAT",
-            "    Resets the statistics of INFO.",
+            "    Resets the statistics that INFO reports.",
             "REWRITE",
             "    Writes the current settings to the configuration file.",
         ],
@@ -238,7 +238,7 @@ const CONFIG: &[CommandSpec] = &[
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("resetstat", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_resetstat)
         .since("2.0.0")
-        .summary("Resets the statistics of INFO.")
+        .summary("Resets the statistics that INFO reports.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::server("rewrite", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), config_rewrite)

@@ -195,7 +195,7 @@ fn hotkeys_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         &[
             "START METRICS <count> [CPU] [NET] [COUNT <keys>] [DURATION <seconds>] [SAMPLE <ratio>]",
             "      [SLOTS <count> <slot> ...]",
-            "    Starts to look for the keys with the most CPU time or traffic.",
+            "    Starts tracking the keys with the most CPU time or traffic.",
             "STOP",
             "    Stops tracking hot keys, and keeps the results.",
             "GET",

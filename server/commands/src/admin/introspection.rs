@@ -307,7 +307,7 @@ fn command_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "COUNT",
             "    Returns the number of commands.",
             "LIST [FILTERBY (MODULE <module>|ACLCAT <category>|PATTERN <pattern>)]",
-            "    Lists the names of commands.",
+            "    Lists command names.",
             "INFO [<command> ...]",
             "    Returns the arity, flags and key positions of commands.",
             "DOCS [<command> ...]",
@@ -336,7 +336,7 @@ const COMMAND: &[CommandSpec] = &[
     row::server("list", -2, flags!(LOADING | STALE | SENTINEL), command_list)
         .acl(acl!(CONNECTION))
         .since("7.0.0")
-        .summary("Lists the names of commands.")
+        .summary("Lists command names.")
         .complexity("O(N) for N commands in the command table.")
         .syntax("[FILTERBY=filterby(MODULE=module-name|ACLCAT=category|PATTERN=pattern:pattern)]")
         .tips(&[Tip::NondeterministicOrder]),

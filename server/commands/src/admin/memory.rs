@@ -157,13 +157,13 @@ fn memory_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "DOCTOR",
             "    Returns a readable report of memory problems.",
             "MALLOC-STATS",
-            "    Returns the statistics of the allocator.",
+            "    Returns allocator statistics.",
             "PURGE",
             "    Returns free memory to the operating system.",
             "STATS",
             "    Returns a breakdown of memory usage.",
             "USAGE <key> [SAMPLES <count>]",
-            "    Estimates the memory of a key and its value, in bytes.",
+            "    Estimates the memory used by a key and its value, in bytes.",
         ],
     )
 }
@@ -172,7 +172,7 @@ const MEMORY: &[CommandSpec] = &[
     row::server("usage", -3, flags!(READONLY), memory_usage)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("4.0.0")
-        .summary("Estimates the memory of a key and its value, in bytes.")
+        .summary("Estimates the memory used by a key and its value, in bytes.")
         .complexity(
             "O(1) for most values: a large one is estimated from a few of its parts. SAMPLES has no effect.",
         )
@@ -194,7 +194,7 @@ const MEMORY: &[CommandSpec] = &[
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
     row::server("malloc-stats", 2, flags!(), memory_malloc_stats)
         .since("4.0.0")
-        .summary("Returns the statistics of the allocator.")
+        .summary("Returns allocator statistics.")
         .complexity("Set by the allocator. No keys are visited.")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::server("help", 2, flags!(LOADING | STALE), memory_help)

@@ -551,7 +551,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .syntax("replicationid offset:integer"),
     row::server("sync", 1, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), sync)
         .since("1.0.0")
-        .summary("Starts replication with the protocol of old replicas.")
+        .summary("Starts replication with the legacy protocol.")
         .without_complexity(),
     row::server(
         "replconf",

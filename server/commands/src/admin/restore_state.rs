@@ -114,7 +114,7 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "GET",
             "    Returns the note of an unfinished restore, and the maximum bytes for CLAIM.",
             "CLAIM <run> <bytes>",
-            "    Keeps other runs out, and lets this connection exceed maxmemory instead of evicting.",
+            "    Locks out other restores, and lets this connection exceed maxmemory instead of evicting.",
             "SET <note>",
             "    Marks the dataset as being restored, after CLAIM.",
             "END",
@@ -155,4 +155,4 @@ const SUBCOMMANDS: &[CommandSpec] = &[
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::container("restore-state", flags!(), SUBCOMMANDS)
     .since("8.2.0")
-    .summary("Tracks the restore of a backup (internal).")];
+    .summary("Tracks a backup restore (internal).")];

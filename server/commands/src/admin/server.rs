@@ -145,7 +145,7 @@ const MODULE: &[CommandSpec] = &[
         .syntax("path [CONFIG=configs{name value}+...] [ARGS=args...]"),
     row::server("unload", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_unload)
         .since("4.0.0")
-        .summary("Fails, because the modules of Balas are built in.")
+        .summary("Fails, because all Balas modules are built in.")
         .complexity("O(1)")
         .syntax("name"),
     row::server("help", 2, flags!(LOADING | STALE), module_help)
@@ -174,7 +174,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::server("info", -1, flags!(LOADING | STALE | SENTINEL | CHANGES_NOTHING | COUNTS_KEYS), info)
         .acl(acl!(DANGEROUS))
         .since("1.0.0")
-        .summary("Returns the state and the statistics of the server, in sections.")
+        .summary("Returns server status and statistics, grouped into sections.")
         .complexity("O(1)")
         .syntax("[section...]")
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),

@@ -242,7 +242,7 @@ fn client_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "UNPAUSE",
             "    Ends CLIENT PAUSE.",
             "UNBLOCK <id> [TIMEOUT|ERROR]",
-            "    Unblocks a client that waits in a blocking command.",
+            "    Unblocks a client that is waiting in a blocking command.",
         ],
     )
 }
@@ -322,7 +322,7 @@ const CLIENT: &[CommandSpec] = &[
         client_unblock,
     )
     .since("5.0.0")
-    .summary("Unblocks a client that waits in a blocking command.")
+    .summary("Unblocks a client that is waiting in a blocking command.")
     .complexity("O(N) for N connections, which are searched for the ID.")
     .syntax("client-id:integer [unblock-type(TIMEOUT|ERROR)]"),
     caching::TRACKING,

@@ -249,7 +249,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     )
     .secrets(Secrets::At(|argv| secrets::all_from(argv, 1)))
     .since("1.0.0")
-    .summary("Authenticates as a user, or without a name as the default user.")
+    .summary("Authenticates as the named user, or as the default user.")
     .complexity("O(P) for P passwords of the user.")
     .syntax("[username@6.0.0] password"),
     row::connection(
@@ -290,7 +290,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::cluster("readwrite", 1, flags!(FAST | LOADING | STALE), readwrite)
         .acl(acl!(CONNECTION))
         .since("3.0.0")
-        .summary("Ends the effect of READONLY.")
+        .summary("Disables replica reads for this connection.")
         .complexity("O(1)"),
     row::cluster("asking", 1, flags!(FAST | STARTS_ASKING), asking)
         .acl(acl!(CONNECTION))

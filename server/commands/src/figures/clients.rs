@@ -12,33 +12,33 @@ figures! {
         let (waiters, pause) = (server.data.waiters().summary(), server.data.holds().summary());
         let (watchers, watched_keys) = server.data.watches().counts();
     } {
-        /// Connections of clients, without those of replicas.
+        /// Client connections, excluding replicas.
         connected_clients: i64 = server.stats.connected.load(Relaxed) - server.replication.replicas().len() as i64
             => gauge("redis_connected_clients");
-        /// Links of the cluster bus: two for each other node, whether they are connected or not, and the idle ones between masters.
+        /// Cluster bus links: two per other node, whether connected or not, plus the idle links between masters.
         cluster_connections: usize = links => gauge("redis_cluster_connections");
         /// The maximum number of connections.
         maxclients: usize = settings.maxclients => gauge("redis_max_clients");
-        /// The largest query buffer of the last seconds.
+        /// The largest query buffer in the last few seconds.
         client_recent_max_input_buffer: u64 = input_max => gauge("redis_client_recent_max_input_buffer_bytes");
-        /// The largest output buffer of the last seconds.
+        /// The largest output buffer in the last few seconds.
         client_recent_max_output_buffer: u64 = output_max => gauge("redis_client_recent_max_output_buffer_bytes");
-        /// Clients that wait in a blocking command.
+        /// Clients waiting in a blocking command.
         blocked_clients: i64 = server.stats.blocked.load(Relaxed) => gauge("redis_blocked_clients");
         /// Clients with client-side caching.
         tracking_clients: usize = server.data.tracking().summary().clients => gauge("redis_tracking_clients");
         /// Clients with subscriptions.
         pubsub_clients: usize = server.data.pubsub().clients() => gauge("redis_pubsub_clients");
-        /// Clients that watch keys.
+        /// Clients with watched keys.
         watching_clients: usize = watchers => gauge("redis_watching_clients");
         /// Blocked clients with a timeout.
         clients_in_timeout_table: usize = waiters.with_deadline + server.stats.timed_waits.load(Relaxed)
             => gauge("redis_clients_in_timeout_table");
-        /// Keys that clients watch.
+        /// Keys being watched by clients.
         total_watched_keys: usize = watched_keys => gauge("redis_total_watched_keys");
-        /// Keys that clients wait for.
+        /// Keys that clients are blocked on.
         total_blocking_keys: usize = waiters.keys => gauge("redis_total_blocking_keys");
-        /// Keys whose deletion ends the wait of a client.
+        /// Keys whose deletion would unblock a client.
         total_blocking_keys_on_nokey: usize = waiters.keys_on_nokey => gauge("redis_total_blocking_keys_on_nokey");
         paused_reason: &'static str = pause.reason;
         paused_actions: &'static str = pause.actions;

@@ -24,24 +24,24 @@ figures! {
         cluster_state: Status = Status::new(summary.is_ok, "ok", "fail") => gauge("redis_cluster_state");
         /// Slots that have a master.
         cluster_slots_assigned: u64 = summary.slots_assigned => gauge("redis_cluster_slots_assigned");
-        /// Slots whose master answers.
+        /// Slots whose master is reachable.
         cluster_slots_ok: u64 = summary.slots_ok() => gauge("redis_cluster_slots_ok");
-        /// Slots whose master does not answer this node.
+        /// Slots whose master is unreachable from this node.
         cluster_slots_pfail: u64 = summary.slots_pfail => gauge("redis_cluster_slots_pfail");
         /// Slots whose master has failed.
         cluster_slots_fail: u64 = summary.slots_fail => gauge("redis_cluster_slots_fail");
-        /// Nodes that this node knows, including itself.
+        /// Known nodes, including this one.
         cluster_known_nodes: u64 = summary.known_nodes => gauge("redis_cluster_known_nodes");
         /// Masters with slots.
         cluster_size: u64 = summary.size => gauge("redis_cluster_size");
-        /// The greatest epoch in the cluster.
+        /// The highest epoch in the cluster.
         cluster_current_epoch: u64 = summary.current_epoch.0 => gauge("redis_cluster_current_epoch");
         /// The configuration epoch of this node, or of its master.
         cluster_my_epoch: u64 = summary.my_epoch.0 => gauge("redis_cluster_my_epoch");
-        /// Messages that were sent on the cluster bus.
+        /// Messages sent on the cluster bus.
         cluster_stats_messages_sent: u64 = summary.sent.iter().map(|(_, count)| count).sum()
             => gauge("redis_cluster_messages_sent_total");
-        /// Messages that were received on the cluster bus.
+        /// Messages received on the cluster bus.
         cluster_stats_messages_received: u64 = summary.received.iter().map(|(_, count)| count).sum()
             => gauge("redis_cluster_messages_received_total");
         /// Messages of one type on the cluster bus. The name ends with the type and direction, as in ping_sent.
@@ -49,7 +49,7 @@ figures! {
         /// Links that were closed because of cluster-link-sendbuf-limit.
         total_cluster_links_buffer_limit_exceeded: u64 = summary.links_buffer_limit_exceeded
             => counter("balas_bus_links_over_limit_total");
-        /// Slots of this node. A replica has none.
+        /// Slots owned by this node. Always 0 on a replica.
         slots_owned: u64 = summary.slots_owned => gauge("balas_cluster_slots_owned");
         /// Slots that this node is migrating to others.
         slots_migrating: usize = routing.migrating.len() => gauge("balas_cluster_slots_migrating");
@@ -64,9 +64,9 @@ figures! {
     pub struct Bus(source: &Source<'_>) with {
         let all = source.server.cluster.as_deref().map(Link::all);
     } {
-        /// Open links of the cluster bus.
+        /// Open cluster bus links.
         bus_links: usize = all.as_ref().map_or(0, Vec::len) => gauge("balas_bus_links");
-        /// Links of the cluster bus whose peer has not proved who it is.
+        /// Cluster bus links whose peer has not authenticated.
         bus_links_unauthenticated: Option<usize> =
             all.as_ref().map(|links| links.iter().filter(|link| !link.authenticated).count())
             => gauge("balas_bus_links_unauthenticated");

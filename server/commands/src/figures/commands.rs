@@ -12,12 +12,12 @@ figures! {
         let [count, nanos, rejected, failed] = counts;
     } {
         cmd: &'static str = &command.full_name => label("cmd").names_line("cmdstat_");
-        /// Calls of a command.
+        /// Calls per command.
         calls: u64 = count => counter("redis_commands_total");
-        /// The total running time of a command.
+        /// The total execution time of a command.
         usec: u64 = nanos / 1000 => counter("redis_commands_duration_seconds_total").divided_by(1e6);
         usec_per_call: Decimal<2> = Decimal(if count == 0 { 0.0 } else { nanos as f64 / 1000.0 / count as f64 });
-        /// Calls that were refused before they ran.
+        /// Calls rejected before execution.
         rejected_calls: u64 = rejected => counter("redis_commands_rejected_calls_total");
         /// Calls that ran and replied with an error.
         failed_calls: u64 = failed => counter("redis_commands_failed_calls_total");
@@ -26,12 +26,12 @@ figures! {
     /// The running times of a command. `total` is known only if the reader wants more than INFO.
     pub struct Latency(command: &'static Command, times: &Distribution, wanted: &[f64], total: Option<Total>) {
         cmd: &'static str = &command.full_name => label("cmd").names_line("latency_percentiles_usec_");
-        /// Percentiles of the running time of a command since the start, in microseconds.
+        /// Command latency percentiles since startup, in microseconds.
         percentiles: Percentiles = Percentiles {
             usec: wanted.iter().map(|&share| (share, times.percentile(share) as f64 / 1000.0)).collect(),
             total: total.unwrap_or_default(),
         } => metric("redis_latency_percentiles_usec", MetricKind::Summary);
-        /// The running times of a command, in microseconds.
+        /// The distribution of command latency, in microseconds.
         histogram: Option<Histogram> = total.map(|total| Histogram { buckets: times.all_doublings(), total })
             => metric("redis_commands_latencies_usec", MetricKind::Histogram).not_in_info();
     }
@@ -52,29 +52,29 @@ figures! {
         slowlog_length: usize = len(LogKind::Slow) => gauge("redis_slowlog_length");
         /// The ID of the latest entry in the slow log.
         slowlog_last_id: i64 = last.map_or(0, |(id, _)| id) => gauge("redis_slowlog_last_id");
-        /// The running time of the latest entry in the slow log.
+        /// The execution time of the latest slow log entry.
         last_slow_execution_usec: u64 = last.map_or(0, |(_, micros)| micros)
             => gauge("redis_last_slow_execution_duration_seconds").divided_by(1e6);
         /// Entries in the slow log, as COMMANDLOG counts them.
         #[serde(skip)]
         slow_length: usize = slowlog_length => gauge("redis_commandlog_slow_length");
-        /// Entries in the log of large requests.
+        /// Entries in the large-request log.
         large_request_length: usize = len(LogKind::LargeRequest) => gauge("redis_commandlog_large_request_length");
-        /// Entries in the log of large replies.
+        /// Entries in the large-reply log.
         large_reply_length: usize = len(LogKind::LargeReply) => gauge("redis_commandlog_large_reply_length");
-        /// The microseconds from which a command is slow.
+        /// The threshold for logging a slow command, in microseconds.
         execution_slower_than: i64 = settings.slowlog_slower_than_micros
             => gauge("redis_commandlog_execution_slower_than");
-        /// The bytes from which a request is large.
+        /// The threshold for logging a large request, in bytes.
         request_larger_than: i64 = settings.large_request_bytes => gauge("redis_commandlog_request_larger_than");
-        /// The bytes from which a reply is large.
+        /// The threshold for logging a large reply, in bytes.
         reply_larger_than: i64 = settings.large_reply_bytes => gauge("redis_commandlog_reply_larger_than");
         /// The maximum number of entries in the slow log.
         slow_execution_max_len: usize = settings.slowlog_max_len => gauge("redis_commandlog_slow_execution_max_len");
-        /// The maximum number of entries in the log of large requests.
+        /// The maximum number of entries in the large-request log.
         large_request_max_len: usize = settings.large_request_log_max_len
             => gauge("redis_commandlog_large_request_max_len");
-        /// The maximum number of entries in the log of large replies.
+        /// The maximum number of entries in the large-reply log.
         large_reply_max_len: usize = settings.large_reply_log_max_len => gauge("redis_commandlog_large_reply_max_len");
         latency_spikes: Vec<Spike> =
             events.iter().filter_map(|(event, series)| Some(Spike::read(*event, series.samples.back()?))).collect();
@@ -83,9 +83,9 @@ figures! {
     /// The latest sample of an event of the latency monitor.
     pub struct Spike(event: Event, sample: &Sample) {
         event_name: &'static str = event.into_str() => label("event_name");
-        /// The Unix time of the latest spike of latency.
+        /// The Unix time of the latest latency spike.
         time: i64 = sample.unix_seconds => gauge("redis_latency_spike_last");
-        /// The duration of the latest spike of latency.
+        /// The duration of the latest latency spike.
         milliseconds: u64 = sample.millis => gauge("redis_latency_spike_duration_seconds").divided_by(1e3);
     }
 }

@@ -7,7 +7,7 @@ use os::identity;
 
 figures! {
     pub struct Instance(source: &Source<'_>) {
-        /// Always 1. If the node is down, this metric is absent, and the metric up of Prometheus is 0.
+        /// Always 1. If the node is down, this metric is absent, and the Prometheus `up` metric is 0.
         #[serde(skip)]
         up: u8 = 1 => gauge("redis_up");
         /// Whether a script has been running for longer than busy-reply-threshold.
@@ -16,7 +16,7 @@ figures! {
         description: Description = Description::read(source);
         #[serde(skip)]
         version: &'static str = os::BALAS_VERSION => label("version");
-        /// Always 1. The label is the version of Balas.
+        /// Always 1. The label is the Balas version.
         #[serde(skip)]
         build: u8 = 1 => gauge("balas_build_info");
     }
@@ -49,13 +49,13 @@ figures! {
         let limits = &settings.buffer_limits;
         let classes = [("normal", limits.normal), ("slave", limits.replica), ("pubsub", limits.pubsub)];
     } {
-        /// The directive io-threads, as CONFIG GET shows it.
+        /// The io-threads setting, as CONFIG GET shows it.
         io_threads: usize = settings.io_threads.max => gauge("redis_config_io_threads");
-        /// The directive maxclients.
+        /// The maxclients setting.
         maxclients: usize = settings.maxclients => gauge("redis_config_maxclients");
-        /// The directive maxmemory.
+        /// The maxmemory setting.
         maxmemory: u64 = settings.maxmemory_bytes => gauge("redis_config_maxmemory");
-        /// The directive repl-backlog-size.
+        /// The repl-backlog-size setting.
         repl_backlog_size: u64 = settings.repl_backlog_bytes => gauge("redis_config_repl_backlog_size");
         client_output_buffer_limits: Vec<OutputLimit> =
             classes.into_iter().flat_map(|(class, limit)| OutputLimit::both(class, limit)).collect();
@@ -64,9 +64,9 @@ figures! {
     pub struct OutputLimit(clients: &'static str, kind: &'static str, size: u64, duration: Option<u64>) {
         class: &'static str = clients => label("class");
         limit: &'static str = kind => label("limit");
-        /// A limit of the output buffer of a class of clients; 0 for none.
+        /// The output buffer limit for a client class, or 0 if there is none.
         bytes: u64 = size => gauge("redis_config_client_output_buffer_limit_bytes");
-        /// For how long a client may exceed the soft limit.
+        /// How long a client may exceed the soft limit.
         seconds: Option<u64> = duration => gauge("redis_config_client_output_buffer_limit_overcome_seconds");
     }
 }

@@ -29,7 +29,7 @@ figures! {
         keys: usize = table.visible_len() => gauge("redis_db_keys");
         /// Keys with an expiry.
         expires: usize = table.expires() => gauge("redis_db_keys_expiring");
-        /// An estimate of the average time that keys with an expiry have left.
+        /// The estimated average time to live of keys with an expiry.
         avg_ttl: i64 = if expires > 0 { source.server.stats.expiry.average_ttl_ms(table.index()) } else { 0 }
             => gauge("redis_db_avg_ttl_seconds").divided_by(1e3);
         /// Hashes with fields that expire, under the name that Valkey uses.

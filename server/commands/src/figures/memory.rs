@@ -20,106 +20,106 @@ figures! {
         let (usage, scripts) = (Usage::now(server), &server.scripts);
         let (libraries, compressed) = (scripts.libraries.current(), Totals::now());
     } {
-        /// The memory that is allocated. This is what maxmemory limits.
+        /// Allocated memory, which maxmemory limits.
         used_memory: u64 = usage.used => gauge("redis_memory_used_bytes");
         used_memory_human: HumanBytes = HumanBytes(used_memory);
-        /// The memory that the operating system has given to the process.
+        /// The resident set size (RSS) of the process.
         used_memory_rss: u64 = usage.resident => gauge("redis_memory_used_rss_bytes");
         used_memory_rss_human: HumanBytes = HumanBytes(used_memory_rss);
-        /// The maximum of the allocated memory.
+        /// Peak allocated memory.
         used_memory_peak: u64 = usage.peak => gauge("redis_memory_used_peak_bytes");
         used_memory_peak_human: HumanBytes = HumanBytes(used_memory_peak);
         used_memory_peak_perc: Percent = Percent(usage.peak_percent());
         /// Allocated memory outside of the dataset.
         used_memory_overhead: u64 = usage.overhead => gauge("redis_memory_used_overhead_bytes");
-        /// The memory that was allocated after the start.
+        /// Memory allocated at startup.
         used_memory_startup: u64 = usage.startup => gauge("redis_memory_used_startup_bytes");
-        /// The memory of keys and values.
+        /// Memory used by keys and values.
         used_memory_dataset: u64 = usage.dataset() => gauge("redis_memory_used_dataset_bytes");
         used_memory_dataset_perc: Percent = Percent(usage.dataset_percent());
-        /// The memory that the allocator has given out.
+        /// Memory handed out by the allocator.
         allocator_allocated: u64 = usage.used => gauge("redis_allocator_allocated_bytes");
-        /// The memory of the allocator's pages that are in use, or have been until a moment ago.
+        /// Memory in allocator pages that are in use or were recently in use.
         allocator_active: u64 = usage.allocator_resident => gauge("redis_allocator_active_bytes");
         /// The resident memory of the allocator.
         allocator_resident: u64 = usage.allocator_resident => gauge("redis_allocator_resident_bytes");
-        /// The memory of the machine.
+        /// Total system memory.
         total_system_memory: u64 = container::system_memory_bytes() => gauge("redis_total_system_memory_bytes");
         total_system_memory_human: HumanBytes = HumanBytes(total_system_memory);
-        /// The memory limit of the container; 0 for none.
+        /// The container's memory limit, or 0 if there is none.
         container_memory_limit: u64 = Container::own().last_limit_bytes().unwrap_or(0)
             => gauge("balas_container_memory_limit_bytes");
-        /// The allocated memory above which keys are evicted for the container's limit; 0 while maxmemory is enough.
+        /// The eviction threshold derived from the container's memory limit, or 0 if maxmemory is low enough.
         container_maxmemory: u64 = server.data.limits().ceiling_bytes().unwrap_or(0)
             => gauge("balas_container_maxmemory_bytes");
-        /// The memory of the Lua states.
+        /// Memory used by Lua states.
         used_memory_lua: u64 = LUA.bytes() => gauge("redis_memory_used_lua_bytes");
-        /// The memory of the Lua states, which scripts and functions share.
+        /// Memory used by Lua states, which scripts and functions share.
         used_memory_vm_eval: u64 = used_memory_lua => gauge("redis_memory_used_vm_eval_bytes");
         used_memory_lua_human: HumanBytes = HumanBytes(used_memory_lua);
-        /// The memory of cached scripts.
+        /// Memory used by cached scripts.
         used_memory_scripts_eval: u64 = scripts.cache.bytes() => gauge("redis_memory_used_scripts_eval_bytes");
         /// Cached scripts.
         number_of_cached_scripts: usize = scripts.cache.len() => gauge("redis_number_of_cached_scripts");
         /// Functions in all libraries.
         number_of_functions: usize = libraries.function_count() => gauge("redis_number_of_functions");
-        /// Libraries of functions.
+        /// Function libraries.
         number_of_libraries: usize = libraries.iter().len() => gauge("redis_number_of_libraries");
         /// Always 0, because functions have no Lua states of their own.
         used_memory_vm_functions: u64 = 0 => gauge("redis_memory_used_vm_functions_bytes");
-        /// The bytes of all Lua states.
+        /// Memory used by all Lua states, in bytes.
         used_memory_vm_total: u64 = used_memory_lua => gauge("redis_memory_used_vm_total");
         used_memory_vm_total_human: HumanBytes = HumanBytes(used_memory_vm_total);
-        /// The memory of the libraries of functions.
+        /// Memory used by function libraries.
         used_memory_functions: u64 = functions_bytes(scripts) => gauge("redis_memory_used_functions_bytes");
-        /// The memory of cached scripts and of libraries.
+        /// Memory used by cached scripts and function libraries.
         used_memory_scripts: u64 = used_memory_scripts_eval + used_memory_functions
             => gauge("redis_memory_used_scripts_bytes");
         used_memory_scripts_human: HumanBytes = HumanBytes(used_memory_scripts);
-        /// The limit of the allocated memory; 0 for none.
+        /// The limit on allocated memory, or 0 if there is none.
         maxmemory: u64 = settings.maxmemory_bytes => gauge("redis_memory_max_bytes");
         maxmemory_human: HumanBytes = HumanBytes(maxmemory);
         maxmemory_policy: &'static str = settings.maxmemory_policy.name();
-        /// The allocator's pages in use, divided by the allocated memory.
+        /// The ratio of active allocator pages to allocated memory.
         allocator_frag_ratio: Decimal<2> = Decimal(usage.allocator_fragmentation_ratio())
             => gauge("redis_allocator_frag_ratio");
-        /// The free memory in the allocator's pages in use.
+        /// Free memory within active allocator pages.
         allocator_frag_bytes: i64 = usage.allocator_fragmentation_bytes() => gauge("redis_allocator_frag_bytes");
-        /// The allocator's resident memory, divided by its pages in use.
+        /// The ratio of the allocator's resident memory to its active pages.
         allocator_rss_ratio: Decimal<2> = Decimal(1.0) => gauge("redis_allocator_rss_ratio");
-        /// The allocator's resident memory outside of its pages in use.
+        /// The allocator's resident memory outside its active pages.
         allocator_rss_bytes: i64 = 0 => gauge("redis_allocator_rss_bytes");
         rss_overhead_ratio: Decimal<2> = Decimal(usage.resident_overhead_ratio());
         rss_overhead_bytes: i64 = usage.resident_overhead_bytes();
-        /// The resident memory, divided by the allocated memory.
+        /// The ratio of resident memory to allocated memory.
         mem_fragmentation_ratio: Decimal<2> = Decimal(usage.fragmentation_ratio())
             => gauge("redis_mem_fragmentation_ratio");
-        /// The resident memory minus the allocated memory.
+        /// Resident memory minus allocated memory.
         mem_fragmentation_bytes: i64 = usage.fragmentation_bytes() => gauge("redis_mem_fragmentation_bytes");
-        /// Allocated memory that does not count for maxmemory.
+        /// Allocated memory that does not count toward maxmemory.
         mem_not_counted_for_evict: u64 = server.data.work_bytes()
             => gauge("redis_mem_not_counted_for_eviction_bytes");
-        /// The memory that only the running snapshot needs, mostly for keys that have changed since it began.
+        /// Memory held only for the current snapshot, mostly for keys modified since it started.
         mem_snapshot_buffer: u64 = usage.snapshot => gauge("balas_mem_snapshot_buffer_bytes");
-        /// The memory of a snapshot above which writes wait for it; 0 for none.
+        /// The snapshot buffer size above which writes wait, or 0 if there is no limit.
         snapshot_buffer_limit: u64 = server.data.limits().snapshot_bytes().unwrap_or(0)
             => gauge("balas_snapshot_buffer_limit_bytes");
-        /// The memory of the replication backlog.
+        /// Memory used by the replication backlog.
         mem_replication_backlog: u64 = usage.log - usage.log_for_readers => gauge("redis_mem_replication_backlog_bytes");
-        /// The memory of the write log, including the backlog.
+        /// Memory used by the write log, including the backlog.
         mem_total_replication_buffers: u64 = usage.log => gauge("redis_mem_total_replication_buffers_bytes");
-        /// The bytes of the write log that lagging replicas need beyond the backlog.
+        /// Write log bytes retained for lagging replicas, beyond the backlog.
         mem_clients_slaves: u64 = usage.replicas => gauge("redis_mem_clients_slaves");
-        /// The bytes of the connections of clients.
+        /// Memory used by client connections, in bytes.
         mem_clients_normal: u64 = usage.clients => gauge("redis_mem_clients_normal");
-        /// The memory of the links of the cluster bus.
+        /// Memory used by cluster bus links.
         mem_cluster_links: u64 = usage.links => gauge("redis_mem_cluster_links_bytes");
-        /// Writes that are not in the AOF yet.
+        /// Data waiting to be written to the AOF.
         mem_aof_buffer: u64 = server.data.aof_behind_bytes() => gauge("redis_mem_aof_buffer_bytes");
         mem_allocator: &'static str = ALLOCATOR;
-        /// The percentage of a core that defragmentation may use at present; 0 if it is not running.
+        /// The percentage of a core that defragmentation may currently use, or 0 if it is not running.
         active_defrag_running: u64 = server.data.defrag().cpu_percent().into() => gauge("redis_active_defrag_running");
-        /// Values that wait to be freed in the background.
+        /// Values waiting to be freed in the background.
         lazyfree_pending_objects: usize = lazyfree::pending_objects() => gauge("redis_lazyfree_pending_objects");
         /// Values that were freed in the background.
         lazyfreed_objects: u64 = lazyfree::freed_objects() => gauge("redis_lazyfreed_objects");
@@ -127,17 +127,17 @@ figures! {
         compression_enabled: bool = settings.value_compression => gauge("balas_compression_enabled");
         /// Strings that are stored compressed.
         compression_strings: u64 = compressed.strings => gauge("balas_compression_strings");
-        /// The length of the compressed strings, as clients see them.
+        /// The original size of all compressed strings.
         compression_plain_bytes: u64 = compressed.plain_bytes => gauge("balas_compression_plain_bytes");
-        /// The length in which the compressed strings are stored.
+        /// The stored size of all compressed strings.
         compression_stored_bytes: u64 = compressed.stored_bytes => gauge("balas_compression_stored_bytes");
-        /// The further memory that the dataset would need without compression.
+        /// The additional memory that the dataset would need without compression.
         compression_saved_bytes: u64 = compressed.saved_bytes() => gauge("balas_compression_saved_bytes");
-        /// The dictionaries for compression that are in memory.
+        /// Compression dictionaries in memory.
         compression_dictionaries: u64 = compressed.dictionaries => gauge("balas_compression_dictionaries");
-        /// The dictionaries that were taken into use since the start.
+        /// Compression dictionaries adopted since startup.
         compression_trainings: u64 = server.data.compression().trainings() => counter("balas_compression_trainings_total");
-        /// 1 while the stored strings are converted to the current dictionary.
+        /// 1 while stored strings are being recompressed with the current dictionary.
         compression_converting: bool = server.data.compression().is_converting() => gauge("balas_compression_converting");
     }
 }

@@ -9,13 +9,13 @@ figures! {
     } {
         /// Atomic slot migrations in which this node is the source or the target.
         slot_migrations_running: usize = running.len() => gauge("balas_slot_migrations_running");
-        /// Atomic slot migrations that have moved their slots.
+        /// Atomic slot migrations that completed successfully.
         slot_migrations_succeeded: u64 = totals.succeeded => counter("balas_slot_migrations_succeeded_total");
-        /// Atomic slot migrations that have failed or were cancelled.
+        /// Atomic slot migrations that failed or were canceled.
         slot_migrations_failed: u64 = totals.failed => counter("balas_slot_migrations_failed_total");
-        /// Bytes that atomic slot migrations have sent and received.
+        /// Bytes sent and received by atomic slot migrations.
         slot_migration_bytes: u64 = totals.bytes => counter("balas_slot_migration_bytes_total");
-        /// How long commands for the slots of the last export have waited.
+        /// How long the last outgoing migration paused commands for its slots.
         slot_migration_last_hold_us: u64 = totals.last_hold_micros
             => gauge("balas_slot_migration_last_hold_seconds").divided_by(1e6);
         jobs: Vec<Running> = running.iter().enumerate().map(|(index, job)| Running::read(source, index, job)).collect();

@@ -18,17 +18,17 @@ figures! {
         /// Whether a new dataset is being loaded while the old one is served.
         async_loading: bool = source.loading == Loading::Beside => gauge("redis_async_loading");
         current_cow_peak: u64 = snapshot.copied_peak_bytes;
-        /// The data that writers have saved for the running snapshot before they changed it.
+        /// Copy-on-write data for the current snapshot.
         current_cow_size: u64 = snapshot.copied_bytes => gauge("balas_snapshot_copied_bytes");
         current_cow_size_age: u64 = 0;
-        /// The part of the running snapshot that is written, from 0 to 1. Saves, AOF rewrites and full syncs are snapshots.
+        /// The progress of the current snapshot, from 0 to 1. Saves, AOF rewrites and full syncs all use snapshots.
         current_fork_perc: Decimal<2> = Decimal(snapshot.percent())
             => gauge("balas_snapshot_progress_ratio").divided_by(100.0);
-        /// Keys that the running snapshot has written.
+        /// Keys written so far by the current snapshot.
         current_save_keys_processed: u64 = snapshot.keys_processed => gauge("balas_snapshot_written_keys");
-        /// Keys that the running snapshot has to write; 0 if there is none.
+        /// Total keys in the current snapshot, or 0 if none is running.
         current_save_keys_total: u64 = snapshot.keys_total => gauge("balas_snapshot_keys");
-        /// Changes that are not in the RDB file.
+        /// Changes not yet saved to the RDB file.
         rdb_changes_since_last_save: u64 = server.data.changes().saturating_sub(saves.changes_at_save())
             => gauge("redis_rdb_changes_since_last_save");
         /// Whether an RDB file or a full sync is being written.
@@ -37,52 +37,52 @@ figures! {
         /// The Unix time of the last save.
         rdb_last_save_time: i64 = saves.last_save_ms() / 1000
             => gauge("redis_rdb_last_save_timestamp_seconds");
-        /// 0 if the last save has failed.
+        /// 0 if the last save failed, otherwise 1.
         rdb_last_bgsave_status: Status = Status::ok_or_err(saves.last_bgsave_ok())
             => gauge("redis_rdb_last_bgsave_status");
-        /// The duration of the last save in the background, or -1.
+        /// The duration of the last background save, or -1.
         rdb_last_bgsave_time_sec: i64 = rdb_seconds => gauge("redis_rdb_last_bgsave_duration_sec");
         /// The duration of the running save, or -1.
         rdb_current_bgsave_time_sec: i64 = if rdb_bgsave_in_progress { snapshot.seconds } else { -1 }
             => gauge("redis_rdb_current_bgsave_duration_sec");
-        /// Saves since the start.
+        /// Saves since startup.
         rdb_saves: u64 = saves.saves() => gauge("redis_rdb_saves_total");
-        /// The data that writers had to save for the last RDB file before they changed it.
+        /// Copy-on-write data for the last RDB save.
         rdb_last_cow_size: u64 = rdb_copied_bytes => gauge("redis_rdb_last_cow_size_bytes");
-        /// Keys of the last loaded file that had expired.
+        /// Keys that had already expired in the last file loaded.
         rdb_last_load_keys_expired: u64 = saves.loaded_expired() => gauge("redis_rdb_last_load_expired_keys");
         /// Keys that were loaded from the last file.
         rdb_last_load_keys_loaded: u64 = saves.loaded_keys() => gauge("redis_rdb_last_load_loaded_keys");
-        /// Whether the AOF is on.
+        /// Whether the AOF is enabled.
         aof_enabled: bool = settings.appendonly => gauge("redis_aof_enabled");
         /// Whether the AOF is being rewritten.
         aof_rewrite_in_progress: bool = aof.is_rewriting() => gauge("redis_aof_rewrite_in_progress");
-        /// Whether a rewrite of the AOF waits for its start.
+        /// Whether an AOF rewrite is scheduled.
         aof_rewrite_scheduled: bool = aof.is_scheduled(settings) => gauge("redis_aof_rewrite_scheduled");
         /// The duration of the last rewrite, or -1.
         aof_last_rewrite_time_sec: i64 = aof_seconds => gauge("redis_aof_last_rewrite_duration_sec");
         /// The duration of the running rewrite, or -1.
         aof_current_rewrite_time_sec: i64 = if aof_rewrite_in_progress { snapshot.seconds } else { -1 }
             => gauge("redis_aof_current_rewrite_duration_sec");
-        /// 0 if the last rewrite has failed.
+        /// 0 if the last AOF rewrite failed, otherwise 1.
         aof_last_bgrewrite_status: Status = Status::ok_or_err(!aof.last_rewrite_failed.load(Relaxed))
             => gauge("redis_aof_last_bgrewrite_status");
-        /// Rewrites of the AOF.
+        /// AOF rewrites.
         aof_rewrites: u64 = aof.rewrites.load(Relaxed) => counter("balas_aof_rewrites_total");
         aof_rewrites_consecutive_failures: u64 = server.stats.failed_rewrites.load(Relaxed);
-        /// 0 if the last write to the AOF has failed.
+        /// 0 if the last AOF write failed, otherwise 1.
         aof_last_write_status: Status = Status::ok_or_err(saves.aof_write_ok())
             => gauge("redis_aof_last_write_status");
-        /// The data that writers had to save for the last rewrite before they changed it.
+        /// Copy-on-write data for the last AOF rewrite.
         aof_last_cow_size: u64 = aof_copied_bytes => gauge("redis_aof_last_cow_size_bytes");
         /// Always 0, because there are no modules.
         module_fork_in_progress: bool = false => gauge("redis_module_fork_in_progress");
         /// Always 0, because there are no modules.
         module_fork_last_cow_size: u64 = 0 => gauge("redis_module_fork_last_cow_size");
-        /// The Unix time at which the last complete backup began. 0 if a series of backups has had no success since the start.
+        /// The Unix time at which the last complete backup started, or 0 if a backup series has not succeeded since startup.
         last_backup_time: Option<i64> = server.replication.last_backup_ms().map(|ms| ms / 1000)
             => gauge("balas_last_backup_timestamp_seconds");
-        /// Whether a restore is running, was interrupted, or waits for the disk.
+        /// Whether a restore is running, was interrupted, or is waiting for the disk.
         restore_in_progress: bool = restore != RestoreState::None => gauge("balas_restore_in_progress");
         restore_state: &'static str = restore.name();
         #[serde(flatten)]
@@ -94,17 +94,17 @@ figures! {
     pub struct Aof(source: &Source<'_>) with {
         let aof = source.server.disk.aof();
     } {
-        /// The size of all files of the AOF.
+        /// The total size of the AOF files.
         aof_current_size: u64 = aof.current_bytes.load(Relaxed) => gauge("redis_aof_current_size_bytes");
-        /// The size of the AOF after the start or the last rewrite.
+        /// The AOF size at startup or after the last rewrite.
         aof_base_size: u64 = aof.base_bytes.load(Relaxed) => gauge("redis_aof_base_size_bytes");
-        /// Whether a rewrite of the AOF waits for its start.
+        /// Whether an AOF rewrite is scheduled.
         aof_pending_rewrite: bool = aof.is_scheduled(source.settings) => gauge("redis_aof_pending_rewrite");
-        /// The bytes of the writes that are not in the AOF yet.
+        /// Bytes waiting to be written to the AOF.
         aof_buffer_length: u64 = source.server.data.aof_behind_bytes() => gauge("redis_aof_buffer_length");
         /// Whether the AOF is being synced.
         aof_pending_bio_fsync: bool = aof.is_syncing() => gauge("redis_aof_pending_bio_fsync");
-        /// Syncs of the AOF that were late.
+        /// Delayed AOF fsync calls.
         aof_delayed_fsync: u64 = aof.delayed_syncs.load(Relaxed) => gauge("redis_aof_delayed_fsync");
     }
 
@@ -115,16 +115,16 @@ figures! {
         let elapsed_s = (source.now_ms - began_ms).max(0) as u64 / 1000;
     } {
         loading_start_time: i64 = began_ms / 1000;
-        /// The size of the dataset that is being loaded. If it is unknown, this is one more than what has been loaded.
+        /// The size of the dataset being loaded. If the size is unknown, this is the number of bytes loaded plus one.
         loading_total_bytes: u64 = match progress.total_bytes() {
             0 => loaded + 1,
             total => total,
         } => gauge("balas_loading_size_bytes");
         loading_rdb_used_mem: u64 = progress.used_memory_bytes();
-        /// The part of the dataset that has been loaded.
+        /// Bytes of the dataset loaded so far.
         loading_loaded_bytes: u64 = loaded => gauge("balas_loading_loaded_bytes");
         loading_loaded_perc: Decimal<2> = Decimal(loaded as f64 * 100.0 / loading_total_bytes as f64);
-        /// An estimate of the time until the dataset is loaded.
+        /// The estimated time until the dataset is loaded.
         loading_eta_seconds: u64 = (elapsed_s * loading_total_bytes.saturating_sub(loaded)).checked_div(loaded).unwrap_or(1)
             => gauge("balas_loading_remaining_seconds");
     }

@@ -29,7 +29,7 @@ figures! {
         as_replica: Option<AsReplica> = address.map(|address| AsReplica::read(source, address));
         /// Replicas that are connected to this node.
         connected_slaves: usize = connected.len() => gauge("redis_connected_slaves");
-        /// Replicas that count for min-replicas-to-write.
+        /// Replicas that count toward min-replicas-to-write.
         min_slaves_good_slaves: Option<usize> = needs_replicas.then(|| replication.good_replicas())
             => gauge("balas_good_replicas");
         slaves: Vec<Replica> = connected.iter().enumerate().map(|(index, replica)| Replica::read(index, replica)).collect()
@@ -41,14 +41,14 @@ figures! {
         master_repl_offset: u64 = log.end() => gauge("redis_master_repl_offset");
         /// The offset up to which the previous replication ID is valid, or -1.
         second_repl_offset: i64 = history.second_offset => gauge("redis_second_repl_offset");
-        /// Whether writes are kept for replicas.
+        /// Whether the replication backlog is active.
         repl_backlog_active: bool = log.is_active() && log.has_backlog() => gauge("redis_repl_backlog_is_active");
         /// The configured size of the backlog.
         repl_backlog_size: u64 = settings.repl_backlog_bytes => gauge("redis_replication_backlog_bytes");
         /// The offset of the first byte in the backlog.
         repl_backlog_first_byte_offset: u64 = if repl_backlog_active { log.first() + 1 } else { 0 }
             => gauge("redis_repl_backlog_first_byte_offset");
-        /// The data in the backlog.
+        /// The amount of data in the backlog.
         repl_backlog_histlen: u64 = if repl_backlog_active { log.held_bytes() } else { 0 }
             => gauge("redis_repl_backlog_history_bytes");
         sentinel_watch: Option<String> = replication.watched().filter(is_shown).map(watch_state)
@@ -61,24 +61,24 @@ figures! {
         }.map(RestartWait::name);
         replication_mode: &'static str = if settings.replication_mode == ReplicationMode::Sync { "sync" } else { "async" };
         in_sync_status: &'static str = in_sync.status;
-        /// Whether the shard of this node replicates synchronously.
+        /// Whether this node's shard replicates synchronously.
         #[serde(skip)]
         is_synchronous: bool = in_sync_status != "off" => gauge("balas_replication_synchronous").not_in_info();
         /// Whether this replica may be elected in its synchronous shard.
         #[serde(skip)]
         is_member: bool = in_sync_status == "member" => gauge("balas_in_sync_member").not_in_info();
-        /// The replicas in the in-sync set of the shard.
+        /// Replicas in the shard's in-sync set.
         in_sync_replicas: usize = in_sync.replicas.len() => gauge("balas_in_sync_replicas");
         in_sync_set: String = in_sync.replicas.join(",").replace(char::is_control, " ");
         in_sync_warning: Option<String> = in_sync.warning;
-        /// Whether synchronous replication cannot keep its promise, or the shard waits for a node.
+        /// Whether synchronous replication cannot provide its guarantee, or the shard is waiting for a node.
         #[serde(skip)]
         has_warning: bool = in_sync_warning.is_some() => gauge("balas_in_sync_warning").not_in_info();
-        /// The writes that the in-sync replicas have not acknowledged yet.
+        /// Bytes not yet acknowledged by the in-sync replicas.
         uncommitted_bytes: u64 = commits.pending_bytes(log) => gauge("balas_uncommitted_bytes");
-        /// Clients whose replies or messages wait for the in-sync replicas.
+        /// Clients whose replies or messages are waiting for the in-sync replicas.
         uncommitted_clients: i64 = commits.waiting_clients() => gauge("balas_uncommitted_clients");
-        /// Connections that were closed because the fate of a write was unknown.
+        /// Connections that were closed because the outcome of a write was unknown.
         uncommitted_errors: u64 = commits.errors() => counter("balas_uncommitted_errors_total");
     }
 
@@ -92,19 +92,19 @@ figures! {
         link: Link = Link::read(source, address);
         #[serde(flatten)]
         transfer: Option<Transfer> = link.master_sync_in_progress.then(|| Transfer::read(server));
-        /// The time since the link to the master broke; -1 if it has never been up.
+        /// The time since the master link went down, or -1 if it has never been up.
         master_link_down_since_seconds: Option<i64> =
             (!link.master_link_status.is_good).then(|| if down_since_ms > 0 { seconds_since(down_since_ms) } else { -1 })
             => gauge("balas_master_link_down_seconds");
-        /// Whether the replica refuses a master that has restarted without its data.
+        /// Whether the replica is refusing to sync from a master that has restarted without its data.
         #[serde(skip)]
         refuses_master: bool = replication.master_lost_data() => gauge("balas_master_lost_data").not_in_info();
         master_lost_data: Option<bool> = refuses_master.then_some(true);
         master_link_down_reason: Option<String> = failure.map(|reason| reason.replace(char::is_control, " "));
-        /// Whether the replica cannot apply what its master sends.
+        /// Whether the replica cannot apply the replication stream.
         #[serde(skip)]
         has_failed: bool = master_link_down_reason.is_some() => gauge("balas_replica_cannot_apply").not_in_info();
-        /// The priority in the choice of Sentinels. They do not promote a replica with 0.
+        /// The replica's priority in a Sentinel failover. A replica with priority 0 is never promoted.
         slave_priority: i64 = if has_failed { 0 } else { settings.replica_priority } => gauge("redis_slave_priority");
         slave_read_only: bool = settings.replica_read_only;
         replica_announced: bool = settings.replica_announced;
@@ -117,16 +117,16 @@ figures! {
     } {
         master_host: String = address.0 => label("master_host");
         master_port: u16 = address.1 => label("master_port");
-        /// Whether the replica receives the writes of its master.
+        /// Whether the link to the master is up.
         master_link_status: Status = Status::new(is_up, "up", "down") => gauge("redis_master_link_up");
-        /// The time since the last data from the master; -1 without a link.
+        /// The time since data was last received from the master, or -1 if the link is down.
         master_last_io_seconds_ago: i64 = if is_up { seconds_since(replication.master_io_ms()) } else { -1 }
             => gauge("redis_master_last_io_seconds_ago");
         /// Whether the replica is receiving a snapshot.
         master_sync_in_progress: bool = replication.link_state() == LinkState::Sync
             => gauge("redis_master_sync_in_progress");
         slave_read_repl_offset: u64 = offset + replication.unapplied_bytes();
-        /// The offset up to which the replica has applied the writes of its master.
+        /// The offset up to which the replica has applied its master's writes.
         slave_repl_offset: u64 = offset => gauge("redis_slave_repl_offset");
         #[serde(skip)]
         read_only: bool = source.settings.replica_read_only => label("read_only").not_in_info();
@@ -142,9 +142,9 @@ figures! {
         // The stream follows the snapshot.
         let read = if total > 0 { read.min(total) } else { read };
     } {
-        /// The size of the snapshot that the replica is receiving; 0 if the master has not announced it.
+        /// The size of the snapshot that the replica is receiving, or 0 if the master has not announced it.
         master_sync_total_bytes: u64 = total => gauge("balas_sync_size_bytes");
-        /// The part of the snapshot that the replica has received.
+        /// Snapshot bytes that the replica has received so far.
         master_sync_read_bytes: u64 = read => gauge("balas_sync_received_bytes");
         /// As in Redis, this is negative if the size is unknown.
         master_sync_left_bytes: i128 = i128::from(total) - i128::from(read);
@@ -161,7 +161,7 @@ figures! {
         state: &'static str = replica.state.into_str() => label("slave_state");
         /// The offset that a replica has acknowledged.
         offset: u64 = replica.acked_offset => gauge("redis_connected_slave_offset_bytes");
-        /// The time since the last acknowledgement of a replica.
+        /// The time since a replica's last acknowledgment.
         lag: i64 = if replica.is_online() { seconds_since(replica.acked_ms) } else { 0 }
             => gauge("redis_connected_slave_lag_seconds");
     }
@@ -175,9 +175,9 @@ figures! {
     } {
         /// Failovers in which this node has replaced its master.
         count: u64 = all.count => counter("balas_failovers_total");
-        /// The total duration of these failovers.
+        /// The total duration of failovers in which this node replaced its master.
         total_ms: i64 = all.total_ms => counter("balas_failover_duration_seconds_total").divided_by(1e3);
-        /// The duration of the last failover, from the loss of the master or the command to the promotion.
+        /// The duration of the last failover, from the master's failure or the failover command until promotion.
         last_ms: Option<i64> = all.last.map(|last| last.took_ms)
             => gauge("balas_last_failover_duration_seconds").divided_by(1e3);
         /// The Unix time at which the last failover ended.

@@ -8,18 +8,18 @@ figures! {
     } {
         /// Search indexes.
         search_number_of_indexes: usize = indexes.iter().count() => gauge("redis_search_number_of_indexes");
-        /// The keys of this node in each index, added up.
+        /// Documents on this node, summed over all indexes.
         search_documents: usize = indexes.iter().map(|index| index.documents()).sum() => gauge("balas_search_documents");
-        /// An estimate of the memory of the indexes.
+        /// The estimated memory usage of the indexes.
         search_used_memory_indexes: usize = indexes.iter().map(|index| index.memory_bytes()).sum()
             => gauge("redis_search_used_memory_indexes_bytes");
-        /// The indexes that still read the existing keys.
+        /// Indexes that are still scanning existing keys.
         search_scanning_indexes: usize = indexes.iter().filter(|index| index.scanned() < 1.0).count()
             => gauge("balas_search_scanning_indexes");
-        /// The changes of keys that the indexes have not applied yet.
+        /// Key changes waiting to be indexed.
         search_pending_changes: usize = indexes.iter().map(|index| index.pending_changes()).sum()
             => gauge("balas_search_pending_changes");
-        /// The vectors that are not in their graph yet, so that each search measures them.
+        /// Vectors not yet linked into their graph, which every search must compare individually.
         search_unlinked_vectors: usize = indexes.iter().map(|index| index.unlinked_vectors()).sum()
             => gauge("balas_search_unlinked_vectors");
     }

@@ -7,13 +7,13 @@ figures! {
     pub struct Sentinel(summary: Summary, scripts: &[&PendingScript]) {
         /// Masters that the Sentinel monitors.
         sentinel_masters: usize = summary.masters.len() => gauge("redis_sentinel_masters");
-        /// Whether the Sentinel does not act, because its clock has jumped or it was paused.
+        /// Whether the Sentinel is in TILT mode and takes no action, because its clock jumped or it was paused.
         sentinel_tilt: bool = summary.tilt_ms.is_some() => gauge("redis_sentinel_tilt");
         sentinel_tilt_since_seconds: i64 = summary.tilt_ms.map_or(-1, |ms| ms / 1000);
-        /// Scripts of the user that are running.
+        /// Running user scripts.
         sentinel_running_scripts: usize = scripts.iter().filter(|script| script.is_running).count()
             => gauge("redis_sentinel_running_scripts");
-        /// Scripts of the user that are running or waiting.
+        /// Running or queued user scripts.
         sentinel_scripts_queue_length: usize = scripts.len() => gauge("redis_sentinel_scripts_queue_length");
         /// The flags of SENTINEL SIMULATE-FAILURE.
         sentinel_simulate_failure_flags: u8 =
@@ -33,36 +33,36 @@ figures! {
         quorum_check: QuorumCheck = QuorumCheck::read(master) => plain().not_in_info();
         status: &'static str = master.status;
         address: String = master.address.clone() => label("master_address");
-        /// Replicas of a master that the Sentinel knows.
+        /// Known replicas of a master.
         slaves: usize = master.replicas => gauge("redis_sentinel_master_slaves");
-        /// Sentinels of a master, including this one.
+        /// Sentinels monitoring a master, including this one.
         sentinels: usize = master.sentinels => gauge("redis_sentinel_master_sentinels");
         #[serde(flatten)]
         details: Details = Details::read(master) => plain().not_in_info();
     }
 
     pub struct Details(master: &MasterSummary) {
-        /// Replicas of a master that are not down.
+        /// Reachable replicas of a master.
         ok_slaves: usize = master.usable_replicas => gauge("redis_sentinel_master_ok_slaves");
-        /// Sentinels of a master that are not down, including this one.
+        /// Reachable Sentinels monitoring a master, including this one.
         ok_sentinels: usize = master.quorum_check.usable => gauge("redis_sentinel_master_ok_sentinels");
         /// The number of Sentinels that must agree that the master is down.
         quorum: usize = master.quorum => gauge("redis_sentinel_master_setting_ckquorum");
-        /// The time after which a master that does not answer is down.
+        /// How long a master can be unresponsive before it is considered down.
         down_after_milliseconds: i64 = master.down_after_ms
             => gauge("redis_sentinel_master_setting_down_after_milliseconds");
-        /// The time limit of a failover, in milliseconds.
+        /// The failover timeout, in milliseconds.
         failover_timeout: i64 = master.failover_timeout_ms => gauge("redis_sentinel_master_setting_failover_timeout");
-        /// The number of replicas that change their master at once.
+        /// How many replicas switch to a new master at the same time.
         parallel_syncs: i64 = master.parallel_syncs => gauge("redis_sentinel_master_setting_parallel_syncs");
         /// The epoch of the last failover.
         config_epoch: u64 = master.config_epoch => gauge("redis_sentinel_master_config_epoch");
-        /// The time since the last valid reply of the master to PING.
+        /// The time since the master's last valid PING reply.
         last_ok_ping_reply_ms: i64 = master.silent_ms
             => gauge("redis_sentinel_master_last_ok_ping_reply_seconds").divided_by(1e3);
         #[serde(skip)]
         status: &'static str = master.status => label("master_status");
-        /// 1 if the master answers, 0 if it is down.
+        /// 1 if the master is reachable, 0 if it is down.
         #[serde(skip)]
         is_ok: bool = status == "ok" => gauge("redis_sentinel_master_status");
     }
@@ -76,11 +76,11 @@ figures! {
     pub struct Failovers(master: &MasterSummary) with {
         let all = master.failovers;
     } {
-        /// Failovers of a master that this Sentinel has performed or heard of.
+        /// Failovers of a master that this Sentinel has performed or observed.
         count: u64 = all.count => counter("balas_sentinel_failovers_total");
-        /// The total duration of these failovers.
+        /// The total duration of failovers in which this node replaced its master.
         total_ms: i64 = all.total_ms => counter("balas_sentinel_failover_duration_seconds_total").divided_by(1e3);
-        /// The duration of the last failover, from the last answer of the old master to the switch.
+        /// The duration of the last failover, from the old master's last reply to the switch.
         last_ms: Option<i64> = all.last.map(|last| last.took_ms)
             => gauge("balas_sentinel_last_failover_duration_seconds").divided_by(1e3);
         /// The Unix time at which the last failover ended.

@@ -32,28 +32,28 @@ figures! {
         multiplexing_api: &'static str = "epoll";
         atomicvar_api: &'static str = "c11-builtin";
         gcc_version: &'static str = "0.0.0";
-        /// The ID of the process.
+        /// The process ID.
         process_id: u32 = std::process::id() => gauge("redis_process_id");
         process_supervised: &'static str = supervised::manager().into_str();
         run_id: String = server.run_id.clone();
         tcp_port: u16 = client_port(settings);
         server_time_usec: i64 = clock::now_micros();
-        /// The time since the start.
+        /// The time since startup.
         uptime_in_seconds: i64 = (now_ms - server.started_ms) / 1000 => gauge("redis_uptime_in_seconds");
         uptime_in_days: i64 = uptime_in_seconds / 86_400;
-        /// The Unix time of the start.
+        /// The Unix time at which the process started.
         start_time: i64 = server.started_ms / 1000 => gauge("redis_start_time_seconds").not_in_info();
         shutdown_in_milliseconds: Option<i64> = server.shutdown.left_ms();
-        /// How often per second the periodic work is done.
+        /// How many times per second periodic tasks run.
         hz: u64 = settings.hz => gauge("redis_hz");
-        /// The directive hz.
+        /// The hz setting.
         configured_hz: u64 = settings.hz => gauge("redis_configured_hz");
         lru_clock: i64 = (now_ms / 1000) & 0xff_ffff;
         executable: &'static str = &EXECUTABLE;
         config_file: String = text_of(server.config.file.as_deref());
         /// Whether several threads run commands.
         io_threads_active: bool = server.gate.threads() > 1 => gauge("redis_io_threads_active");
-        /// IO threads that are not parked. With `io-threads auto`, this follows the load.
+        /// Active IO threads. With `io-threads auto`, the number varies with the load.
         io_threads_in_use: usize = server.gate.threads() => gauge("balas_io_threads_in_use");
         /// Whether `io-threads` is `auto`. CONFIG GET shows a number for it.
         io_threads_auto: bool = settings.io_threads.is_auto => gauge("balas_io_threads_auto");
@@ -74,17 +74,17 @@ figures! {
         let (own, children) = (limits::cpu_of_process(), limits::cpu_of_children());
         let thread = if source.reader == Reader::Http { limits::cpu_of_first_io_thread() } else { limits::cpu_of_thread() };
     } {
-        /// CPU time of the process in the kernel.
+        /// System CPU time used by the process.
         used_cpu_sys: Decimal<6> = Decimal(own.system) => counter("redis_cpu_sys_seconds_total");
-        /// CPU time of the process outside the kernel.
+        /// User CPU time used by the process.
         used_cpu_user: Decimal<6> = Decimal(own.user) => counter("redis_cpu_user_seconds_total");
-        /// CPU time of child processes in the kernel.
+        /// System CPU time used by child processes.
         used_cpu_sys_children: Decimal<6> = Decimal(children.system) => counter("redis_cpu_sys_children_seconds_total");
-        /// CPU time of child processes outside the kernel.
+        /// User CPU time used by child processes.
         used_cpu_user_children: Decimal<6> = Decimal(children.user) => counter("redis_cpu_user_children_seconds_total");
-        /// CPU time of one IO thread in the kernel.
+        /// System CPU time used by one IO thread.
         used_cpu_sys_main_thread: Decimal<6> = Decimal(thread.system) => counter("redis_cpu_sys_main_thread_seconds_total");
-        /// CPU time of one IO thread outside the kernel.
+        /// User CPU time used by one IO thread.
         used_cpu_user_main_thread: Decimal<6> = Decimal(thread.user) => counter("redis_cpu_user_main_thread_seconds_total");
     }
 }

@@ -22,30 +22,30 @@ figures! {
         let is_valkey = server.settings().identity == Identity::Valkey;
         let is_threaded = server.gate.threads() > 1;
     } {
-        /// Connections that were accepted.
+        /// Connections accepted.
         total_connections_received: u64 = stats.sum(|t| &t.connections) => counter("redis_connections_received_total");
-        /// Commands that were run.
+        /// Commands processed.
         total_commands_processed: u64 = stats.sum(|t| &t.processed) => counter("redis_commands_processed_total");
         instantaneous_ops_per_sec: u64 = commands;
-        /// The data that was received, including replication.
+        /// Bytes received, including replication.
         total_net_input_bytes: u64 = stats.sum(|t| &t.net_in_bytes) + repl_in => counter("redis_net_input_bytes_total");
-        /// The data that was sent, including replication.
+        /// Bytes sent, including replication.
         total_net_output_bytes: u64 = stats.sum(|t| &t.net_out_bytes) + repl_out => counter("redis_net_output_bytes_total");
-        /// The data that was received from the master.
+        /// Bytes received from the master.
         total_net_repl_input_bytes: u64 = repl_in => counter("redis_net_repl_input_bytes_total");
-        /// The data that was sent to replicas.
+        /// Bytes sent to replicas.
         total_net_repl_output_bytes: u64 = repl_out => counter("redis_net_repl_output_bytes_total");
         instantaneous_input_kbps: Decimal<2> = kilobytes(bytes_in + repl_in_rate);
         instantaneous_output_kbps: Decimal<2> = kilobytes(bytes_out + repl_out_rate);
         instantaneous_input_repl_kbps: Decimal<2> = kilobytes(repl_in_rate);
         instantaneous_output_repl_kbps: Decimal<2> = kilobytes(repl_out_rate);
-        /// Connections that were refused, for example because of maxclients.
+        /// Connections rejected, for example because of maxclients.
         rejected_connections: u64 = stats.rejected_connections.load(Relaxed) => counter("redis_rejected_connections_total");
-        /// Full syncs that replicas have asked for.
+        /// Full syncs requested by replicas.
         sync_full: u64 = stats.sync_full.load(Relaxed) => gauge("redis_replica_resyncs_full");
-        /// Partial resyncs that were accepted.
+        /// Partial resyncs accepted.
         sync_partial_ok: u64 = stats.sync_partial_ok.load(Relaxed) => gauge("redis_replica_partial_resync_accepted");
-        /// Partial resyncs that were refused.
+        /// Partial resyncs rejected.
         sync_partial_err: u64 = stats.sync_partial_err.load(Relaxed) => gauge("redis_replica_partial_resync_denied");
         /// Hash fields that have expired, under the name that Redis uses.
         expired_subkeys: Option<u64> = (!is_valkey).then_some(fields) => counter("redis_expired_subkeys_total");
@@ -53,19 +53,19 @@ figures! {
         expired_keys: u64 = stats.sum(|t| &t.expired) => counter("redis_expired_keys_total");
         /// Hash fields that have expired, under the name that Valkey uses.
         expired_fields: Option<u64> = is_valkey.then_some(fields) => counter("redis_expired_fields_total");
-        /// An estimate of the percentage of keys that have expired and still use memory.
+        /// The estimated percentage of keys that have expired but still use memory.
         expired_stale_perc: Decimal<2> = Decimal(expiry.stale_share * 100.0) => gauge("redis_expired_stale_percentage");
-        /// Expire cycles that ended because their time was used up.
+        /// Expiry cycles that reached their time limit.
         expired_time_cap_reached_count: u64 = expiry.time_cap_reached => counter("redis_expired_time_cap_reached_total");
-        /// The total time of expire cycles.
+        /// Total time spent in expiry cycles.
         expire_cycle_cpu_milliseconds: u64 = expiry.time.as_millis() as u64 => counter("redis_expire_cycle_cpu_time_ms_total");
         /// Keys that were evicted because of maxmemory.
         evicted_keys: u64 = data.eviction().evicted_keys() => counter("redis_evicted_keys_total");
         /// Clients that were disconnected because of maxmemory-clients.
         evicted_clients: u64 = server.client_memory.evicted() => counter("redis_evicted_clients_total");
-        /// The total time above maxmemory.
+        /// Total time spent above maxmemory.
         total_eviction_exceeded_time: u64 = exceeded_total_micros / 1000 => counter("redis_eviction_exceeded_time_ms_total");
-        /// The time since the memory has exceeded maxmemory; 0 if it is below.
+        /// How long memory usage has been above maxmemory, or 0 if it is below.
         current_eviction_exceeded_time: u64 = exceeded_micros / 1000 => gauge("redis_current_eviction_exceeded_time_ms");
         /// Lookups of keys that existed.
         keyspace_hits: u64 = stats.sum(|t| &t.hits) => counter("redis_keyspace_hits_total");
@@ -77,28 +77,28 @@ figures! {
         pubsub_patterns: usize = data.pubsub().count(SubscriptionKind::Patterns) => gauge("redis_pubsub_patterns");
         /// Shard channels with subscribers.
         pubsubshard_channels: usize = data.pubsub().count(SubscriptionKind::Shard) => gauge("redis_pubsubshard_channels");
-        /// How long commands had to wait at the beginning of the last snapshot, for which Redis would have forked.
+        /// How long commands were paused to start the last snapshot. This corresponds to the fork time in Redis.
         latest_fork_usec: u64 = stats.snapshot_pause_micros.load(Relaxed) => gauge("redis_latest_fork_seconds").divided_by(1e6);
-        /// Snapshots that were begun.
+        /// Snapshots started.
         total_forks: u64 = stats.snapshots.load(Relaxed) => counter("balas_snapshots_total");
         /// Connections that MIGRATE keeps open.
         migrate_cached_sockets: usize = migrate::cached_connections()
             => gauge("redis_migrate_cached_sockets_total");
         /// Keys with an expiry that clients have written to this replica.
         slave_expires_tracked_keys: usize = data.own_expiries().count() => gauge("redis_slave_expires_tracked_keys");
-        /// Blocks of memory that defragmentation has moved.
+        /// Allocations moved by defragmentation.
         active_defrag_hits: u64 = defrag.tally.hits => gauge("redis_defrag_hits");
-        /// Blocks of memory that defragmentation has left in place.
+        /// Allocations that defragmentation left in place.
         active_defrag_misses: u64 = defrag.tally.misses => gauge("redis_defrag_misses");
-        /// Keys of which defragmentation has moved something.
+        /// Keys with at least one allocation moved by defragmentation.
         active_defrag_key_hits: u64 = defrag.tally.key_hits => gauge("redis_defrag_key_hits");
-        /// Keys of which defragmentation has moved nothing.
+        /// Keys that defragmentation examined but left in place.
         active_defrag_key_misses: u64 = defrag.tally.key_misses => gauge("redis_defrag_key_misses");
         total_active_defrag_time: u64 = defrag.total.as_millis() as u64;
         current_active_defrag_time: u64 = defrag.current.as_millis() as u64;
-        /// Keys that clients cache.
+        /// Keys tracked for client-side caching.
         tracking_total_keys: usize = tracking.keys => gauge("redis_tracking_total_keys");
-        /// Pairs of a key and a client that caches it.
+        /// Key-client pairs tracked for client-side caching.
         tracking_total_items: usize = tracking.items => gauge("redis_tracking_total_items");
         /// Prefixes for which clients get invalidations.
         tracking_total_prefixes: usize = tracking.prefixes => gauge("redis_tracking_total_prefixes");
@@ -106,43 +106,43 @@ figures! {
         unexpected_error_replies: u64 = stats.unexpected_errors.load(Relaxed) => counter("redis_unexpected_error_replies");
         /// Error replies.
         total_error_replies: u64 = stats.sum(|t| &t.error_replies) => counter("redis_total_error_replies");
-        /// Payloads of RESTORE that were checked.
+        /// RESTORE payloads validated.
         dump_payload_sanitizations: u64 = stats.checked_payloads.load(Relaxed) => counter("redis_dump_payload_sanitizations");
-        /// Reads from sockets of clients.
+        /// Reads from client sockets.
         total_reads_processed: u64 = stats.sum(|t| &t.reads) => counter("redis_total_reads_processed");
-        /// Writes to sockets of clients.
+        /// Writes to client sockets.
         total_writes_processed: u64 = stats.sum(|t| &t.writes) => counter("redis_total_writes_processed");
-        /// Reads from sockets of clients, if there are several IO threads.
+        /// Reads from client sockets, if there are several IO threads.
         io_threaded_reads_processed: u64 = if is_threaded { total_reads_processed } else { 0 }
             => counter("redis_io_threaded_reads_processed");
-        /// Writes to sockets of clients, if there are several IO threads.
+        /// Writes to client sockets, if there are several IO threads.
         io_threaded_writes_processed: u64 = if is_threaded { total_writes_processed } else { 0 }
             => counter("redis_io_threaded_writes_processed");
         /// Always 0, because idle clients have no buffers.
         reply_buffer_shrinks: u64 = 0 => counter("redis_reply_buffer_shrinks_total");
         /// Always 0, because idle clients have no buffers.
         reply_buffer_expands: u64 = 0 => counter("redis_reply_buffer_expands_total");
-        /// Batches of commands, and runs of the periodic work.
+        /// Event loop cycles, counting command batches and periodic tasks.
         eventloop_cycles: u64 = stats.sum(|t| &t.cycles.count) => counter("redis_eventloop_cycles_total");
-        /// The total time of these cycles.
+        /// Total time spent in event loop cycles.
         eventloop_duration_sum: u64 = stats.sum(|t| &t.cycles.nanos) / 1000 => counter("redis_eventloop_duration_sum_usec_total");
-        /// The total running time of commands.
+        /// Total time spent executing commands.
         eventloop_duration_cmd_sum: u64 = stats.sum(|t| &t.command_nanos) / 1000
             => counter("redis_eventloop_duration_cmd_sum_usec_total");
-        /// Cycles per second, in the last seconds.
+        /// Event loop cycles per second over the last few seconds.
         instantaneous_eventloop_cycles_per_sec: u64 = cycles => gauge("redis_instantaneous_eventloop_cycles_per_sec");
-        /// The average time of a cycle, in the last seconds.
+        /// The average duration of an event loop cycle over the last few seconds.
         instantaneous_eventloop_duration_usec: u64 = cycle_nanos / 1000 / cycles.max(1)
             => gauge("redis_instantaneous_eventloop_duration_usec");
-        /// Logins that have failed.
+        /// Failed authentication attempts.
         acl_access_denied_auth: u64 = denials.count(Reason::Auth) => counter("redis_acl_access_denied_auth_total");
-        /// Commands that their user may not run.
+        /// Commands denied by ACL command permissions.
         acl_access_denied_cmd: u64 = denials.count(Reason::Command) => counter("redis_acl_access_denied_cmd_total");
-        /// Commands with a key that their user may not use.
+        /// Commands denied by ACL key permissions.
         acl_access_denied_key: u64 = denials.count(Reason::Key) => counter("redis_acl_access_denied_key_total");
-        /// Commands with a channel that their user may not use.
+        /// Commands denied by ACL channel permissions.
         acl_access_denied_channel: u64 = denials.count(Reason::Channel) => counter("redis_acl_access_denied_channel_total");
-        /// Commands in a database that their user may not use.
+        /// Commands denied by ACL database permissions.
         acl_access_denied_db: u64 = denials.count(Reason::Database) => counter("balas_acl_access_denied_db_total");
         /// Clients that were disconnected because their query buffer was too large.
         client_query_buffer_limit_disconnections: u64 = stats.sum(|t| &t.query_limit_disconnections)
@@ -150,7 +150,7 @@ figures! {
         /// Clients that were disconnected because their output buffer was too large.
         client_output_buffer_limit_disconnections: u64 = stats.sum(|t| &t.output_limit_disconnections)
             => counter("redis_client_output_buffer_limit_disconnections_total");
-        /// Scripts of EVAL that were removed from the cache.
+        /// EVAL scripts evicted from the cache.
         evicted_scripts: u64 = server.scripts.cache.evicted.load(Relaxed) => counter("redis_evicted_scripts_total");
     }
 

@@ -13,25 +13,25 @@ figures! {
         #[serde(skip)]
         field: String = safe_name(&user.name).replace(['=', ','], "_") => plain().names_line("user_");
         name: String = text_of(&user.name) => label("user").not_in_info();
-        /// Connections of a user.
+        /// Open connections per user.
         connections: u64 = usage.connections.load(Relaxed) => gauge("balas_user_connections");
-        /// The memory of the connections of a user.
+        /// Memory used by a user's connections.
         memory: u64 = usage.memory_bytes.load(Relaxed) => gauge("balas_user_memory_bytes");
-        /// Commands of a user.
+        /// Commands run by a user.
         commands: u64 = totals.commands.load(Relaxed) => counter("balas_user_commands_total");
-        /// The data that a user has sent.
+        /// Bytes received from a user.
         input_bytes: u64 = totals.in_bytes.load(Relaxed) => counter("balas_user_input_bytes_total");
-        /// The data that was sent to a user.
+        /// Bytes sent to a user.
         output_bytes: u64 = totals.out_bytes.load(Relaxed) => counter("balas_user_output_bytes_total");
-        /// The time that IO threads have worked for a user.
+        /// IO thread time spent on a user's requests.
         cpu_usec: u64 = totals.nanos.load(Relaxed) / 1000 => counter("balas_user_cpu_seconds_total").divided_by(1e6);
-        /// Connections that wait because their user has reached a limit.
+        /// Connections currently throttled by a per-user limit.
         delayed: u64 = usage.delayed.load(Relaxed) => gauge("balas_user_delayed_connections");
-        /// How often a connection had to wait because its user had reached a limit.
+        /// The number of times a connection was throttled by a per-user limit.
         delays: u64 = totals.delays.load(Relaxed) => counter("balas_user_delays_total");
-        /// Logins that were refused because the user had too many connections.
+        /// Logins rejected because the user had too many connections.
         refused_connections: u64 = totals.refused.load(Relaxed) => counter("balas_user_refused_connections_total");
-        /// Connections that were closed because their user needed too much memory.
+        /// Connections closed because their user exceeded a memory limit.
         evicted_connections: u64 = totals.evicted.load(Relaxed) => counter("balas_user_evicted_connections_total");
     }
 }

@@ -445,7 +445,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE))])
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("2.6.0")
-        .summary("Creates a key from a value that DUMP has serialized.")
+        .summary("Creates a key from DUMP output.")
         .complexity("O(B) to check and load B bytes, or O(N log N) for a sorted set of N members.")
         .syntax(
             "key:key ttl:integer serialized-value [REPLACE@3.0.0] [ABSTTL@5.0.0] \

@@ -154,7 +154,7 @@ fn script_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "FLUSH [ASYNC|SYNC]",
             "    Empties the script cache.",
             "KILL",
-            "    Stops the running script, unless it has written.",
+            "    Stops the running script, unless it has modified data.",
             "SHOW <sha1>",
             "    Returns the source of a cached script.",
             "LOAD <script>",
@@ -190,7 +190,7 @@ const SCRIPT: &[CommandSpec] = &[
         .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), script_kill)
         .since("2.6.0")
-        .summary("Stops the running script, unless it has written.")
+        .summary("Stops the running script, unless it has modified data.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
     row::scripting("debug", 3, flags!(NOSCRIPT), script_debug)

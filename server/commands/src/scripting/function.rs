@@ -257,7 +257,7 @@ fn function_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "STATS",
             "    Returns the running function, and the number of libraries and functions.",
             "KILL",
-            "    Stops the running function, unless it has written.",
+            "    Stops the running function, unless it has modified data.",
             "FLUSH [ASYNC|SYNC]",
             "    Deletes all libraries.",
             "DUMP",
@@ -301,7 +301,7 @@ const FUNCTION: &[CommandSpec] = &[
         .complexity("O(B) for B bytes of source."),
     row::scripting("restore", -3, flags!(NOSCRIPT | WRITE | DENYOOM | EXCLUSIVE), restore)
         .since("7.0.0")
-        .summary("Loads the libraries that FUNCTION DUMP has serialized.")
+        .summary("Restores libraries from FUNCTION DUMP output.")
         .complexity("One FUNCTION LOAD for each library.")
         .syntax("serialized-value [policy(FLUSH|APPEND|REPLACE)]")
         .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
@@ -312,7 +312,7 @@ const FUNCTION: &[CommandSpec] = &[
         .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), kill)
         .since("7.0.0")
-        .summary("Stops the running function, unless it has written.")
+        .summary("Stops the running function, unless it has modified data.")
         .complexity("O(1)")
         .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
     row::scripting("help", 2, flags!(LOADING | STALE), function_help)
@@ -346,5 +346,5 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .summary("Calls a read-only function.")
     .complexity("The time of the Lua code and the commands that it calls.")
     .syntax("function numkeys:integer [key:key...] [arg...]"),
-    row::container("function", flags!(), FUNCTION).since("7.0.0").summary("Manages libraries of functions."),
+    row::container("function", flags!(), FUNCTION).since("7.0.0").summary("Manages function libraries."),
 ];

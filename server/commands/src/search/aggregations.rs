@@ -153,7 +153,7 @@ const CURSOR: &[CommandSpec] = &[
     row::search("gc", 4, flags!(READONLY), expire_cursors)
         .acl(acl!(SEARCH | READ))
         .since("1.1.0")
-        .summary("Deletes the cursors that were idle for too long.")
+        .summary("Deletes expired cursors.")
         .complexity("O(N) for N cursors.")
         .syntax("index cursor"),
 ];
@@ -173,5 +173,5 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .syntax(syntax::HYBRID),
     row::container("ft.cursor", flags!(), CURSOR)
         .since("1.1.0")
-        .summary("Reads and deletes the cursors of aggregations."),
+        .summary("Reads and deletes aggregation cursors."),
 ];

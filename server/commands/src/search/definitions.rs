@@ -146,7 +146,7 @@ const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec
         .all_keys(key!(UPDATE))
         .acl(acl!(ADMIN | DANGEROUS))
         .since("2.0.0")
-        .summary("Applies an index change from the replication stream of Redis (internal).")
+        .summary("Applies an index change from a Redis replication stream (internal).")
         .complexity("O(1)")
         .syntax("argument...")
 }
@@ -165,13 +165,13 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.dropindex", -2, flags!(WRITE | EXCLUSIVE), dropindex)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("2.0.0")
-        .summary("Deletes an index, and with DD also its keys.")
+        .summary("Deletes an index and, optionally, its keys.")
         .complexity("O(1), or O(N) with DD for N keys in the index.")
         .syntax("index [DD] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.drop", -2, flags!(WRITE | EXCLUSIVE), drop_with_keys)
         .acl(acl!(SEARCH | WRITE | SLOW | DANGEROUS))
         .since("1.0.0")
-        .summary("Deletes an index, and without KEEPDOCS also its keys.")
+        .summary("Deletes an index and, by default, its keys.")
         .complexity("O(N) for N keys in the index.")
         .syntax("index [KEEPDOCS] [_FORCEKEEPDOCS=forcekeepdocs:token]"),
     row::search("ft.aliasadd", 3, flags!(WRITE | EXCLUSIVE), aliasadd)

@@ -41,7 +41,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::index(2).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Returns hashes whose names have a prefix of an index.")
+        .summary("Returns hashes whose key names match an index's prefixes.")
         .complexity("O(N) for N fields.")
         .syntax("index key:key..."),
 ];

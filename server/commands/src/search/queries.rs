@@ -145,7 +145,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.explain", -3, flags!(READONLY | WALKS), explain::<false>)
         .acl(acl!(SEARCH | READ))
         .since("1.0.0")
-        .summary("Returns the parsed form of a query. It takes the options of FT.SEARCH.")
+        .summary("Returns the parsed form of a query.")
         .complexity("O(L) for a query of L bytes.")
         .syntax("index query [search-option...]"),
     row::search("ft.explaincli", -3, flags!(READONLY | WALKS), explain::<true>)

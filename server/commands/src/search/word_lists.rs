@@ -57,7 +57,7 @@ fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), synupdate)
         .since("1.2.0")
-        .summary("Adds terms to a group of synonyms.")
+        .summary("Adds terms to a synonym group.")
         .complexity("O(N) for N synonyms.")
         .syntax("index group [SKIPINITIALSCAN] term..."),
     row::search("ft.syndump", 2, flags!(READONLY), syndump)

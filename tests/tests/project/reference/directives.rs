@@ -11,20 +11,20 @@ pub(super) fn page() -> String {
         "\
 # Directives
 
-The directives of [a server](#server) and of [a Sentinel](#sentinel), and those [without effect](#without-effect).
-[Configuration](configuration.md) explains the file and its other lines, such as `include` and `user`.
+This page lists the configuration directives for [servers](#server) and [Sentinels](#sentinel), and those that [have no effect](#without-effect).
+[Configuration](configuration.md) explains the file format, including `include` and `user`.
 
-A size is a number of bytes, or has a unit: `k`, `m` and `g` are powers of 1000, and `kb`, `mb` and `gb` are powers of 1024.
+A size is a number of bytes with an optional unit: `k`, `m` and `g` are powers of 1000, and `kb`, `mb` and `gb` are powers of 1024.
 
 ## Only in Balas
 
-`CONFIG GET *` leaves most of these out, so ask for them by name.
+`CONFIG GET *` omits most of these directives, so request them by name.
 
 {own}.
 
 ## Different from Redis
 
-These have another default or effect than in Redis or Valkey.
+These directives differ from Redis or Valkey in their default or their effect.
 
 {changed}.
 
@@ -32,9 +32,9 @@ These have another default or effect than in Redis or Valkey.
 {sections}
 ## Sentinel
 
-`sentinel monitor MASTER HOST PORT QUORUM` makes [a Sentinel](../tasks/sentinel.md) watch a master under the name `MASTER`. The quorum
-is the number of Sentinels that must see the master as down. `sentinel rename-command MASTER OLD NEW` names a command that its
-servers have renamed. The Sentinel adds further lines with its own state.
+`sentinel monitor MASTER HOST PORT QUORUM` makes [a Sentinel](../tasks/sentinel.md) monitor a master under the name `MASTER`. The quorum
+is the number of Sentinels that must agree that the master is down. `sentinel rename-command MASTER OLD NEW` declares that a command is
+renamed on the monitored servers. The Sentinel also stores its own state in the file.
 
 ### Settings of one master
 
@@ -43,12 +43,12 @@ Write `sentinel DIRECTIVE MASTER VALUE`, or use SENTINEL SET.
 {per_master}
 ### Settings for all masters
 
-Write `sentinel DIRECTIVE VALUE`. SENTINEL CONFIG SET can change all but `deny-scripts-reconfig`.
+Write `sentinel DIRECTIVE VALUE`. SENTINEL CONFIG SET can change all of them except `deny-scripts-reconfig`.
 
 {global}
 ## Without effect
 
-Balas accepts these directives, and ignores them. The log warns if you change one from its default.
+Balas accepts these directives but ignores them. It logs a warning if you change one from its default.
 
 | directives | reason |
 |---|---|
@@ -111,7 +111,7 @@ fn default(param: &Param, identity: Identity) -> String {
 /// Returns `None` for a directive with a syntax of its own, which its description explains.
 fn values(param: &Param) -> Option<String> {
     let range = |min, max, show: fn(i64) -> String| match param.supported.unwrap_or((min, max)) {
-        (min, i64::MAX) => format!("of {} or more", show(min)),
+        (min, i64::MAX) => format!("of at least {}", show(min)),
         (min, max) => format!("from {} to {}", show(min), show(max)),
     };
     Some(match param.kind {
@@ -121,7 +121,7 @@ fn values(param: &Param) -> Option<String> {
         ParamKind::Octal(min, max) => format!("an octal number {}", range(min, max, |n| format!("{n:o}"))),
         ParamKind::Bytes | ParamKind::Memory(0, i64::MAX) => "a size".into(),
         ParamKind::Memory(min, max) => format!("a size {}", range(min, max, size)),
-        ParamKind::BytesOrShare => "a size, or a percentage of the memory that the process may use".into(),
+        ParamKind::BytesOrShare => "a size, or a percentage of the memory available to the process".into(),
         ParamKind::MemoryOrPercent(..) => "a size, or a percentage of `maxmemory`".into(),
         ParamKind::Text => "text".into(),
         ParamKind::Custom(_) => return None,

@@ -8,11 +8,11 @@ use commands::{Figure, Figures, Group, InInfo, InPrometheus, MetricKind};
 const INTRODUCTION: &str = "\
 # Metrics
 
-These are all metrics that `/metrics` can show. [Monitoring](../tasks/monitoring.md) explains how to collect them. Those that begin
-with `redis_` have the names, types and labels of redis_exporter. Those that it lacks begin with `balas_`.
+This page lists the Prometheus metrics that `/metrics` exports. [Monitoring](../tasks/monitoring.md) explains how to collect them. Metrics that begin
+with `redis_` have the same names, types and labels as in redis_exporter. Additional metrics begin with `balas_`.
 
-A node leaves out the metrics that do not apply to it, such as those of a replica on a master, or those about data on a Sentinel.
-A metric that tells whether something holds is 1 or 0. The INFO field has the same figure, but can have another unit.
+A node omits metrics that do not apply to it, such as replica metrics on a master or dataset metrics on a Sentinel.
+Boolean metrics are 1 or 0. The corresponding INFO field reports the same value, sometimes in a different unit.
 ";
 
 struct Metric {

@@ -226,7 +226,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.insert", -4, flags!(WRITE | DENYOOM), insert)
         .keys(WRITES)
         .since("1.0.0")
-        .summary("Adds items to a Bloom filter, with options for a new one.")
+        .summary("Adds items to a Bloom filter, and optionally configures a new filter.")
         .complexity("O(M*H*L) for M items, H hash functions and L layers.")
         .syntax(
             "key:key [CAPACITY=capacity:integer] [ERROR=error:double] [EXPANSION=expansion:integer] [NOCREATE] \

@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.loadchunk", 4, flags!(WRITE | DENYOOM), loadchunk)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("1.0.0")
-        .summary("Stores a chunk that BF.SCANDUMP has returned.")
+        .summary("Stores a chunk from BF.SCANDUMP.")
         .complexity("O(B) for a chunk of B bytes.")
         .syntax("key:key iterator:integer data"),
 ];

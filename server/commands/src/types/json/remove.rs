@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.clear", -2, flags!(WRITE), |cx, args| rules::write(cx, args, clear, syntax::clear))
         .keys(WRITES)
         .since("2.0.0")
-        .summary("Empties the JSON containers at a path, and sets the numbers to 0.")
+        .summary("Empties the JSON containers at a path, and sets numbers to 0.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
 ];

@@ -149,7 +149,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.toggle", -2, flags!(WRITE), |cx, args| rules::write(cx, args, toggle, syntax::toggle))
         .keys(READS_AND_WRITES)
         .since("2.0.0")
-        .summary("Negates the JSON booleans at a path. Only the identity valkey needs no path.")
+        .summary("Negates the JSON booleans at a path.")
         .complexity("O(V) for V values that the path visits.")
         .syntax("key:key [path]"),
 ];

@@ -124,7 +124,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("blmovem", -6, flags!(WRITE | DENYOOM | BLOCKING), blmovem)
         .keys(KEYS)
         .since("8.10.0")
-        .summary("Moves several elements from one list to another, or blocks until it can.")
+        .summary("Moves several elements from one list to another. Blocks until enough are available.")
         .complexity("O(M) for M moved elements.")
         .syntax(
             "source:key destination:key#1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT) timeout:double \

@@ -126,13 +126,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::list("blpop", -3, flags!(WRITE | BLOCKING), blpop)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("2.0.0")
-        .summary("Pops the head of the first non-empty list, or blocks until there is one.")
+        .summary("Pops the head of the first non-empty list. Blocks while all lists are empty.")
         .complexity("O(K) for K keys.")
         .syntax("key:key... timeout:double"),
     row::list("brpop", -3, flags!(WRITE | BLOCKING), brpop)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("2.0.0")
-        .summary("Pops the tail of the first non-empty list, or blocks until there is one.")
+        .summary("Pops the tail of the first non-empty list. Blocks while all lists are empty.")
         .complexity("O(K) for K keys.")
         .syntax("key:key... timeout:double"),
     row::list("blmove", 6, flags!(WRITE | DENYOOM | BLOCKING), blmove)
@@ -141,13 +141,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             KeySpec::index(2).flags(key!(RW | INSERT)),
         ])
         .since("6.2.0")
-        .summary("Moves an element from one list to another, or blocks until there is one.")
+        .summary("Moves an element from one list to another. Blocks while the source is empty.")
         .complexity("O(1)")
         .syntax("source:key destination:key#1 wherefrom(LEFT|RIGHT) whereto(LEFT|RIGHT) timeout:double"),
     row::list("blmpop", -5, flags!(WRITE | BLOCKING), blmpop)
         .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | DELETE))])
         .since("7.0.0")
-        .summary("Pops elements from the first non-empty list, or blocks until there is one.")
+        .summary("Pops elements from the first non-empty list. Blocks while all lists are empty.")
         .complexity("O(K+M) for K keys and M popped elements.")
         .syntax("timeout:double numkeys:integer key:key... where(LEFT|RIGHT) [COUNT=count:integer]"),
     row::list("brpoplpush", 4, flags!(WRITE | DENYOOM | BLOCKING), brpoplpush)
@@ -157,7 +157,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         ])
         .since("2.2.0")
         .deprecated("6.2.0", "`BLMOVE` with `RIGHT LEFT`")
-        .summary("Moves the tail of a list to the head of another, or blocks until there is one.")
+        .summary("Moves the tail of a list to the head of another. Blocks while the source is empty.")
         .complexity("O(1)")
         .syntax("source:key destination:key#1 timeout:double"),
 ];

@@ -217,7 +217,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bitmap("bitroarop", -4, flags!(WRITE | DENYOOM), bitroarop)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Applies BITOP from the replication stream or the AOF of Redis (internal).")
+        .summary("Applies BITOP from a Redis replication stream or AOF (internal).")
         .complexity("O(K*B) for K strings of up to B bytes.")
         .syntax(SYNTAX),
     row::bitmap("bitconvert", 2, flags!(WRITE | DENYOOM), bitconvert)

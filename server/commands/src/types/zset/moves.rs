@@ -120,7 +120,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("zmove", -4, flags!(WRITE | DENYOOM), zmove)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Moves members to another sorted set by their scores.")
+        .summary("Moves members to another sorted set by score.")
         .complexity(COMPLEXITY)
         .syntax(
             "source:key destination:key#1 \
@@ -129,13 +129,15 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("bzmove", -5, flags!(WRITE | DENYOOM | BLOCKING), bzmove)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Moves the lowest or highest members to another sorted set, or blocks until there is one.")
+        .summary(
+            "Moves the lowest or highest members to another sorted set. Blocks while the source is empty.",
+        )
         .complexity(COMPLEXITY)
         .syntax("source:key destination:key#1 where(MIN|MAX) timeout:double [COUNT=count:integer]"),
     row::sorted_set("zmovemember", -6, flags!(WRITE | DENYOOM), zmovemember)
         .keys(KEYS)
         .since("8.12.0")
-        .summary("Moves members to another sorted set by their names.")
+        .summary("Moves members to another sorted set by name.")
         .complexity(COMPLEXITY)
         .syntax(
             "source:key destination:key#1 [condition(NX|XX)] MEMBERS=members{num-members:integer member...}",

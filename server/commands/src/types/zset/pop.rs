@@ -289,19 +289,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::sorted_set("bzpopmin", -3, flags!(WRITE | FAST | BLOCKING), bzpopmin)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the member with the lowest score, or blocks until there is one.")
+        .summary("Pops the member with the lowest score. Blocks while all sorted sets are empty.")
         .complexity("O(K + log N) for K keys and N members.")
         .syntax("key:key... timeout:double"),
     row::sorted_set("bzpopmax", -3, flags!(WRITE | FAST | BLOCKING), bzpopmax)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")
-        .summary("Pops the member with the highest score, or blocks until there is one.")
+        .summary("Pops the member with the highest score. Blocks while all sorted sets are empty.")
         .complexity("O(K + log N) for K keys and N members.")
         .syntax("key:key... timeout:double"),
     row::sorted_set("bzmpop", -5, flags!(WRITE | BLOCKING), bzmpop)
         .keys(&[KeySpec::index(2).keynum(0, 1, 1).flags(key!(RW | ACCESS | DELETE))])
         .since("7.0.0")
-        .summary("Pops members from the first non-empty sorted set, or blocks until there is one.")
+        .summary("Pops members from the first non-empty sorted set. Blocks while all are empty.")
         .complexity("O(K + log N + M) to check K keys and pop M of N members.")
         .syntax("timeout:double numkeys:integer key:key... where(MIN|MAX) [COUNT=count:integer]"),
 ];
