@@ -124,7 +124,7 @@ impl fmt::Display for ConfError {
             ConfProblem::AuxField(word) => write!(f, "'{word}' is no valid field"),
             ConfProblem::Flag(word) => write!(f, "unknown flag '{word}'"),
             ConfProblem::Number(word) => write!(f, "'{word}' is no number"),
-            ConfProblem::Slot(word) => write!(f, "'{word}' is no slot or range of slots"),
+            ConfProblem::Slot(word) => write!(f, "'{word}' is not a slot or slot range"),
             ConfProblem::Vars => f.write_str("vars without a value"),
             ConfProblem::Value(name) => write!(f, "invalid value of {name}"),
             ConfProblem::Myself => f.write_str("exactly one node must be flagged 'myself'"),

@@ -58,7 +58,7 @@ pub enum Error {
     UnknownReducer(Excerpt),
     #[error("LOAD cannot be applied after projectors or reducers")]
     LoadAfterGroups,
-    #[error("ERR the rows of another node are not understood")]
+    #[error("ERR cannot decode the rows from another node")]
     DamagedRows,
 
     #[error("No schema found")]

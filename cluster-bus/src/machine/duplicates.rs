@@ -105,8 +105,9 @@ impl Machine {
             return;
         }
         let text = format!(
-            "Node {} reaches another process with this node's ID, so this is a copy, and does not join the cluster. To use its \
-             data in a new cluster, start it without nodes.conf. To replace the original, stop that, and restart this node.",
+            "Node {} is connected to another process with this node's ID, so this node is a copy and will not \
+             join the cluster. To use its data in a new cluster, start it without nodes.conf. To replace the \
+             original, stop it and restart this node.",
             self.label(sender)
         );
         log(cx, LogLevel::Warning, text);

@@ -110,7 +110,7 @@ impl fmt::Display for CommandError {
                 f.write_str("This node has restarted and does not serve its slots yet.")
             }
             CommandError::EarlierMigration => {
-                f.write_str("An earlier migration of these slots has not ended.")
+                f.write_str("An earlier migration of these slots is still in progress.")
             }
             CommandError::NotServedHere => f.write_str("Slots are not served by this node."),
             CommandError::TargetIsMyself => f.write_str("Target node can not be this node."),

@@ -176,7 +176,7 @@ impl Machine {
             log(
                 cx,
                 LogLevel::Warning,
-                "Manual failover given up: the master has continued without this replica.".to_owned(),
+                "Manual failover aborted: the master has continued without this replica.".to_owned(),
             );
             self.reset_manual_failover(cx);
         }

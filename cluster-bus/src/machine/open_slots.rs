@@ -205,10 +205,7 @@ impl Machine {
         };
         let given_away: Vec<Slot> = self.slots.inherited.iter().copied().filter(is_given_away).collect();
         for slot in given_away {
-            notice(
-                cx,
-                format!("Completing the import of slot {slot}, which its source does not claim any more."),
-            );
+            notice(cx, format!("Completing the import of slot {slot}, which its source no longer claims."));
             self.unassign(slot);
             self.assign(slot, self.me);
             self.end_import(cx, slot);

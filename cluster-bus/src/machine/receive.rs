@@ -128,7 +128,7 @@ impl Machine {
         }
         self.current_epoch = limit;
         self.todo.save();
-        notice(cx, format!("Ignoring a message of node {} with epoch {greatest}", header.sender));
+        notice(cx, format!("Ignoring a message from node {} with epoch {greatest}", header.sender));
         false
     }
 

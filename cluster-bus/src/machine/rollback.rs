@@ -36,8 +36,8 @@ impl Machine {
             return;
         }
         let text = format!(
-            "This node has been a master since epoch {epoch}, but its nodes.conf is from an earlier time. It continues as a \
-             master, and compares its data with its replicas."
+            "This node has been a master since epoch {epoch}, but its nodes.conf is older than that. It \
+             continues as a master, and compares its data with its replicas."
         );
         log(cx, LogLevel::Warning, text);
         self.reset_manual_failover(cx);

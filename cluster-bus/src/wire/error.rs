@@ -37,7 +37,7 @@ impl fmt::Display for WireError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             WireError::BadSignature => f.write_str("bad signature"),
-            WireError::TooShort { len } => write!(f, "message length {len} is below the header's"),
+            WireError::TooShort { len } => write!(f, "message length {len} is less than the header size"),
             WireError::TooLong { len, max } => write!(f, "message length {len} is above the limit of {max}"),
             WireError::Truncated { at, need, len } => {
                 write!(f, "{need} bytes at offset {at} reach beyond the length {len}")

@@ -73,7 +73,7 @@ fn explain_version(version: u32, bytes: Option<&[u8]>, out: &mut dyn Write) -> i
         true => "The file is healthy (its checksum is right), but has",
         false => "The file has",
     };
-    writeln!(out, "[info] {state} the unknown RDB version {version}. Use the server that has written it.")
+    writeln!(out, "[info] {state} the unknown RDB version {version}. Use the server that wrote it.")
 }
 
 /// Checks an open file, which can be an AOF with an RDB preamble. Returns the offset of the end of the RDB data, or

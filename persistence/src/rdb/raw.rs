@@ -228,8 +228,10 @@ impl RawForm {
         supplement: &[u8],
         to: Dialect,
     ) -> Result<Vec<u8>, RdbError> {
-        let unfit =
-            || RdbError::Corrupt { offset: 0, what: "The value has no form in the dialect of the server" };
+        let unfit = || RdbError::Corrupt {
+            offset: 0,
+            what: "The value cannot be represented in the server's RDB dialect",
+        };
         let entry = self.decode(value, supplement)?.ok_or_else(unfit)?.into_entry(&[], None);
         let dialect = to.form_for(Features::of(&entry.value())).ok_or_else(unfit)?;
         Ok(dump_as(entry.value(), dialect.safe_for(to, &entry.value()), true))

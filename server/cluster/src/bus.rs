@@ -279,7 +279,7 @@ impl<'s> Bus<'s> {
         if !is_proved {
             let who = proved
                 .map_or_else(|| "A link without authentication".to_owned(), |peer| format!("Node {peer}"));
-            log::warning(&format!("{who} sent a message in the name of node {sender}. Closing the link."));
+            log::warning(&format!("{who} sent a message claiming to be node {sender}. Closing the link."));
         }
         is_proved
     }
@@ -300,7 +300,7 @@ impl<'s> Bus<'s> {
     /// Closes the links that the security settings forbid, and starts the probes that are due.
     fn renew_links(&mut self) {
         let due = self.cluster.renewal.lock().tick(clock::steady_ms());
-        self.close_all(due.close, "the security settings do not allow them any more");
+        self.close_all(due.close, "the security settings no longer allow them");
         for (link, address) in due.probe {
             let security = Security::of(self.cluster).without_fallback();
             let to_thread = self.to_thread.clone();
@@ -318,7 +318,7 @@ impl<'s> Bus<'s> {
     /// Closes the outdated links of a node, if it has shown that it has the present security settings.
     fn close_outdated(&mut self, peer: NodeId, proof: Proof) {
         let links = self.cluster.renewal.lock().replaced_by(peer, proof);
-        self.close_all(links, format_args!("node {peer} has the present security settings too"));
+        self.close_all(links, format_args!("node {peer} has the current security settings too"));
     }
 
     fn close_all(&mut self, links: Vec<LinkId>, reason: impl Display) {

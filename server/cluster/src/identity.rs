@@ -64,7 +64,7 @@ pub(crate) enum HandshakeError {
     Length(usize),
     #[error("it sent no valid node ID")]
     NodeId,
-    #[error("it claims to be node {0}, but has another key than this node had before")]
+    #[error("it claims to be node {0}, but its key differs from the one on record")]
     OtherKey(NodeId),
 }
 
@@ -91,7 +91,7 @@ impl Identities {
         let keys = match text_file::read(&path, Syntax::Nodes) {
             Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
                 let text = format!(
-                    "Unrecoverable error: corrupted file {} with the keys of the cluster",
+                    "Unrecoverable error: corrupted file {} with the cluster's authentication keys",
                     path.display()
                 );
                 io::Error::new(io::ErrorKind::InvalidData, text)

@@ -298,10 +298,7 @@ impl Cluster {
         let routing = self.view(|machine| machine.routing());
         slots.retain(|slot| !routing.is_mine(*slot));
         if !slots.is_empty() {
-            log::notice(&format!(
-                "Deleting the keys of {} slots that are left from a migration",
-                slots.len()
-            ));
+            log::notice(&format!("Deleting the keys of {} slots left over from a migration", slots.len()));
         }
         slots.into_iter().collect()
     }

@@ -189,7 +189,7 @@ impl Cluster {
         match result {
             Ok(()) => {
                 if std::mem::take(&mut saves.is_failing) {
-                    log::notice("The cluster config file could be saved again.");
+                    log::notice("The cluster config file was saved successfully after an earlier failure.");
                 }
                 saves.unsaved_since = saves.unsaved_since.filter(|since| *since > draft.serial);
                 saves.set_changes = saves.set_changes.max(draft.set_changes);
@@ -201,7 +201,7 @@ impl Cluster {
                 }
                 if !std::mem::replace(&mut saves.is_failing, true) {
                     log::warning(&error.to_string());
-                    log::warning("Can't update cluster config file. Trying again until it works.");
+                    log::warning("Can't update cluster config file. Retrying until it succeeds.");
                 }
             }
         }

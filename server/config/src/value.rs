@@ -394,7 +394,7 @@ fn share(word: &str) -> Result<Value, String> {
         digits.and_then(|digits| digits.parse().ok()).ok_or("argument must be a memory value")?;
     match (percent, crate::container::usable_memory_bytes()) {
         (101.., _) => Err("percentage argument must be less or equal to 100".into()),
-        (_, 0) => Err("the size of the memory is unknown, because /proc cannot be read".into()),
+        (_, 0) => Err("the memory size is unknown, because /proc cannot be read".into()),
         (_, whole_bytes) => Ok(Value::share_of(percent as u8, whole_bytes)),
     }
 }

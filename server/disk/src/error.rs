@@ -10,8 +10,9 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum EntryError {
     #[error(
-        "FATAL: Data file was created with more than {0} databases. To load it, raise 'databases', or in a cluster \
-         'cluster-databases'. Or let the server that has written it move or delete the keys of database {0} and above."
+        "FATAL: Data file was created with more than {0} databases. To load it, raise 'databases', or in a \
+         cluster 'cluster-databases'. Or use the server that wrote it to move or delete the keys of database {0} \
+         and above."
     )]
     Database(u64),
     #[error("Duplicated key '{}' found in RDB file", String::from_utf8_lossy(.0))]
@@ -32,7 +33,7 @@ pub enum LoadError {
     AofFolder { name: String, source: io::Error },
     #[error("Can't open the append only file: {0}")]
     AofStart(io::Error),
-    #[error("Can't bring back the data files that were set aside: {0}")]
+    #[error("Can't restore the data files that were set aside: {0}")]
     OldFiles(io::Error),
     #[error("there is no append only file")]
     NoAof,
@@ -58,16 +59,16 @@ pub enum LoadError {
     )]
     AofFormat { file: String, source: AofError },
     #[error(
-        "Can't repeat a JSON write of another server in the append only file {file}, at offset {offset}: {error} (in the \
-         command '{command}')"
+        "Can't replay a JSON write from another server in the append only file {file}, at offset {offset}: \
+         {error} (in the command '{command}')"
     )]
     ForeignJson { file: String, offset: u64, command: String, error: String },
     #[error("Unknown command '{name}' reading the append only file {file}")]
     UnknownCommand { file: String, name: String },
-    #[error("Can't load the key '{}' of the append only file {file}: {what}", key.escape_ascii())]
+    #[error("Can't load the key '{}' from the append only file {file}: {what}", key.escape_ascii())]
     Unsupported { file: String, key: Vec<u8>, what: rdb::Unsupported },
     #[error(
-        "Can't apply a command of the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
+        "Can't apply a command from the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
     )]
     NotApplied { file: String, offset: u64, command: String, error: String, kind: ErrorKind },
     #[error("The append only file {file} has the command '{name}', which a check must not run")]
@@ -84,9 +85,10 @@ impl LoadError {
             LoadError::NotApplied { kind, .. } => return Some(remedy(*kind)),
             LoadError::ForeignJson { .. } => {
                 return Some(
-                    "Nothing was changed. Start the server that has written the file, with its settings, and run \
-                     BGREWRITEAOF: this replaces the commands by their result. Or, if that was Valkey with valkey-json, \
-                     start with 'json-log-rules valkey', and if it was Redis 8.8 or Balas, with 'json-log-rules redis'.",
+                    "Nothing was changed. Start the server that wrote the file, with its settings, and run \
+                     BGREWRITEAOF: this replaces the commands with their result. Or, if that was Valkey with \
+                     valkey-json, start with 'json-log-rules valkey', and if it was Redis 8.8 or Balas, with \
+                     'json-log-rules redis'.",
                 );
             }
             LoadError::UnknownCommand { .. } => return Some(remedy(ErrorKind::Refused)),
@@ -94,11 +96,12 @@ impl LoadError {
         };
         match source {
             Some(rdb::LoadError::Rdb(rdb::RdbError::Version(1..))) => Some(
-                "The file has an unknown RDB version, probably of a newer server. That is no sign of damage. Nothing was \
-                 changed, so that server can start again. 'balas check-rdb' verifies the checksum.",
+                "The file has an unknown RDB version, probably from a newer server. This does not indicate \
+                 corruption. Nothing was changed, so that server can start again. 'balas check-rdb' verifies the \
+                 checksum.",
             ),
             None | Some(rdb::LoadError::Rdb(rdb::RdbError::Unsupported { .. })) => Some(
-                "Nothing was changed, so the server that has written the file can start again. 'balas check-rdb' lists \
+                "Nothing was changed, so the server that wrote the file can start again. 'balas check-rdb' lists \
                  the keys of a dump that cannot move to Balas.",
             ),
             Some(_) => None,
@@ -126,8 +129,8 @@ fn remedy(kind: ErrorKind) -> &'static str {
         }
         ErrorKind::Memory => "Nothing was changed. Give the machine or container more memory.",
         _ => {
-            "Nothing was changed. Start the server that has written the file, with its settings, and run BGREWRITEAOF: \
-             this replaces the commands by their result."
+            "Nothing was changed. Start the server that wrote the file, with its settings, and run BGREWRITEAOF: \
+             this replaces the commands with their result."
         }
     }
 }

@@ -145,8 +145,8 @@ impl Snapshots {
             return;
         };
         log::warning(&format!(
-            "Giving up the snapshot: it keeps {} bytes of changed and deleted keys, and there is room for {limit_bytes} \
-             (snapshot_buffer_limit in INFO).",
+            "Aborting the snapshot: it holds {} bytes of changed and deleted keys, and there is room for \
+             {limit_bytes} (snapshot_buffer_limit in INFO).",
             SNAPSHOT.bytes()
         ));
         // In this order, so that the snapshot cannot be completed without the keys that the walk has not saved.

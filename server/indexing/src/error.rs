@@ -15,7 +15,7 @@ pub enum SearchError {
     #[error("TRYAGAIN The index has a backlog, for which a running transaction or script cannot wait")]
     Backlog,
     /// The node that was asked has no such index, or another version of it.
-    #[error("NOINDEX This node has another definition of the index")]
+    #[error("NOINDEX This node has a different definition of the index")]
     OtherIndex,
     /// Libraries compare the whole text with that of Redis Stack.
     #[error("Unknown Index name")]
@@ -36,7 +36,7 @@ pub enum SearchError {
     Silent { address: String, error: io::Error },
     #[error("ERR The shard at {address} refuses: {reply}")]
     Refused { address: String, reply: String },
-    #[error("ERR The shard at {address} refuses: it has no search of Balas")]
+    #[error("ERR The shard at {address} refuses: it does not support Balas search")]
     NoSearch { address: String },
     #[error("ERR Too few masters have confirmed the change. It may still take effect")]
     Unconfirmed,

@@ -87,7 +87,7 @@ impl Searches {
                                 return Err(SearchError::Unsettled);
                             }
                             index.log(&format!(
-                                "is TEMPORARY, and expires after {} seconds without a use on a master",
+                                "is TEMPORARY, and expires after {} seconds without use on a master",
                                 index.idle_ms() / 1000
                             ));
                         }

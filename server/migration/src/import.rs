@@ -137,7 +137,7 @@ impl Task<'_> {
                 self.data.log_own(&exclusive.proof().into(), [(0, Vec::from_iter(argv.iter()))]);
             }
             Err(error) => log::warning(&format!(
-                "Slot migration {}: a function library of the source differs from this node's, and is left out: {}",
+                "Slot migration {}: a function library on the source differs from this node's, and is skipped: {}",
                 self.job,
                 log::error_reply(&error)
             )),
@@ -271,7 +271,7 @@ impl Import<'_> {
         }
         for replica in &self.lagging {
             log::warning(&format!(
-                "Slot migration {} goes on without replica {replica}, which lacks the keys.",
+                "Slot migration {} continues without replica {replica}, which lacks the keys.",
                 self.task.job
             ));
         }
@@ -423,7 +423,7 @@ impl Import<'_> {
                     Ok(None) => continue,
                     result => break result,
                 },
-                _ => break Err(refused(argv, b"it is no write to a slot of this migration")),
+                _ => break Err(refused(argv, b"it is not a write to a slot in this migration")),
             };
             let is_next_slot = std::mem::replace(&mut last_slot, slot) != slot && slot.is_some();
             if is_next_slot && !task.can_evict() {

@@ -20,9 +20,9 @@ const LOG_AFTER_MS: i64 = 700;
 const OFF: &str = "off";
 const ALONE: &str = "alone";
 const TOO_FEW: &str = "too-few";
-const NO_ELECTIONS: &str = "Outside a cluster, replies wait for the in-sync replicas, but nothing keeps Sentinel or an operator \
-                            from promoting another one, or this master from continuing after a failover. So a failover can \
-                            lose acknowledged writes";
+const NO_ELECTIONS: &str = "Outside a cluster, replies wait for the in-sync replicas, but nothing prevents \
+                            Sentinel or an operator from promoting another one, or this master from continuing \
+                            after a failover. So a failover can lose acknowledged writes";
 
 /// The part of this node in synchronous replication, as INFO shows it.
 pub struct InSyncReport {
@@ -93,7 +93,7 @@ pub fn run(
         if due_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
             match status {
                 ALONE => log::warning(
-                    "No replica is in sync. This master continues alone, and its writes have no copy.",
+                    "No replica is in sync. This master continues alone, and its writes are not replicated.",
                 ),
                 TOO_FEW => {
                     log::warning("Fewer replicas than min-sync-replicas are in sync, so writes are refused.")

@@ -45,7 +45,7 @@ pub fn check_writable(path: &Path) -> io::Result<()> {
     };
     if verdict == Err(Errno::EROFS) {
         log::warning(&format!(
-            "WARNING: {} is mounted read-only, but a start must write there.",
+            "WARNING: {} is mounted read-only, but the server must write there at startup.",
             folder.display()
         ));
         return Ok(());

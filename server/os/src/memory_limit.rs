@@ -24,8 +24,8 @@ pub fn explain_percentage(config: &Config) {
         return;
     };
     let cause = match container.has_memory_controller() {
-        true => "The control groups of this process have no memory limit",
-        false => "The memory controller of the control groups (/sys/fs/cgroup) cannot be read",
+        true => "This process's cgroups have no memory limit",
+        false => "The cgroup memory controller (/sys/fs/cgroup) cannot be read",
     };
     log::warning(&format!(
         "WARNING: No container memory limit was found, so 'maxmemory {percent}%' is a share of the machine's {} bytes. {cause}.",

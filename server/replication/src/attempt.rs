@@ -35,6 +35,6 @@ impl LinkAttempt<'_> {
     pub(crate) fn lock_target(&self) -> io::Result<Locked<'_, Target>> {
         let target = self.replication.target.lock();
         let is_current = target.generation == self.generation;
-        is_current.then_some(target).ok_or_else(|| fault("the master to follow has changed"))
+        is_current.then_some(target).ok_or_else(|| fault("the configured master has changed"))
     }
 }

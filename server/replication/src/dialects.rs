@@ -241,7 +241,7 @@ impl Replication {
         let module_key = is_stock(said).then(|| self.first_key_beyond(Modules::NONE)).flatten();
         self.dialects.check_pause(&replica, unfit.is_some() || module_key.is_some())?;
         if let Some(key) = &module_key {
-            log::notice(&format!("Replica {replica} does not tell its modules, and the {key}"));
+            log::notice(&format!("Replica {replica} does not report its modules, and the {key}"));
         }
         if let Some(why) = unfit.map(Unreadable::ProbablyValue).or(module_key.map(Unreadable::ProbablyModule))
             && !self.dialects.count(&replica, why.clone())

@@ -543,7 +543,7 @@ impl Write for Fanout<'_> {
                 return Ok(piece.len());
             }
             if all_lost || !self.replication.is_full_sync_wanted() {
-                return Err(io::Error::new(io::ErrorKind::NotConnected, "nobody waits for it any more"));
+                return Err(io::Error::new(io::ErrorKind::NotConnected, "it is no longer needed"));
             }
             std::thread::sleep(PAUSE);
         }

@@ -105,7 +105,7 @@ impl Replication {
                 && feed.close_if_begun()
             {
                 log::warning(&format!(
-                    "Replica {} needs a full sync: its release of Balas cannot repeat a JSON write of Valkey. Upgrade it.",
+                    "Replica {} needs a full sync: its Balas version cannot replay a Valkey JSON write. Upgrade it.",
                     replica.address()
                 ));
             }

@@ -179,7 +179,7 @@ impl LinkAttempt<'_> {
         // A candidate sets `must_keep_data` before it reads the link state. So either its election or this sync gives up.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
-            return Err(fault("This replica stands for election, so it keeps its data."));
+            return Err(fault("This replica is a failover candidate, so it keeps its data."));
         }
         let own_indexes = self.replication.data.indexes().current().catalog.clone();
         let sync = FullSync { position, verdict, is_balas, own_indexes };
@@ -284,7 +284,7 @@ impl LinkAttempt<'_> {
         }
         let exclusive = self.replication.gate.enter_exclusive();
         self.replication.abort_failover(exclusive.proof(), "Failover target rejected psync request");
-        Err(fault(format!("the target of the failover answered '{answer}'")))
+        Err(fault(format!("the failover target replied '{answer}'")))
     }
 
     /// Handles a partial resync. If the master has a new replication ID, the replicas of this node are disconnected,

@@ -90,7 +90,7 @@ impl Replication {
             return;
         }
         if matches!(std::mem::replace(&mut target.consent, Consent::Given), Consent::Refused { .. }) {
-            log::notice("The dataset of the master is accepted. It replaces the dataset of this replica.");
+            log::notice("Accepted the master's dataset. It replaces this replica's data.");
             target.generation += 1;
             self.target_changed.notify_all();
         }
@@ -243,8 +243,8 @@ impl LinkAttempt<'_> {
             (false, false) => "has restarted without its data",
         };
         log::warning(&format!(
-            "The master {host}:{port} {why}. This replica keeps its {} keys, so that it can take over. To replace them \
-             with the dataset of the master, send it: {command}",
+            "The master {host}:{port} {why}. This replica keeps its {} keys, so that it can take over. To \
+             replace them with the master's dataset, run on this replica: {command}",
             self.replication.data.keyspace().len()
         ));
     }

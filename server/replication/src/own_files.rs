@@ -50,10 +50,10 @@ impl LinkAttempt<'_> {
         } else if is_continued {
             (
                 Worth::Superseded,
-                format!("The master {name} has a later state of the dataset that this node has loaded."),
+                format!("The master {name} has a newer version of the dataset that this node has loaded."),
             )
         } else {
-            (Worth::Unique, format!("This node gives up writes that its master {name} does not have."))
+            (Worth::Unique, format!("This node is discarding writes that its master {name} does not have."))
         };
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), worth, &why) {
@@ -67,7 +67,7 @@ impl LinkAttempt<'_> {
             {
                 let command = self.master.command_to_accept();
                 Err(fault(format!(
-                    "This replica does not synchronize until it can keep its files. To discard them, send it: {command}"
+                    "This replica will not synchronize until it can preserve its files. To discard them, run on this replica: {command}"
                 )))
             }
             _ => self.lock_target().map(|mut target| target.has_kept_files = true),

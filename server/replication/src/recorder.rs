@@ -581,7 +581,9 @@ fn take_backup_mark(dir: &Path) -> bool {
     }
     let result = std::fs::remove_file(mark);
     log::warning(&match &result {
-        Ok(()) => format!("Found {BACKUP_MARK}: this dataset replaces that of the other nodes of its shard"),
+        Ok(()) => {
+            format!("Found {BACKUP_MARK}: this dataset replaces the data on the other nodes in the shard")
+        }
         Err(error) => format!("{BACKUP_MARK} is ignored, because it can't be removed: {}", strerror(error)),
     });
     result.is_ok()

@@ -388,7 +388,7 @@ impl Replication {
     /// An operator has said that the dataset of this master is right. No other node of its shard refuses it any more.
     pub fn choose_dataset(&self, _: ExclusiveProof<'_>) {
         log::warning(
-            "An operator has chosen the dataset of this node. It replaces that of the other nodes of its shard",
+            "An operator has chosen the dataset of this node. It replaces the data on the other nodes in the shard",
         );
         self.data.history().mark_restored();
         self.recorder.note_chosen(self.data.changes());

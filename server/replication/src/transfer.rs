@@ -409,7 +409,7 @@ fn read_staged(
             return Err(failed("Replication stream EOF marker is broken"));
         }
     } else if !leftover.is_empty() {
-        return Err(failed("there is more than the dataset in it"));
+        return Err(failed("it contains extra data after the dataset"));
     }
     Ok((staged, loaded, leftover))
 }

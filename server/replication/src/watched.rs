@@ -294,13 +294,13 @@ impl Watched<'_> {
                     let names =
                         Address::list(&self.replication.recorder.last.replicas).unwrap_or("all".to_owned());
                     log::notice(&format!(
-                        "Another server may have replaced this one. If the wait lasts, start its replicas ({names}), or give \
-                         up their data with 'balas sentinel recover' or REPLICAOF NO ONE"
+                        "Another server may have replaced this one. If the wait continues, start its replicas \
+                         ({names}), or discard their data with 'balas sentinel recover' or REPLICAOF NO ONE"
                     ));
                 }
             }
             (true, false) if until_ms == 0 => {
-                log::notice("The role of this server is settled. Writes do not wait any more")
+                log::notice("The role of this server is settled. Writes are no longer paused")
             }
             (true, false) => log::warning(
                 "The Sentinels have not confirmed the role of this server in time. Writes continue",

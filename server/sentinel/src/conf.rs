@@ -87,42 +87,42 @@ struct GlobalRow {
 const GLOBAL: [GlobalRow; 8] = [
     GlobalRow {
         name: "deny-scripts-reconfig",
-        description: "Whether SENTINEL SET refuses to change the paths of scripts.",
+        description: "Whether SENTINEL SET refuses to change script paths.",
         read: |o, v| yes_or_no(&mut o.deny_scripts_reconfig, v, Problem::DenyScriptsReconfig),
         show: |o| Some(yes_no(o.deny_scripts_reconfig)),
         default: "yes",
     },
     GlobalRow {
         name: "resolve-hostnames",
-        description: "Whether addresses can be host names.",
+        description: "Whether addresses can be hostnames.",
         read: |o, v| yes_or_no(&mut o.resolve_hostnames, v, Problem::ResolveHostnames),
         show: |o| Some(yes_no(o.resolve_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "announce-hostnames",
-        description: "Whether clients and replicas are told host names instead of IP addresses.",
+        description: "Whether to advertise hostnames instead of IP addresses to clients and replicas.",
         read: |o, v| yes_or_no(&mut o.announce_hostnames, v, Problem::AnnounceHostnames),
         show: |o| Some(yes_no(o.announce_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "tls-verify-hostnames",
-        description: "Whether a peer's certificate must name the host to which this Sentinel connects.",
+        description: "Whether a peer's certificate must match the host to which this Sentinel connects.",
         read: |o, v| yes_or_no(&mut o.tls_verify_hostnames, v, Problem::TlsVerifyHostnames),
         show: |o| Some(yes_no(o.tls_verify_hostnames)),
         default: "no",
     },
     GlobalRow {
         name: "announce-ip",
-        description: "The address at which other Sentinels reach this one, as behind NAT.",
+        description: "The address advertised to other Sentinels, for example behind NAT.",
         read: |o, v| set_text(&mut o.announce_ip, v),
         show: |o| o.announce_ip.clone(),
         default: "",
     },
     GlobalRow {
         name: "announce-port",
-        description: "The port at which other Sentinels reach this one, as behind NAT.",
+        description: "The port advertised to other Sentinels, for example behind NAT.",
         read: |o, v| {
             o.announce_port = u16::try_from(number(v)).ok().filter(|port| *port != 0);
             Ok(())
@@ -132,14 +132,14 @@ const GLOBAL: [GlobalRow; 8] = [
     },
     GlobalRow {
         name: "sentinel-user",
-        description: "The user as which this Sentinel logs in to other Sentinels.",
+        description: "The username for authenticating to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_user, v),
         show: |o| o.sentinel_user.clone(),
         default: "",
     },
     GlobalRow {
         name: "sentinel-pass",
-        description: "The password with which this Sentinel logs in to other Sentinels.",
+        description: "The password for authenticating to other Sentinels.",
         read: |o, v| set_text(&mut o.sentinel_pass, v),
         show: |o| o.sentinel_pass.clone(),
         default: "",
@@ -169,19 +169,19 @@ impl MasterRow {
 const PER_MASTER: [MasterRow; 9] = [
     MasterRow {
         name: "down-after-milliseconds",
-        description: "The time without a valid answer after which a server counts as down.",
+        description: "How long a server can go without a valid reply before it is considered down.",
         read: |o, v| positive(&mut o.down_after_ms, v),
         show: |o| Some(o.down_after_ms.to_string()),
     },
     MasterRow {
         name: "failover-timeout",
-        description: "The milliseconds after which a failover is given up.",
+        description: "The failover timeout, in milliseconds.",
         read: |o, v| positive(&mut o.failover_timeout_ms, v),
         show: |o| Some(o.failover_timeout_ms.to_string()),
     },
     MasterRow {
         name: "parallel-syncs",
-        description: "The number of replicas that change to a new master at the same time.",
+        description: "The number of replicas that switch to a new master at the same time.",
         read: |o, v| {
             o.parallel_syncs = number(v);
             Ok(())
@@ -190,13 +190,13 @@ const PER_MASTER: [MasterRow; 9] = [
     },
     MasterRow {
         name: "notification-script",
-        description: "A program that is run for each warning, with the event and its text.",
+        description: "A program to run for each warning. It receives the event type and description.",
         read: |o, v| set_text(&mut o.notification_script, v),
         show: |o| o.notification_script.clone(),
     },
     MasterRow {
         name: "client-reconfig-script",
-        description: "A program that is run at a failover, with the old and the new address.",
+        description: "A program to run on failover. It receives the old and new master addresses.",
         read: |o, v| set_text(&mut o.client_reconfig_script, v),
         show: |o| o.client_reconfig_script.clone(),
     },
@@ -208,13 +208,13 @@ const PER_MASTER: [MasterRow; 9] = [
     },
     MasterRow {
         name: "auth-user",
-        description: "The user for the master and its replicas.",
+        description: "The username for the master and its replicas.",
         read: |o, v| set_text(&mut o.auth_user, v),
         show: |o| o.auth_user.clone(),
     },
     MasterRow {
         name: "master-reboot-down-after-period",
-        description: "The milliseconds within which a restarted master must serve again; 0 for no check.",
+        description: "How many milliseconds a restarted master has to start serving again. 0 disables the check.",
         read: |o, v| {
             o.reboot_down_after_ms = number(v);
             if o.reboot_down_after_ms < 0 { Err(Problem::Negative) } else { Ok(()) }
@@ -224,7 +224,7 @@ const PER_MASTER: [MasterRow; 9] = [
     // Redis refuses this directive, so it is only in the file if it is switched off.
     MasterRow {
         name: "crash-detection",
-        description: "Whether a master whose process has ended is replaced early. Only in Balas.",
+        description: "Whether to fail over early when a master's process has exited. Only in Balas.",
         read: |o, v| yes_or_no(&mut o.crash_detection, v, Problem::CrashDetection),
         show: |o| Some(yes_no(o.crash_detection)),
     },

@@ -249,7 +249,7 @@ impl Writer {
                 if !std::mem::replace(&mut self.has_failed, true) {
                     let error = config::strerror(&error);
                     log::warning(&format!(
-                        "Can't write the audit log: {error}. Events are lost until it is possible."
+                        "Can't write the audit log: {error}. Events are lost until writing succeeds again."
                     ));
                 }
                 self.unwritten += events;

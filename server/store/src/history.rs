@@ -208,7 +208,7 @@ impl Dataset {
         drop(ids);
         self.restart_log(proof, *offset, *stream_db);
         log::notice(&format!(
-            "The dataset is at offset {offset} of {replid}: replicas and masters of that history can go on from there"
+            "The dataset is at offset {offset} of {replid}: replicas and masters with that history can resume from there"
         ));
     }
 

@@ -23,9 +23,9 @@ enum Flaw {
     Expired,
     #[error("is not yet valid")]
     NotYetValid,
-    #[error("is no root, and its issuer is not in tls-ca-cert-file or tls-ca-cert-dir")]
+    #[error("is not a root certificate, and its issuer is not in tls-ca-cert-file or tls-ca-cert-dir")]
     NoRoot,
-    #[error("has signed a certificate, but is no certificate authority")]
+    #[error("has signed a certificate, but is not a certificate authority")]
     NoAuthority,
     #[error("may not be used for TLS clients")]
     NotForClients,
@@ -39,7 +39,7 @@ enum Flaw {
         "claims addresses or AS numbers (RFC 3779) that are not valid, or that an authority above it does not have"
     )]
     Resources,
-    #[error("has a signature that is not that of its issuer")]
+    #[error("has a signature that does not match its issuer")]
     Signature,
     #[error("has a key or a signature that is too weak for the @SECLEVEL in tls-ciphers")]
     Weak,

@@ -13,7 +13,7 @@ pub enum TlsError {
     )]
     NoTrusted,
     #[error(
-        "tls-ca-cert-file and tls-ca-cert-dir contain no self-signed root certificate, so no certificate of a peer \
+        "tls-ca-cert-file and tls-ca-cert-dir contain no self-signed root certificate, so no peer certificate \
          can be accepted"
     )]
     NoRoot,

@@ -25,7 +25,7 @@ pub(crate) fn describe(error: &Error) -> String {
         Error::AlertReceived(AlertDescription::UnknownCA) => {
             "the peer does not trust the issuer of our certificate (alert: unknown ca)".into()
         }
-        Error::AlertReceived(alert) => format!("the peer has ended the connection (alert: {})", words(alert)),
+        Error::AlertReceived(alert) => format!("the peer closed the connection (alert: {})", words(alert)),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => "the peer does not speak TLS".into(),
         Error::InvalidMessage(reason) => format!("invalid message: {}", words(reason)),
         Error::InappropriateMessage { .. } | Error::InappropriateHandshakeMessage { .. } => {
@@ -53,7 +53,7 @@ fn of_incompatible_peer(reason: &PeerIncompatible) -> String {
     match reason {
         Reason::NoCipherSuitesInCommon => "no shared cipher (see tls-ciphers and tls-ciphersuites)".into(),
         Reason::NoKxGroupsInCommon => {
-            "no shared group for the key exchange: X25519 and P-256, or those of tls-groups".into()
+            "no shared key exchange group: X25519 and P-256, or those in tls-groups".into()
         }
         Reason::NoSignatureSchemesInCommon | Reason::NoCertificateRequestSignatureSchemesInCommon => {
             "no shared signature algorithm".into()

@@ -40,7 +40,7 @@ pub(crate) fn certificates_in(
 ) -> Vec<Certificate> {
     let files =
         hashed_files(path).map_err(|error| error.to_string()).and_then(|files| match files.is_empty() {
-            true => Err("no file has the name of a hash. Run 'openssl rehash' on it".into()),
+            true => Err("no file has a hashed name. Run 'openssl rehash' on it".into()),
             false => Ok(files),
         });
     let files =

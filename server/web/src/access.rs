@@ -31,17 +31,17 @@ pub enum Refusal {
     #[error("A client certificate is required. Send a valid one, or set http-tls-auth-clients to no.")]
     NoCertificate,
     #[error(
-        "Only certificates protect this node, so this page needs one. Send it with TLS, or set a password."
+        "This node is protected only by client certificates, so this page requires one. Connect with a certificate, or set a password."
     )]
     OnlyCertificates,
     #[error(
-        "The node does not answer under this host name, because a foreign web site could own it. Use its IP address, or \
+        "This host name is not allowed, because another website could control it. Use the node's IP address, or \
          add the name to http-dashboard-hosts."
     )]
     ForeignHost,
-    #[error("A login is required: the name and the password of a user of the node.")]
+    #[error("A login is required. Use the username and password of an ACL user on this node.")]
     NoLogin,
-    #[error("The name or the password is wrong, or the user is disabled.")]
+    #[error("The username or password is wrong, or the user is disabled.")]
     WrongPassword,
     #[error("The user has no permission to run {0}.")]
     NoPermission(String),

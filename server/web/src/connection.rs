@@ -121,13 +121,13 @@ impl Connection<'_> {
             is_tls: matches!(self.protection, Protection::Tls { .. }),
         };
         let response = timeout(HANDLER_TIMEOUT, self.shared.router.answer(request)).await;
-        response.map_err(|_| Last::text(StatusCode::SERVICE_UNAVAILABLE, "The answer has taken too long."))
+        response.map_err(|_| Last::text(StatusCode::SERVICE_UNAVAILABLE, "The request timed out."))
     }
 
     async fn wait_for_turn(&self) -> Result<(), Last> {
         let wait = self.shared.peers.lock().request(self.id, clock::steady_ms());
         let Some(wait) = wait else {
-            let mut response = text(StatusCode::TOO_MANY_REQUESTS, "This address sends too many requests.");
+            let mut response = text(StatusCode::TOO_MANY_REQUESTS, "Too many requests from this address.");
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
             return Err(Last::new(response));
         };
@@ -182,16 +182,14 @@ impl Last {
 }
 
 async fn read_body(body: Incoming) -> Result<Bytes, Last> {
-    let too_large = || Last::text(StatusCode::PAYLOAD_TOO_LARGE, "The body of the request is too large.");
+    let too_large = || Last::text(StatusCode::PAYLOAD_TOO_LARGE, "The request body is too large.");
     if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Err(too_large());
     }
     match timeout(READ_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => Err(Last::text(StatusCode::BAD_REQUEST, "The body of the request is incomplete.")),
-        Err(_) => {
-            Err(Last::text(StatusCode::REQUEST_TIMEOUT, "The body of the request has not arrived in time."))
-        }
+        Ok(Err(_)) => Err(Last::text(StatusCode::BAD_REQUEST, "The request body is incomplete.")),
+        Err(_) => Err(Last::text(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body.")),
     }
 }

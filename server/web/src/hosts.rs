@@ -8,11 +8,11 @@ use hyper::http::uri::Authority;
 /// Why a request does not name one host.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadHost {
-    #[error("A request of HTTP/1.1 needs the header Host.")]
+    #[error("An HTTP/1.1 request requires a Host header.")]
     Missing,
-    #[error("The request has more than one header Host.")]
+    #[error("The request has more than one Host header.")]
     Repeated,
-    #[error("The host of the request is not valid.")]
+    #[error("The request has an invalid host.")]
     Invalid,
 }
 

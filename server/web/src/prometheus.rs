@@ -15,7 +15,7 @@ const ELEMENTS_MAX: usize = 500;
 /// The name and the help text of the gauge that counts the rest. It is the only metric that is no figure.
 pub const OMITTED_METRIC: (&str, &str) = (
     "balas_omitted_elements",
-    "Users, databases, replicas or masters that have no metrics, because there are too many.",
+    "Users, databases, replicas or masters omitted from the metrics because there are too many.",
 );
 /// A longer value of a label is truncated.
 const LABEL_BYTES_MAX: usize = 256;

@@ -43,7 +43,7 @@ pub(crate) fn is_probe(path: &str) -> bool {
 }
 
 fn wrong_method() -> Response {
-    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "This page can only be read, with GET or HEAD.");
+    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "This page supports only GET and HEAD.");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     response
 }

@@ -222,7 +222,7 @@ fn each_node_applies_its_own_rules() {
         !rows.is_empty() && clients["notes"].to_string().contains("may not run CLIENT LIST")
     });
     let swapped = json!({ "master": replica.address(), "replica": master.address() });
-    assert!(ada.post("/api/failover", &swapped).body.contains("do not have these roles"));
+    assert!(ada.post("/api/failover", &swapped).body.contains("roles have changed"));
 }
 
 #[test]

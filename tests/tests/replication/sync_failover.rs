@@ -88,7 +88,9 @@ fn a_replica_that_was_dropped_waits_for_its_master_until_an_operator_accepts_the
     cluster.nodes[0].kill();
     cluster.nodes[3].restart();
     let replica = &cluster.nodes[3];
-    wait_until("it says why it waits", SOON, || replica.log().contains("run on it: CLUSTER FAILOVER FORCE"));
+    wait_until("it says why it waits", SOON, || {
+        replica.log().contains("run on this node: CLUSTER FAILOVER FORCE")
+    });
     assert!(replica.info("in_sync_warning").contains("may lack acknowledged writes") && !replica.is_master());
     replica.ok(&["CLUSTER", "FAILOVER", "FORCE"]);
     wait_for_reply(replica, &format!("SET {KEY} 3"), "OK");

@@ -61,7 +61,7 @@ fn a_master_hands_over_directly_after_a_restart_of_its_replica() {
     wait_until("the replica is back", SOON, || group.servers[1].info("master_link_status") == "up");
     assert_eq!(group.servers[0].terminate(), Some(0));
     assert_eq!(group.wait_for_master_after(old), 1);
-    assert!(!group.servers[0].log().contains("have not let a replica take over"));
+    assert!(!group.servers[0].log().contains("did not promote a replica"));
     wait_until("the new master has stored its role", SOON, || {
         let conf = std::fs::read_to_string(group.servers[1].folder.join("redis.conf")).expect("its file");
         !conf.contains("replicaof")

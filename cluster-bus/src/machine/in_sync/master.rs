@@ -171,8 +171,8 @@ impl Machine {
         let is_best_left = self.witnesses().all(|idx| has_accepted(idx) && self.says_intact(idx).is_some());
         if self.in_sync.has_started && (is_confirmed || is_best_left) {
             if !is_confirmed {
-                let text = "No member of the in-sync set is sure to have all acknowledged writes. This master has the \
-                            newest data that is left, and continues with it.";
+                let text = "No member of the in-sync set is guaranteed to have all acknowledged writes. This \
+                            master has the newest remaining data and continues with it.";
                 log(cx, LogLevel::Warning, text.to_owned());
             }
             self.in_sync.as_master.iter_mut().for_each(|master| master.is_best_left = true);
@@ -235,7 +235,7 @@ impl Machine {
         // The echoes of a distant replica are too late for the roster.
         let is_silent = master.roster.is_silent(&node.id) && cx.steady_ms - node.in_sync.echoed_ms > LATE_MS;
         if is_silent || self.echo_of(idx).is_some_and(|echo| echo.run != self.manual.replica_run) {
-            let text = "Manual failover given up: the replica has restarted or does not answer.";
+            let text = "Manual failover aborted: the replica has restarted or does not answer.";
             log(cx, LogLevel::Warning, text.to_owned());
             self.reset_manual_failover(cx);
         }

@@ -218,8 +218,7 @@ impl Machine {
     /// Notes that this replica replaces `old`. Its dataset is the right one from now on.
     pub(crate) fn note_promotion(&mut self, cx: &mut Cx<'_>, old: NodeIdx) {
         if self.is_electable_member() == Some(false) && !self.manual.has_caught_up() {
-            let text =
-                "This replica takes over although it may lack acknowledged writes, which are lost then.";
+            let text = "This replica is taking over although it may lack acknowledged writes. Any such writes will be lost.";
             log(cx, LogLevel::Warning, text.to_owned());
         }
         let silent_run = self.master_silent_ms().and(self.in_sync.watch.beat).and_then(|(run, _)| run);

@@ -56,16 +56,16 @@ impl Machine {
             let has_failed = self.me().master.is_some_and(|idx| self.nodes[idx].is_failed());
             let waits = (has_failed || self.master_silent_ms().is_some()) && self.in_sync.has_started;
             return (waits && self.is_electable_member() == Some(false)).then(|| {
-                "The master does not answer, and this replica may lack acknowledged writes, so it does not take over. To \
-                 accept their loss, run on it: CLUSTER FAILOVER FORCE"
+                "The master does not answer, and this replica may lack acknowledged writes, so it does not take \
+                 over. To accept the data loss, run on this node: CLUSTER FAILOVER FORCE"
                     .to_owned()
             });
         };
         if self.is_in_doubt() {
             let id = self.nodes[self.witnesses().next().filter(|_| self.in_sync.has_started)?].id;
             return Some(format!(
-                "This master has restarted and may lack acknowledged writes, so it waits for replica {id}. To accept their \
-                 loss, run on it: CLUSTER FORGET {id}"
+                "This master has restarted and may lack acknowledged writes, so it waits for replica {id}. To \
+                 accept the data loss, run on this node: CLUSTER FORGET {id}"
             ));
         }
         if master
@@ -77,8 +77,9 @@ impl Machine {
                 return Some("This master cannot change its in-sync set, because nodes.conf cannot be saved. Check its disk".to_owned());
             }
             return Some(
-                "Most masters have not stored the in-sync set of this shard: they are away, cannot save nodes.conf, or have \
-                 voted for a replica that is away. If that replica is gone for good, remove it with CLUSTER FORGET"
+                "Most masters have not stored the in-sync set of this shard: they are unreachable, cannot save \
+                 nodes.conf, or have voted for an unreachable replica. If that replica is permanently gone, \
+                 remove it with CLUSTER FORGET"
                     .to_owned(),
             );
         }
@@ -94,8 +95,8 @@ impl Machine {
             ));
         }
         (self.state.size < 3).then(|| {
-            "With fewer than three masters, no replica is elected, and nothing keeps an operator from promoting one that lacks \
-             acknowledged writes"
+            "With fewer than three masters, no replica is elected, and nothing prevents an operator from \
+             promoting one that lacks acknowledged writes"
                 .to_owned()
         })
     }

@@ -76,7 +76,7 @@ fn collect(cursor: &mut Cursor<'_>, columns: &mut Columns<'_>) -> Result<Reducer
         }
     };
     if names.iter().any(|name| name.len() > COLLECTED_NAME_MAX_BYTES) {
-        return Err(Error::Limit { what: "bytes in a name of COLLECT", limit: COLLECTED_NAME_MAX_BYTES });
+        return Err(Error::Limit { what: "bytes in a COLLECT name", limit: COLLECTED_NAME_MAX_BYTES });
     }
     columns.collected += names.len();
     if columns.collected > limits::PROPERTIES {

@@ -88,7 +88,7 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // The replica has received more from its last master than this node has. This node will soon catch
         // up, which is faster than a full resynchronization.
         return Err(ReplyError::fixed(
-            "NOMASTERLINK Can't PSYNC yet: this replica is behind the offset asked for",
+            "NOMASTERLINK Can't PSYNC yet: this replica is behind the requested offset",
         ));
     }
     let handshake = cx.session.handshake().clone();
@@ -277,7 +277,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     let is_backup = |said: &ReplicaHandshake| said.snapshot_only && !said.functions_only;
     if cx.session.replica().is_some_and(is_backup) && cx.server.data.restore().note().is_some() {
         return Err(ReplyError::fixed(
-            "RESTORING A restore is unfinished, so a backup would lack keys. Finish it, or run 'balas restore --abandon'",
+            "RESTORING A restore is unfinished, so a backup would be missing keys. Finish it, or run 'balas restore --abandon'",
         ));
     }
     let is_filtered = |said: &ReplicaHandshake| said.functions_only && !said.eof;

@@ -25,7 +25,7 @@ fn can_log_note() -> bool {
 fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let note = cx.server.data.restore().note();
     if note.is_none() && !can_log_note() {
-        return Err(ReplyError::fixed("ERR The state of a restore needs EVAL, which is renamed"));
+        return Err(ReplyError::fixed("ERR Tracking a restore requires EVAL, which has been renamed"));
     }
     cx.reply.map(2);
     cx.reply.text("note");
@@ -55,7 +55,7 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::fixed("ERR The restore was abandoned, or this client has not claimed it"));
     }
     if restore.set_note(note) && !cx.session.is(SessionFlags::AOF_REPLAY) {
-        log::notice("A restore has begun. Backups are refused until it has ended.");
+        log::notice("A restore has started. Backups are rejected until it finishes.");
     }
     propagate(cx, Some(note));
     cx.reply.ok();

@@ -286,9 +286,7 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         })
     });
     result.map_err(|UnresolvedMaster| {
-        ReplyError::fixed(
-            "ERR resolve-hostnames cannot be switched off while the name of a master has no IP address",
-        )
+        ReplyError::fixed("ERR resolve-hostnames cannot be disabled while a master's hostname is unresolved")
     })?;
     reply_saved(cx, saved)
 }

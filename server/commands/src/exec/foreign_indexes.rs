@@ -31,9 +31,9 @@ pub(super) fn skips(session: &Session, argv: Argv<'_>, error: Option<&ReplyError
         .as_ref()
         .map_or("Balas lacks this command", |text| log::user_data(text.trim_start_matches("ERR ")));
     log::warning(&format!(
-        "WARNING: Skipping the index command {} for '{}' in database {}: {reason}. It has changed no key, but the search \
-         indexes may differ from those of the server that has logged it. Compare FT._LIST, and copy missing ones with \
-         'balas copy-indexes'.",
+        "WARNING: Skipping the index command {} for '{}' in database {}: {reason}. No keys were changed, but the \
+         search indexes may differ from those of the server that logged it. Compare FT._LIST, and copy missing \
+         ones with 'balas copy-indexes'.",
         argv.name().to_ascii_uppercase().escape_ascii(),
         log::key(argv.iter().nth(1).unwrap_or_default()),
         session.db()

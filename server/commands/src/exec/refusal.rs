@@ -88,8 +88,9 @@ pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
     if batch.now_ms - WARNED_AT_MS.load(Ordering::Relaxed) > HTTP_WARNING_INTERVAL_MS {
         WARNED_AT_MS.store(batch.now_ms, Ordering::Relaxed);
         os::log::warning(
-            "Possible SECURITY ATTACK detected: somebody sends POST or Host: as commands, as a browser does that \
-             a page has been made to misuse (cross protocol scripting). The connection is closed.",
+            "Possible SECURITY ATTACK detected: a client sent POST or Host: as a command, which suggests that a \
+             web page is making a browser connect to this port (cross protocol scripting). The connection was \
+             closed.",
         );
     }
     Outcome::Done

@@ -47,7 +47,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         let found = plan(&self.storage, &self.names)?;
         self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
         for name in &found.leftovers {
-            log::notice(&format!("Removing {name}, which a rewrite that came to nothing has left behind"));
+            log::notice(&format!("Removing {name}, left over from an incomplete AOF rewrite"));
             let removed = self.storage.remove(&self.names.path(name));
             removed.unwrap_or_else(|error| log::warning(&format!("Can't remove {name}: {error}")));
         }
@@ -91,7 +91,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         data.history().set_unknown(data.is_replica());
         drop(exclusive);
         log::warning(&format!(
-            "The AOF has never had a key, but {} has data: it replaces the AOF.",
+            "The AOF has never contained a key, but {} has data: it replaces the AOF.",
             self.settings.dbfilename
         ));
         let files = plan(&self.storage, &self.names)?.files.into_iter().map(|file| file.name);
@@ -108,7 +108,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             return Ok(Files::Missing);
         }
         log::warning(&format!(
-            "appendonly is set, but there is no append only file: loading {} instead. A new append only file begins with it.",
+            "appendonly is set, but there is no append only file: loading {} instead. A new append only file will be created from it.",
             self.settings.dbfilename
         ));
         self.load_dump()

@@ -73,7 +73,7 @@ fn load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })?;
     if cx.settings.identity == Identity::Redis && library::needs_server_global(code) {
         log::warning(&format!(
-            "The function library '{}' uses the global 'server'. Redis cannot load it, neither from a file nor as a \
+            "The function library '{}' uses the global 'server'. Redis cannot load it from a file or as a \
              replica. Use 'redis' instead",
             name.escape_ascii()
         ));

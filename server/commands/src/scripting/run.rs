@@ -423,8 +423,8 @@ impl<'r, 'c> Run<'r, 'c> {
     fn refuse_beyond_reach(&self, command: &Command) -> CallResult {
         let (script, name) = (self.task.name(), &command.full_name);
         log::warning(&format!(
-            "The script {script} has called '{name}' in a way that its analysis has not predicted, so the call is refused. \
-             This is a bug in Balas: please report it with the script."
+            "The script {script} called '{name}' in a way that static analysis did not predict, so the call was \
+             rejected. This is a bug in Balas: please report it with the script."
         ));
         debug_assert!(false, "{name} is beyond the reach of the script");
         CallResult::Refused("Script attempted a call for which the server holds no lock. See the server log")

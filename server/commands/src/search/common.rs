@@ -16,7 +16,7 @@ use store::{Access, LiveIndex};
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
 
 pub(super) const NOT_IN_TRANSACTION: ReplyError = ReplyError::fixed(
-    "ERR In a cluster, this command asks all shards, so it cannot run in a transaction or script",
+    "ERR In a cluster, this command queries all shards, so it cannot run in a transaction or script",
 );
 
 pub(super) fn refusal(error: search::Error) -> ReplyError {

@@ -92,7 +92,7 @@ fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerRes
     let (names, db) = ([args.bytes()?, args.bytes()?], cx.session.db());
     let [alias, name] = names.map(Vec::from);
     if *alias >= *FIRST_RESERVED_ALIAS {
-        return Err(ReplyError::fixed("ERR This name of an alias is reserved"));
+        return Err(ReplyError::fixed("ERR This alias name is reserved"));
     }
     change(cx, args, &names, move |set| {
         if !replaces && set.resolve(&alias).is_some() {

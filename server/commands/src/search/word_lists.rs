@@ -7,7 +7,7 @@ use crate::common::prelude::*;
 use persistence::index_catalog::Kind;
 
 const FULL: ReplyError = ReplyError::fixed(
-    "ERR A dictionary or the synonyms of an index can have about 16 MB, and one group 256 KB",
+    "ERR A dictionary or an index's synonyms are limited to about 16 MB, and a synonym group to 256 KB",
 );
 
 fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

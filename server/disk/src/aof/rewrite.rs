@@ -81,7 +81,7 @@ impl Aof {
             Err(_) if !is_wanted => log::event!(
                 Notice,
                 "rewrite_cancelled",
-                "Background AOF rewrite was ended: nobody needs it any more"
+                "Background AOF rewrite canceled: it is no longer needed"
             ),
             Err(error) => {
                 self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
@@ -350,8 +350,8 @@ impl Aof {
         let _core = self.core.lock();
         if self.rewrite.is_running_wanted() && !self.is_open() {
             log::notice(
-                "AOF was enabled during BGREWRITEAOF. The rewrite starts again, so that it includes the \
-                 later writes.",
+                "AOF was enabled during BGREWRITEAOF. Restarting the rewrite so that it includes the later \
+                 writes.",
             );
             self.rewrite.cancel();
         }

@@ -349,7 +349,7 @@ impl Core {
             let moved = aof.data.log().read_durable(&self.cursor, most_bytes, &mut self.pending);
             self.pending_memory.set(counted(self.pending.capacity()));
             debug_assert!(moved.is_ok(), "the log keeps what the AOF has not read");
-            let moved = moved.map_err(|_| io::Error::other("the log was cut before it was written"))?;
+            let moved = moved.map_err(|_| io::Error::other("the log was truncated before it was written"))?;
             self.is_pending_whole = moved < most_bytes;
             aof.data.set_aof_offset(Some(self.cursor.get()));
         }

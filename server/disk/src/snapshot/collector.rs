@@ -225,7 +225,7 @@ impl Collector {
                 Chunk::Large(large) => (large.db, 1),
             };
             if !delay(keys) && !self.is_closed() {
-                return Err(io::Error::new(io::ErrorKind::Interrupted, "nobody waits for it any more"));
+                return Err(io::Error::new(io::ErrorKind::Interrupted, "it is no longer needed"));
             }
             if current_db.replace(db) != Some(db) {
                 writer.select_db(db as u64)?;

@@ -138,7 +138,7 @@ impl Snapshots {
         match &result {
             Err(_) if is_withdrawn() => log::event!(Notice, "save_cancelled", "Background saving cancelled"),
             Err(_) if is_cancelled => {
-                log::event!(Notice, "save_cancelled", "Background saving was ended: it has been overtaken")
+                log::event!(Notice, "save_cancelled", "Background saving canceled: it was superseded")
             }
             Ok(()) => log::notice("Background saving terminated with success"),
             Err(_) => log::warning("Background saving error"),

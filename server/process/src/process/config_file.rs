@@ -192,7 +192,7 @@ impl Loaded {
         let origins = (self.user_places[at].1, origin);
         if let (Origin::Included(_), Origin::Generated) | (Origin::Generated, Origin::Included(_)) = origins {
             self.warnings.push(format!(
-                "WARNING: The line that CONFIG REWRITE has written for the {keyword} '{name}' replaces that of an included file."
+                "WARNING: The line that CONFIG REWRITE wrote for the {keyword} '{name}' replaces the one in an included file."
             ));
         }
         if origin.replaces(origins.0) {
@@ -261,7 +261,7 @@ impl Loaded {
                     if let Some(directive) = config::search_directive(pair[0].as_bytes())
                         && self.apply(&[directive.to_owned(), pair[1].clone()]).is_err()
                     {
-                        self.warnings.push(format!("WARNING: The option '{}' of search is ignored.", pair.join(" ")));
+                        self.warnings.push(format!("WARNING: The search option '{}' is ignored.", pair.join(" ")));
                     }
                 }
             }

@@ -50,8 +50,8 @@ pub(super) fn load_files(
         }
     } else if !is_chosen && server.replication.has_leftover_dump() {
         os::log::warning(&format!(
-            "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, run \
-             `touch {0}` before the start.",
+            "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, \
+             run `touch {0}` before starting the server.",
             settings.dbfilename
         ));
         Files::Missing

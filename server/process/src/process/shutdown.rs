@@ -145,7 +145,7 @@ impl Attempt<'_> {
             && watched.can_hand_over(&self.server.acl)
             && !watched.hand_over(deadline_ms, || self.server.shutdown.is_aborted())
         {
-            log::warning("The Sentinels have not let a replica take over before the shutdown.");
+            log::warning("The Sentinels did not promote a replica before the shutdown.");
         }
         self.set_leaving(true);
         if let Some(cluster) = self.server.cluster.as_ref().filter(|_| self.how.failover)

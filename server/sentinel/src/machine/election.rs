@@ -174,8 +174,8 @@ impl Master {
         if !std::mem::replace(&mut self.awaits_start, awaits_start) && awaits_start {
             let Profile { name, address, .. } = &self.profile;
             let text = format!(
-                "Start {address}, the master of {name}: it may have writes that no other server has. A replica replaces \
-                 it after a minute, or at once with SENTINEL FAILOVER {name}"
+                "Start {address}, the master of {name}: it may have writes that no other server has. A replica \
+                 replaces it after a minute, or immediately with SENTINEL FAILOVER {name}"
             );
             cx.out.push(super::Action::Log { level: LogLevel::Warning, text });
         }

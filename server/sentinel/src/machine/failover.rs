@@ -260,8 +260,8 @@ impl Master {
         if let Some(address) = self.best_replica(cx, |replica| !self.has_synchronized(cx, replica)) {
             let name = &self.profile.name;
             let text = format!(
-                "The replica {address} has not synchronized with {name}, so it is not promoted. If the master is lost for \
-                 good, SENTINEL FAILOVER {name} promotes a replica without the master's data"
+                "The replica {address} has not synchronized with {name}, so it is not promoted. If the master is \
+                 permanently lost, SENTINEL FAILOVER {name} promotes a replica without the master's data"
             );
             cx.out.push(Action::Log { level: LogLevel::Warning, text });
         }

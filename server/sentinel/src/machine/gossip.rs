@@ -76,8 +76,8 @@ impl Machine {
         if !known && master.sentinels.len() >= MAX_SENTINELS {
             if !std::mem::replace(&mut master.is_full, true) {
                 let text = format!(
-                    "{MAX_SENTINELS} other Sentinels monitor {}, so further ones are ignored. If they do not exist, use \
-                     SENTINEL RESET",
+                    "{MAX_SENTINELS} other Sentinels monitor {}, so additional ones are ignored. If they do not \
+                     exist, use SENTINEL RESET",
                     hello.master_name
                 );
                 cx.out.push(Action::Log { level: LogLevel::Warning, text });

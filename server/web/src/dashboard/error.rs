@@ -10,38 +10,38 @@ pub(super) enum Error {
     #[error("There is no such page.")]
     NotFound,
     #[error(
-        "The request comes from another web site. If a reverse proxy serves this page, add its host name to \
+        "The request comes from another website. If a reverse proxy serves this page, add its host name to \
          http-dashboard-hosts."
     )]
     ForeignOrigin,
-    #[error("The header Balas-Key is missing. The requests under /api/ belong to the dashboard.")]
+    #[error("The Balas-Key header is missing. The /api/ routes are reserved for the dashboard.")]
     NoKeyHeader,
     #[error(
-        "This user has no password, so it needs a client certificate, but the HTTP port asks for none. Give it a \
-         password, or set http-tls and http-tls-auth-clients to auto."
+        "This user has no password, so it needs a client certificate, but the HTTP port does not request one. \
+         Set a password, or set http-tls and http-tls-auth-clients to auto."
     )]
     NoProof,
-    #[error("The body of the request is invalid: {0}.")]
+    #[error("The request body is invalid: {0}.")]
     InvalidBody(serde_json::Error),
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("The dashboard connects to the node as a client, so it needs port or tls-port.")]
     NoPort,
     #[error(
-        "Too many different logins are watching through this node. Use another node, or try again later."
+        "Too many different logins are using this node's dashboard. Use another node, or try again later."
     )]
     TooManyLogins,
-    #[error("The dashboard knows no node with this address.")]
+    #[error("No known node has this address.")]
     UnknownNode,
     #[error("Only a cluster node or a Sentinel can start a failover.")]
     NoFailover,
-    #[error("No failover was started, because the nodes do not have these roles any more.")]
+    #[error("No failover was started, because the nodes' roles have changed.")]
     RolesChanged,
     #[error("{address} has refused: {reply}")]
     Reply { address: Address, reply: String },
     #[error("{address} does not answer: {cause}.")]
     NoAnswer { address: Address, cause: ClientError },
-    #[error("The request has failed inside the node: {0}.")]
+    #[error("Internal error: {0}.")]
     Panic(#[from] tokio::task::JoinError),
 }
 

@@ -8,7 +8,7 @@ use protocol::json_rules::Writer;
 use store::lazyfree;
 
 const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
-    "ERR this JSON.DEL empties a document, and it is unknown whether the server that has logged it has kept or deleted the key",
+    "ERR this JSON.DEL empties a document, and it is unknown whether the server that logged it kept or deleted the key",
 );
 
 /// As in Redis 8.8, a document whose root loses its last child is deleted.

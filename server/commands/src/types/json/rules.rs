@@ -14,10 +14,10 @@ use protocol::Argv;
 use protocol::json_rules::{self, Mark, Rules, Writer};
 
 const UNKNOWN_WRITER: ReplyError = ReplyError::fixed(
-    "ERR this JSON write may have different results in Redis and Valkey, and it is unknown which server has logged it",
+    "ERR this JSON write may have different results in Redis and Valkey, and it is unknown which server logged it",
 );
 const NOT_IN_VALKEY: ReplyError =
-    ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not have it");
+    ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not support it");
 
 fn of_clients(cx: &Cx<'_>, argv: Argv<'_>) -> Rules {
     let is_valkey = cx.settings.identity == Identity::Valkey;
