@@ -180,7 +180,7 @@ fn clients_are_accepted_and_refused_as_by_openssl() {
         ("expired-root", NO_CA, P256, "", Some("'expired-root' has expired")),
         ("trusted-expired", NO_CA, P256, "", Some("'trusted-expired' has expired")),
         ("stranger", NO_CA, P256, "", Some("its issuer is not in tls-ca-cert-file")),
-        ("rootless", NO_CA, P256, "", Some("'rootless' is no root")),
+        ("rootless", NO_CA, P256, "", Some("'rootless' is not a root")),
         ("pinned", NO_CA, P256, "", Some("is not a certificate authority")),
         ("node", NO_CA, P256, "", Some("is not a certificate authority")),
         ("sent-v1", NO_CA, P256, "", Some("is not a certificate authority")),
