@@ -116,6 +116,7 @@
  * @property {string} address
  * @property {string} name
  * @property {string} user
+ * @property {string} flags As in CLIENT LIST.
  * @property {string} last_command
  * @property {number} age_s
  * @property {number} idle_s
@@ -209,7 +210,7 @@ async function request(path, body) {
   if (response.ok) return response.json();
   // The error page of a proxy is HTML.
   const isOurs = response.headers.get("Content-Type")?.startsWith("text/plain");
-  const message = isOurs ? await response.text() : `The node does not answer (HTTP status ${response.status}).`;
+  const message = isOurs ? await response.text() : `The node is not responding (HTTP status ${response.status}).`;
   throw new Refusal(response.status, message.trim());
 }
 
@@ -218,7 +219,7 @@ async function request(path, body) {
  * @param {unknown} error
  */
 export function explain(error) {
-  return error instanceof Refusal ? error.message : "The node that serves this page does not answer.";
+  return error instanceof Refusal ? error.message : "The node that serves this page is not responding.";
 }
 
 /**

@@ -77,12 +77,12 @@ const MEASURES = [
   { title: "Memory", of: mean("memory_bytes"), ...BYTES },
   { title: "Share of maxmemory", of: fullness, ...SHARE, top: 1, ofAll: "highest", hint: "no limit" },
   { title: "Evictions per second", of: mean("evictions_per_s"), ...RATE },
-  { title: "CPU, 100% is one core", of: mean("cpu"), ...SHARE, top: 0.1, ofAll: "highest" },
-  { title: "Lag: not acknowledged by replicas", of: lag, ...BYTES, ofAll: "highest", hint: "no replica" },
+  { title: "CPU (100% = one core)", of: mean("cpu"), ...SHARE, top: 0.1, ofAll: "highest" },
+  { title: "Replication lag", of: lag, ...BYTES, ofAll: "highest", hint: "no replica" },
   { title: "Keys", of: mean("keys"), ...COUNTED },
   { title: "Hit rate", of: hitRate, ...SHARE, top: 1, ofAll: "pooled", hint: "no reads" },
   { title: "Network traffic per second", of: traffic, ...BYTES },
-  { title: "Clients", of: mean("clients"), ...COUNTED },
+  { title: "Connections, including internal", of: mean("clients"), ...COUNTED },
 ];
 
 /**
@@ -99,6 +99,16 @@ function valueOf({ of, ofAll }, samples) {
 
 /** @param {string} name */
 const cssColor = (name) => getComputedStyle(document.documentElement).getPropertyValue(name);
+
+/**
+ * Returns the points that get a dot. Without one, an isolated sample would be invisible.
+ * @param {uPlot} plot
+ * @param {number} series
+ */
+function pointsBesideGaps({ data }, series) {
+  const values = [...data[series]];
+  return [...values.keys()].filter((at) => values[at] !== null && (values[at - 1] === null || values[at + 1] === null));
+}
 
 class Chart {
   /** @type {uPlot | undefined} */
@@ -155,7 +165,7 @@ class Chart {
       stroke: () => cssColor(seriesColor(color)),
       width: 1.75,
       pxAlign: false,
-      points: { show: false },
+      points: { show: false, filter: pointsBesideGaps, size: 5, fill: () => cssColor(seriesColor(color)) },
     });
     return {
       ...this.#size(),
@@ -225,12 +235,12 @@ function scopesOf(overview) {
     sources: [{ addresses: shard.nodes.map((node) => node.address), followsMaster: true }],
   }));
   const ofNodes = shardLines.map(({ label, color, sources: [{ addresses }] }) => ({
-    label: `Nodes of ${label}`,
+    label: `Nodes in ${label}`,
     lines: addresses.map((address, index) => lineOfNode(address, color + index)),
   }));
   if (shardLines.length <= 1) return ofNodes;
   const sources = shardLines.flatMap((line) => line.sources);
-  const total = { label: "Total of the masters", lines: [{ label: "All shards", color: 0, sources }] };
+  const total = { label: "All masters combined", lines: [{ label: "All shards", color: 0, sources }] };
   if (shardLines.length <= SERIES_COLORS) return [{ label: "Each master", lines: shardLines }, total, ...ofNodes];
   const groups = Array.from({ length: Math.ceil(shardLines.length / SERIES_COLORS) }, (_, group) => {
     const lines = shardLines.slice(group * SERIES_COLORS, (group + 1) * SERIES_COLORS);
@@ -312,7 +322,7 @@ export class Charts {
     const samples = grouped.map((line) => points.map((_, point) => line.map((source) => source[point])));
     this.#charts.forEach((chart) => chart.show(lines, points, samples));
     const missing = addresses.filter((address) => this.#history.isMissing(address));
-    const note = `Only Balas nodes with an HTTP port keep a history. For ${missing.join(", ")}, it begins with this page.`;
+    const note = `Only Balas nodes with an HTTP port keep a history. For ${missing.join(", ")}, the charts start when you open this page.`;
     patch(byId("charts-note"), missing.length > 0 ? [new Text(note)] : []);
   }
 }

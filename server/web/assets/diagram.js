@@ -159,7 +159,7 @@ function frame(overview, shard, className, header, nodes) {
  * @param {ServerNode} node
  */
 function stateOf(node) {
-  return node.is_up_for_others ? "out of reach" : STATES[node.state] || IN_SYNC_STATES[node.in_sync?.status ?? "off"];
+  return node.is_up_for_others ? "unreachable from here" : STATES[node.state] || IN_SYNC_STATES[node.in_sync?.status ?? "off"];
 }
 
 /**

@@ -115,3 +115,15 @@ export function joined(items, separator) {
 export function definition(name, value, className = "") {
   return element("div", className, element("dt", "", name), element("dd", "", value));
 }
+
+/**
+ * Returns a tile for a row of totals.
+ * @param {string} name
+ * @param {string} value
+ * @param {string} scope What the value includes.
+ */
+export function totalTile(name, value, scope, problem = "none") {
+  const tile = definition(name, value, `card has-${problem}`);
+  tile.append(element("dd", "scope", scope));
+  return tile;
+}

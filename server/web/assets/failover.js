@@ -42,8 +42,8 @@ export class FailoverDialog {
     this.#shown = failover;
     byId("failover-title").textContent = replica ? `Fail over to ${replica}?` : `Fail over from ${master}?`;
     byId("failover-text").textContent = replica
-      ? `${master} holds writes until ${replica} has all its data, and then becomes its replica. No confirmed write is lost.`
-      : `${master} holds writes until the best replica has all its data, and then becomes its replica. No confirmed write is lost.`;
+      ? `${master} pauses writes until ${replica} has caught up, and then becomes its replica. No acknowledged writes are lost.`
+      : `${master} pauses writes until the best replica has caught up, and then becomes its replica. No acknowledged writes are lost.`;
     this.#report(failover, "");
     this.#confirm.hidden = false;
     this.#close.textContent = "Cancel";
@@ -56,7 +56,7 @@ export class FailoverDialog {
     this.#close.textContent = "Close";
     this.#close.focus();
     this.#confirm.hidden = true;
-    this.#report(failover, "The failover is running…");
+    this.#report(failover, "Failover in progress…");
     try {
       await api.failOver(failover);
       this.#running = { failover, before, sinceMs: Date.now() };
@@ -78,7 +78,7 @@ export class FailoverDialog {
       this.#report(failover, `Done: ${successor.address} is the master.`, "good");
     } else if (Date.now() - sinceMs > PATIENCE_MS) {
       const log = failover.replica ?? "the Sentinel";
-      this.#report(failover, `No replica has taken over within ${PATIENCE_MS / 1000} seconds. The log of ${log} says why.`, "bad");
+      this.#report(failover, `No replica took over within ${PATIENCE_MS / 1000} seconds. Check the log on ${log} for the cause.`, "bad");
     } else {
       return;
     }

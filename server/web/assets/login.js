@@ -30,7 +30,7 @@ async function logIn(fields) {
     // This fails if the browser has not accepted the cookie.
     const account = await api.account().catch(() => undefined);
     if (account?.has_session) location.reload();
-    else message.textContent = "The login needs a cookie. Allow cookies for this address.";
+    else message.textContent = "Logging in requires a cookie. Allow cookies for this site.";
   } catch (error) {
     message.textContent = api.explain(error);
   }

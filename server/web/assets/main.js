@@ -113,7 +113,7 @@ class Page {
   }
 
   #age() {
-    return this.#overview ? `The page shows the state at ${clock(this.#updatedMs)}.` : "";
+    return this.#overview ? `Last updated at ${clock(this.#updatedMs)}.` : "";
   }
 
   /** @param {unknown} error */

@@ -1,7 +1,7 @@
 // The view of what fills the memory: a treemap of the prefixes, and tables. It measures when it is first opened, and on request.
 
 import * as api from "./api.js";
-import { byId, colored, definition, element, joined, patch } from "./dom.js";
+import { byId, colored, element, joined, patch, totalTile } from "./dom.js";
 import * as format from "./format.js";
 import { layOut, neighbour } from "./treemap.js";
 
@@ -91,15 +91,16 @@ export class MemoryView {
     byId("memory-report").hidden = false;
     byId("memory-map").hidden = byId("memory-tables").hidden = prefixes.length === 0;
     byId("memory-notes").textContent = report.notes.join(" ");
-    const totals = {
-      "Memory of keys": format.bytes(total.bytes),
-      Margin: report.is_exact ? "exact" : `±${share(total.margin_bytes, total.bytes)}`,
-      Keys: format.count(total.keys),
-      "Without expiry": share(total.bytes_without_expiry, total.bytes),
-      Overhead: format.bytes(balance?.overhead_bytes ?? null),
-      Unexplained: format.bytes(balance?.unexplained_bytes ?? null),
-    };
-    patch(byId("memory-totals"), Object.entries(totals).map(([name, value]) => definition(name, value, "card has-none")));
+    const margin = report.is_exact ? "exact" : `±${share(total.margin_bytes, total.bytes)}`;
+    const rest = `key lookup and expiry tables, allocator rounding, statistics${report.is_exact ? "" : ", sampling error"}`;
+    patch(byId("memory-totals"), [
+      totalTile("Used memory", format.bytes(balance?.used_bytes ?? null), "one node per shard"),
+      totalTile("Keys and values", format.bytes(total.bytes), margin),
+      totalTile("Server overhead", format.bytes(balance?.overhead_bytes ?? null), "startup memory, buffers, scripts, search indexes"),
+      totalTile("Tables and other", format.bytes(balance?.unexplained_bytes ?? null), rest),
+      totalTile("Keys", format.count(total.keys), ""),
+      totalTile("Without expiry", share(total.bytes_without_expiry, total.bytes), "of key and value memory"),
+    ]);
     this.#draw();
   }
 
@@ -146,14 +147,14 @@ export class MemoryView {
     patch(byId("memory-legend"), [...legend, element("li", "", element("span", "lasting"), "share without expiry")]);
     byId("memory-detail").textContent = HINT;
     const nameOf = (/** @type {Prefix} */ prefix) => (prefix.prefixes.length > 0 ? this.#opener([...path, prefix]) : prefix.name);
-    const columns = ["Memory", "Margin", "Share of all", "Keys", "Without expiry"];
+    const columns = ["Memory", "Margin", "Share of total", "Keys", "Without expiry"];
     const databases = report.databases.map((part) => [part.name, ...figures(part, "", report)]);
     const largest = report.largest_keys.map((key) => [key.name, format.bytes(key.bytes), key.type, key.has_expiry ? "yes" : "no", `${key.database}`, key.source]);
     byId("memory-tables").replaceChildren(
       table(["Prefixes", ...columns], opened.prefixes.map((prefix) => [nameOf(prefix), ...figures(prefix, prefix.types[0].name, report)])),
       table([path.length > 1 ? "Types in this prefix" : "Types", ...columns], opened.types.map((part) => [part.name, ...figures(part, part.name, report)])),
       ...(databases.some(([name]) => name !== "0") ? [table(["Databases", ...columns], databases)] : []),
-      table([report.is_exact ? "Largest of all keys" : "Largest keys of the sample", "Memory", "Type", "Expires", "Database", "Node"], largest),
+      table([report.is_exact ? "Largest keys" : "Largest keys in the sample", "Memory", "Type", "Expires", "Database", "Node"], largest),
     );
     this.#drawMap();
   }
@@ -221,7 +222,7 @@ export class MemoryView {
   #describe({ bytes, margin_bytes, keys, bytes_without_expiry, types }) {
     return [
       format.bytes(bytes) + (margin_bytes > 0 ? ` ±${share(margin_bytes, bytes)}` : ""),
-      `${share(bytes, this.#path[0].bytes)} of all`,
+      `${share(bytes, this.#path[0].bytes)} of total`,
       format.plural(keys, "key"),
       `${share(bytes_without_expiry, bytes)} without expiry`,
       ...types.map(({ name }) => name),

@@ -16,7 +16,7 @@ import { memoryShare, nodesOf, shardName } from "./shards.js";
 export function showNode(overview, id, mayFailOver) {
   const node = nodesOf(overview).find((node) => node.id === id);
   if (!node) {
-    patch(byId("node-title"), [new Text("There is no such node")]);
+    patch(byId("node-title"), [new Text("Node not found")]);
     patch(byId("node-links"), [link(hashOf("overview"), "All nodes")]);
     return patch(byId("node"), []);
   }
@@ -33,15 +33,15 @@ export function showNode(overview, id, mayFailOver) {
  * @param {ServerNode} node
  */
 function links({ kind }, { id, role, dashboard }) {
-  const own = dashboard ? [link(dashboard, "Its own dashboard")] : [];
+  const own = dashboard ? [link(dashboard, "This node's dashboard")] : [];
   if (role === "sentinel") return own;
-  const slots = kind === "cluster" && role === "master" ? [link(hashOf("slots", id), "Its hot slots")] : [];
+  const slots = kind === "cluster" && role === "master" ? [link(hashOf("slots", id), "Hot slots")] : [];
   return [
-    link(hashOf("commands", id), "Its commands"),
-    link(hashOf("keys", id), "Its hot keys"),
+    link(hashOf("commands", id), "Commands"),
+    link(hashOf("keys", id), "Hot keys"),
     ...slots,
-    link(hashOf("slowlog", id), "Its slow log"),
-    link(hashOf("clients", id), "Its clients"),
+    link(hashOf("slowlog", id), "Slow log"),
+    link(hashOf("clients", id), "Clients"),
     ...own,
   ];
 }
@@ -53,7 +53,7 @@ function facts({ id, address, role, version, figures }) {
     definition("Version", version ?? "–"),
     definition("Uptime", seconds(figures.uptime_s)),
     definition("CPU", percent(figures.cpu)),
-    definition("Clients", count(figures.clients)),
+    definition("Connections", count(figures.clients)),
     definition("Commands/s", count(figures.ops_per_s)),
     definition("Errors/s", rate(figures.errors_per_s)),
   ];
@@ -69,10 +69,10 @@ function facts({ id, address, role, version, figures }) {
     definition("Keys", count(figures.keys)),
     definition("Expired keys/s", rate(figures.expirations_per_s)),
     definition("Hit rate", percent(figures.hit_rate)),
-    definition("Since the last save", seconds(figures.last_save_age_s)),
+    definition("Time since last save", seconds(figures.last_save_age_s)),
     definition("Received/s", bytes(figures.net_in_bytes_per_s)),
     definition("Sent/s", bytes(figures.net_out_bytes_per_s)),
-    role === "replica" ? definition("Lag", bytes(figures.lag_bytes)) : definition("Not acknowledged by replicas", bytes(figures.replica_lag_bytes)),
+    role === "replica" ? definition("Lag", bytes(figures.lag_bytes)) : definition("Replication lag", bytes(figures.replica_lag_bytes)),
   ];
   const wide = [
     definition("Errors/s by code", codes.map(([code, perS]) => `${code} ${rate(perS)}`).join(", ") || "none", "is-wide"),

@@ -14,9 +14,9 @@ const OTHER_DASHBOARDS_MAX = 8;
 const SIGNS = { good: "✓", warning: "!", bad: "!", neutral: "i" };
 
 const HEALTHY = {
-  cluster: "All slots are served, all nodes agree, and none refuses clients.",
-  standalone: "All nodes are up, and none refuses clients.",
-  sentinel: "All nodes answer, and the Sentinels can fail over.",
+  cluster: "All slots are served, all nodes agree, and none is rejecting clients.",
+  standalone: "All nodes are up, and none is rejecting clients.",
+  sentinel: "All nodes are reachable, and the Sentinels can fail over.",
 };
 
 /**
@@ -61,7 +61,7 @@ export function showProblems(overview) {
     const level = problems[0].severity === "critical" ? "bad" : "warning";
     showNotice(level, plural(urgent.length, "problem"), element("ul", "", ...urgent.slice(0, OPEN_PROBLEMS_MAX)), ...details);
   } else if (kind === "unknown") {
-    showNotice("neutral", "Asking the node…", ...details);
+    showNotice("neutral", "Connecting…", ...details);
   } else {
     showNotice("good", "No problems.", HEALTHY[kind], ...details);
   }
@@ -98,7 +98,7 @@ export function otherDashboards(overview) {
   const urls = (overview ? nodesOf(overview) : []).flatMap(({ dashboard }) => (dashboard ? [new URL(dashboard)] : []));
   const others = urls.filter(({ host }) => host !== location.host).slice(0, OTHER_DASHBOARDS_MAX);
   const links = others.map(({ href, host }) => link(href, host));
-  return links.length > 0 ? [element("p", "", "Open the dashboard of another node: ", ...joined(links, ", "))] : [];
+  return links.length > 0 ? [element("p", "", "Open the dashboard on another node: ", ...joined(links, ", "))] : [];
 }
 
 /**

@@ -14,6 +14,8 @@ import { serversOf } from "./shards.js";
 const PERIOD_MS = 2000;
 /** CLIENT LIST delays the commands of a node with many clients, and the slow log can be large. */
 const LONG_PERIOD_MS = 5000;
+/** Longer than the time for which the node reuses a poll. */
+const SECOND_SAMPLE_MS = 1000;
 
 /**
  * @template Row
@@ -34,7 +36,7 @@ class Table {
   #head = element("tr");
   #body = element("tbody");
   #frame = element("div", "card table", element("table", "", element("thead", "", this.#head), this.#body));
-  #notes = element("div");
+  #notes = element("div", "", element("p", "muted note", "Loading…"));
 
   /**
    * @param {object} table
@@ -44,8 +46,10 @@ class Table {
    * @param {Column<Row>[]} table.columns
    * @param {string} table.sortedBy The title of a column.
    * @param {number} [table.periodMs] The time between two loads.
+   * @param {(rows: Row[]) => string} [table.count] Describes the number of rows.
    */
-  constructor({ view, noun, load, columns, sortedBy, periodMs = PERIOD_MS }) {
+  constructor({ view, noun, load, columns, sortedBy, periodMs = PERIOD_MS, count = (rows) => format.plural(rows.length, noun) }) {
+    this.count = count;
     this.periodMs = periodMs;
     this.noun = noun;
     this.load = load;
@@ -117,7 +121,7 @@ class Table {
     this.#frame.hidden = shown.length === 0;
     patch(this.#head, this.columns.map((column) => this.#header(column)));
     patch(this.#body, shown.map((row) => element("tr", "", ...cells(row))));
-    const counted = `${shown.length < rows.length ? `${shown.length} of ` : ""}${format.plural(rows.length, this.noun)}.`;
+    const counted = `${shown.length < rows.length ? `Showing ${shown.length} of ` : ""}${this.count(rows)}.`;
     const summary = rows.length > 0 ? counted : `No ${this.noun}s.`;
     patch(this.#notes, [summary, ...notes].map((text) => element("p", "muted note", format.sentence(text))));
   }
@@ -142,6 +146,20 @@ function numberColumn(title, name, text) {
   return { title, text: (row) => text(row[name]), order: (row) => row[name] ?? -1, style: "is-number" };
 }
 
+/**
+ * Rates need two samples, so a first reply without them is not shown.
+ * @type {Loader<Command>}
+ */
+async function loadCommands(node) {
+  const first = await api.commands(node);
+  if (first.rows.some((row) => row.calls_per_s !== null)) return first;
+  await new Promise((resolve) => setTimeout(resolve, SECOND_SAMPLE_MS));
+  return api.commands(node);
+}
+
+/** @param {Command[]} rows */
+const countCommands = (rows) => `${format.plural(rows.length, "command")}. The counts include monitoring and replicated writes`;
+
 /** @type {Column<Command>[]} */
 const COMMAND_COLUMNS = [
   { title: "Command", text: (row) => row.name, style: "is-text" },
@@ -150,7 +168,7 @@ const COMMAND_COLUMNS = [
   numberColumn("CPU", "cpu", format.percent),
   numberColumn("Mean", "mean_us", format.microseconds),
   numberColumn("p99", "p99_us", format.microseconds),
-  numberColumn("All calls", "calls", format.count),
+  numberColumn("Total calls", "calls", format.count),
 ];
 
 /** @type {Column<HotKey>[]} */
@@ -181,9 +199,23 @@ const SLOWLOG_COLUMNS = [
   { title: "Name", text: (row) => row.client_name, style: "is-text" },
 ];
 
+/** @param {Client} client */
+function clientType({ flags, name }) {
+  if (/[MS]/.test(flags)) return "replication";
+  if (/^sentinel-\w+-(cmd|pubsub)$/.test(name)) return "Sentinel";
+  return name === "balas-survey" ? "monitoring" : "application";
+}
+
+/** @param {Client[]} rows */
+function countClients(rows) {
+  const links = rows.filter((row) => clientType(row) === "replication").length;
+  return format.plural(rows.length - links, "client") + (links > 0 ? ` and ${format.plural(links, "replication link")}` : "");
+}
+
 /** @type {Column<Client>[]} */
 const CLIENT_COLUMNS = [
   { title: "Client", text: (row) => row.address },
+  { title: "Type", text: clientType },
   { title: "Name", text: (row) => row.name, style: "is-text" },
   { title: "User", text: (row) => row.user, style: "is-text" },
   { title: "Node", text: (row) => row.node },
@@ -198,15 +230,15 @@ export function createTables() {
   const periodMs = LONG_PERIOD_MS;
   byId("track-keys").addEventListener("click", trackKeys);
   return {
-    commands: new Table({ view: "commands", noun: "command", load: api.commands, columns: COMMAND_COLUMNS, sortedBy: "Calls/s" }),
+    commands: new Table({ view: "commands", noun: "command", load: loadCommands, count: countCommands, columns: COMMAND_COLUMNS, sortedBy: "Calls/s" }),
     keys: new Table({ view: "keys", noun: "hot key", load: api.hotKeys, columns: KEY_COLUMNS, sortedBy: "CPU time" }),
     slots: new Table({ view: "slots", noun: "slot", load: api.hotSlots, columns: SLOT_COLUMNS, sortedBy: "CPU" }),
     slowlog: new Table({ view: "slowlog", noun: "slow command", load: api.slowlog, columns: SLOWLOG_COLUMNS, sortedBy: "Time", periodMs }),
-    clients: new Table({ view: "clients", noun: "client", load: api.clients, columns: CLIENT_COLUMNS, sortedBy: "Memory", periodMs }),
+    clients: new Table({ view: "clients", noun: "client", load: api.clients, count: countClients, columns: CLIENT_COLUMNS, sortedBy: "Memory", periodMs }),
   };
 }
 
 async function trackKeys() {
-  const started = (/** @type {{seconds: number}} */ { seconds }) => `Started at ${format.clock(Date.now())}, for ${seconds} seconds.`;
+  const started = (/** @type {{seconds: number}} */ { seconds }) => `Started at ${format.clock(Date.now())}. Tracking runs for ${seconds} seconds.`;
   byId("tracking-note").textContent = await api.trackKeys(currentRoute().node).then(started, api.explain);
 }

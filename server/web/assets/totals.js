@@ -1,6 +1,6 @@
 // The figures of the whole deployment, at the top of the overview.
 
-import { byId, definition, patch } from "./dom.js";
+import { byId, patch, totalTile } from "./dom.js";
 import { bytes, count, microseconds, percent, rate } from "./format.js";
 import { isSilent, memoryShare, nodesOf, serversOf, worstProblem } from "./shards.js";
 
@@ -9,6 +9,25 @@ import { isSilent, memoryShare, nodesOf, serversOf, worstProblem } from "./shard
 /** As in tools/survey/src/rules/node.rs. */
 const NEARLY_FULL = 0.9;
 
+/**
+ * Returns null if no node has a value.
+ * @param {ServerNode[]} nodes
+ * @param {(node: ServerNode) => number | null} valueOf
+ */
+function sumOf(nodes, valueOf) {
+  const values = nodes.flatMap((node) => valueOf(node) ?? []);
+  return values.length > 0 ? values.reduce((a, b) => a + b) : null;
+}
+
+/**
+ * INFO also counts the dashboard's own connection, and a replica's link to its master.
+ * @param {ServerNode} node
+ */
+function clientsOf({ role, state, figures }) {
+  const internal = role === "replica" && state === "up" ? 2 : 1;
+  return figures.clients === null ? null : Math.max(figures.clients - internal, 0);
+}
+
 /** @param {Overview} overview */
 export function showTotals(overview) {
   const { totals } = overview;
@@ -16,29 +35,32 @@ export function showTotals(overview) {
   // A sum over no figures is unknown, and not 0.
   const sum = (/** @type {keyof Figures & keyof Totals} */ name) =>
     serversOf(overview).some((node) => node.figures[name] !== null) ? totals[name] : null;
+  const [onMasters, onReplicas] = ["master", "replica"].map((role) =>
+    sumOf(nodes.filter((node) => node.role === role), (node) => node.figures.ops_per_s));
   const atLeast = totals.is_partial && sum("keys") !== null ? "≥ " : "";
   /**
    * A figure has the colour of a problem only if it is high on a node that has one.
    * @param {string} name
    * @param {string} value
+   * @param {string} scope
    * @param {(node: ServerNode) => unknown} isHigh
    */
-  const tile = (name, value, isHigh = () => false) =>
-    definition(name, value, `card has-${worstProblem(overview, nodes.filter(isHigh)) ?? "none"}`);
+  const tile = (name, value, scope, isHigh = () => false) =>
+    totalTile(name, value, scope, worstProblem(overview, nodes.filter(isHigh)));
   const share = totals.memory_share === null && sum("keys") !== null ? "no limit" : percent(totals.memory_share);
   patch(byId("totals"), [
-    tile("Nodes up", `${nodes.filter((node) => !isSilent(node)).length} of ${nodes.length}`, isSilent),
-    tile("Commands/s", count(sum("ops_per_s"))),
+    tile("Nodes up", `${nodes.filter((node) => !isSilent(node)).length} of ${nodes.length}`, overview.sentinels.length > 0 ? "including Sentinels" : "", isSilent),
+    tile("Commands/s", count(onMasters), onReplicas === null ? "on masters" : `plus ${count(onReplicas)} on replicas`),
     // A lost shard causes errors on the other nodes.
-    tile("Errors/s", rate(sum("errors_per_s")), (node) => node.figures.errors_per_s || (isSilent(node) && totals.errors_per_s)),
-    tile("Highest p99 latency", microseconds(totals.p99_us)),
-    tile("Highest CPU", percent(totals.cpu)),
-    tile("Highest replica lag", bytes(totals.lag_bytes)),
-    tile("Keys", atLeast + count(sum("keys"))),
-    tile("Memory", atLeast + bytes(sum("memory_bytes"))),
-    tile("Highest memory use", share, ({ role, figures }) => role === "master" && (memoryShare(figures) ?? 0) >= NEARLY_FULL),
-    tile("Evictions/s", rate(sum("evictions_per_s")), ({ figures }) => figures.evictions_per_s),
-    tile("Hit rate", percent(totals.hit_rate)),
-    tile("Clients", count(sum("clients"))),
+    tile("Errors/s", rate(sum("errors_per_s")), "on all nodes", (node) => node.figures.errors_per_s || (isSilent(node) && totals.errors_per_s)),
+    tile("p99 latency", microseconds(totals.p99_us), "slowest node"),
+    tile("CPU", percent(totals.cpu), "busiest node"),
+    tile("Replication lag", bytes(totals.lag_bytes), "slowest replica"),
+    tile("Keys", atLeast + count(sum("keys")), "on masters"),
+    tile("Memory", atLeast + bytes(sum("memory_bytes")), "on masters"),
+    tile("Share of maxmemory", share, "fullest master", ({ role, figures }) => role === "master" && (memoryShare(figures) ?? 0) >= NEARLY_FULL),
+    tile("Evictions/s", rate(sum("evictions_per_s")), "on all nodes", ({ figures }) => figures.evictions_per_s),
+    tile("Hit rate", percent(totals.hit_rate), "on all nodes"),
+    tile("Clients", count(sumOf(serversOf(overview), clientsOf)), "excluding replication"),
   ]);
 }

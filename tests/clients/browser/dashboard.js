@@ -73,6 +73,38 @@ async function withoutPasswordThereIsNoLogin() {
   assert.ok(!(await page.locator("#charts-note").innerText()).includes(at(nodes[1])), "another node has a history");
 }
 
+async function theTotalsAgreeWithTheDetails() {
+  const total = (/** @type {RegExp} */ text) => page.locator("#totals > div", { hasText: text }).waitFor();
+  await page.route("**/overview", async (route) => {
+    const overview = await (await route.fetch()).json();
+    for (const node of overview.shards.flatMap((shard) => shard.nodes)) node.figures.ops_per_s = node.role === "master" ? 100 : 40;
+    await route.fulfill({ json: overview });
+  });
+  await total(/^Commands\/s300plus 120 on replicas$/);
+  await page.unrouteAll({ behavior: "wait" });
+
+  const client = new Redis({ host: "127.0.0.1", port: nodes[0] });
+  await client.ping();
+  await total(/^Clients1\D/);
+  await openView("Clients");
+  await page.getByText("1 client and 6 replication links.", { exact: true }).waitFor();
+  client.disconnect();
+  await openView("Overview");
+}
+
+async function theCommandsOpenWithRates() {
+  let replies = 0;
+  await page.route("**/commands", (route) => {
+    const rate = replies++ === 0 ? null : 7;
+    const row = { name: "get", calls: 9, calls_per_s: rate, errors_per_s: rate, cpu: rate, mean_us: rate, p99_us: rate };
+    return route.fulfill({ json: { commands: { rows: [row], notes: [] } } });
+  });
+  await openView("Commands");
+  assert.equal(await page.locator("#commands-view td").nth(1).textContent(), "7");
+  await openView("Overview");
+  await page.unrouteAll({ behavior: "wait" });
+}
+
 /** A real migration ends too soon to be seen, so one is added to the replies of the node. */
 async function aMigrationIsShownWhileItRuns() {
   const figures = { keys: 1500, keys_total: 2000, keys_per_s: 500, bytes_per_s: 2048 };
@@ -100,7 +132,7 @@ async function refusedWritesLeadToTheirNode() {
   await page.getByRole("figure", { name: "Share of maxmemory" }).getByRole("img", { name: /between/ }).waitFor();
   await onThird("CONFIG", "SET", "maxmemory", "0");
 
-  await openView("Its hot keys");
+  await page.locator("#node-links").getByRole("link", { name: "Hot keys" }).click();
   await button("Track keys").click();
   await page.getByText(/Started at/).waitFor();
   await onThird("GET", "a");
@@ -160,7 +192,7 @@ async function namesStayText() {
   await page.getByRole("cell", { name: "echo <script>alert(2)</script>", exact: true }).waitFor();
   await openView("Clients");
   await page.getByRole("searchbox").fill("onerror");
-  await page.getByText(/^1 of \d+ clients/).waitFor();
+  await page.getByText(/^Showing 1 of \d+ clients?/).waitFor();
   await page.getByRole("cell", { name: HTML, exact: true }).waitFor();
   assert.equal(await page.locator("td *").count(), 0);
   client.disconnect();
@@ -301,6 +333,8 @@ async function nothingElseHasHappened() {
 main([
   start,
   withoutPasswordThereIsNoLogin,
+  theTotalsAgreeWithTheDetails,
+  theCommandsOpenWithRates,
   aMigrationIsShownWhileItRuns,
   refusedWritesLeadToTheirNode,
   ofManyShardsTheFailedOneComesFirst,
