@@ -1,5 +1,6 @@
 //! The pages of the commands: an index, and one page for each group.
 
+use super::entries::{self, Entry};
 use super::{code_list, notation};
 use crate::project::docs::anchor;
 use command_table::{Command, CommandTable, Flags, Group, Mode};
@@ -10,8 +11,9 @@ use std::sync::LazyLock;
 const INTRODUCTION: &str = "\
 # Commands
 
-These pages have the syntax and the ACL categories of every command. In `balas cli`, `help NAME` shows the syntax too.
-[Compatibility](../compatibility.md) lists what Balas lacks, and [deviations](../deviations.md) where it behaves differently.
+These pages describe the syntax, options, reply and ACL categories of every command. Commands that are not in Redis 7.2 also have
+an example. In `balas cli`, `help NAME` shows the syntax.
+[Compatibility](../compatibility.md) lists unsupported features. See also the [differences from Redis and Valkey](../deviations.md).
 
 ## Notation
 
@@ -22,58 +24,68 @@ These pages have the syntax and the ACL categories of every command. In `balas c
 | `[A]`, `[A \\| B]` | an optional part, or at most one of several |
 | `(A \\| B)` | exactly one of several |
 | `a [a ...]`, `(A b) ...` | one or more times |
-| `[A b] ...` | any number of times |
+| `[A b] ...` | zero or more times |
+
+Replies are described for the default `server-identity redis`. With RESP2, a *map* is a flat array of alternating names and values,
+a *set* is an array, a *double* is a string, and a *boolean* is 1 or 0. *Pairs* are two-element arrays with RESP3, and one flat array
+with RESP2. Most commands treat a missing key as an empty value, but most JSON and consumer group commands require the key to exist.
+
+The examples use RESP2 and start with an empty database. `…` marks omitted output, and `<name>` stands for a value that varies, such as an ID.
 ";
 
 const ABOUT_SEARCH: &str = "\
-[Search](../../tasks/search.md) has examples.
-[Search indexes](../search.md) explains the options of an index, [queries](../queries.md) the query language and the scorers, and
-[aggregations](../aggregations.md) the steps, reducers and expressions.
+Start with the [search guide](../../tasks/search.md). Other pages cover [index behavior](../search.md), the
+[query language and scorers](../queries.md), and [aggregation steps, reducers and expressions](../aggregations.md).
 
-`nargs` is the number of the arguments that follow in its list, including keywords: `PREFIX 1 item:`, `RETURN 3 $.a AS a`, or
-`VECTOR HNSW 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE`. In a schema, `identifier` is a field of a hash, or a JSON path.
-Of the options of a vector, M and the EF options need HNSW, those from GRAPH_MAX_DEGREE to COMPRESSION need SVS-VAMANA, and EPSILON
-needs one of the two. The `matcher` of PHONETIC is `dm:en`, `dm:fr`, `dm:pt` or `dm:es`.";
+`nargs` is the number of arguments in the list that follows, including keywords: `PREFIX 1 item:`, `RETURN 3 $.a AS a`, or
+`VECTOR HNSW 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE`.";
 
 /// Returns the title of a group, the name of its file, and its introduction.
 fn page_of(group: Group) -> (&'static str, &'static str, &'static str) {
     let (title, about) = match group {
-        Group::Bitmap => ("Bitmap", "A bitmap is a [string](string.md) whose bits are addressed one by one."),
+        Group::Bitmap => (
+            "Bitmap",
+            "A bitmap is a [string](string.md) whose bits are addressed individually. Offset 0 is the most significant bit of the first byte.",
+        ),
         Group::Cluster => (
             "Cluster",
-            "The tools for [a cluster](../../tasks/cluster.md) and for [resharding](../../tasks/resharding.md) send most of these for you.",
+            "The [cluster](../../tasks/cluster.md) and [resharding](../../tasks/resharding.md) tools send most of these commands for you.",
         ),
         Group::Connection => {
             ("Connection", "See also [clients](../../start/clients.md) and their [limits](../limits.md).")
         }
         Group::Generic => (
             "Key",
-            "These commands are not tied to one type of value. For `balas memory`, SCAN also has\n\
-             [the option USAGE](../../internals/memory-usage.md#scan-with-usage).",
+            "These commands are not specific to one data type. SCAN also has a\n\
+             [USAGE option](../../internals/memory-usage.md#scan-with-usage) for `balas memory`.",
         ),
         Group::Geo => ("Geo", "Positions are stored in a [sorted set](sorted-set.md)."),
-        Group::Hash => ("Hash", "A hash maps fields to values. Each field can expire by itself."),
+        Group::Hash => ("Hash", "A hash maps fields to values. Each field can have its own time to live."),
         Group::Hyperloglog => ("HyperLogLog", "A HyperLogLog estimates the number of distinct elements."),
-        Group::List => ("List", "A list keeps elements in the order in which you place them."),
-        Group::Pubsub => {
-            ("Pub/Sub", "In a cluster, a channel reaches all nodes, and a shard channel one shard.")
-        }
+        Group::List => (
+            "List",
+            "A list is an ordered sequence of strings. Its head is the left end, and its tail is the right end.",
+        ),
+        Group::Pubsub => (
+            "Pub/Sub",
+            "In a cluster, messages on a regular channel reach all nodes, while those on a shard channel stay within one shard.",
+        ),
         Group::Scripting => (
             "Scripting",
-            "Scripts and functions are in Lua. Some can [run in parallel](../configuration.md#io-threads).",
+            "Scripts and functions are written in Lua. Some can [run in parallel](../configuration.md#io-threads).",
         ),
         Group::Sentinel => (
             "Sentinel",
-            "Only [a Sentinel](../../tasks/sentinel.md) has these commands. Its settings are among the [directives](../directives.md#sentinel).",
+            "These commands are available only on a [Sentinel](../../tasks/sentinel.md). For its settings, see the [Sentinel directives](../directives.md#sentinel).",
         ),
         Group::Server => (
             "Server",
             "See also [directives](../directives.md), [ACL rules](../acl.md) and [monitoring](../../tasks/monitoring.md).",
         ),
-        Group::Set => ("Set", "A set has distinct members without an order."),
+        Group::Set => ("Set", "A set is an unordered collection of unique strings."),
         Group::SortedSet => ("Sorted set", "A sorted set orders its members by their scores."),
-        Group::Stream => ("Stream", "A stream is a log of entries, which groups of consumers can share."),
-        Group::String => ("String", "A string holds any bytes, or a number."),
+        Group::Stream => ("Stream", "A stream is a log of entries, which consumer groups can share."),
+        Group::String => ("String", "A string holds arbitrary bytes or a number."),
         Group::Transactions => ("Transaction", "A transaction runs several commands as one atomic step."),
         Group::Module(Module::Bloom) => {
             return (
@@ -83,7 +95,13 @@ fn page_of(group: Group) -> (&'static str, &'static str, &'static str) {
             );
         }
         Group::Module(Module::Json) => {
-            return ("JSON", "json", "See also [JSON in Balas](../types.md#json).");
+            return (
+                "JSON",
+                "json",
+                "A path that starts with `$` can match any number of values, and most commands then return one result per match. With a\n\
+ legacy path, which has no `$`, they return a single result. An omitted path is the legacy path of the root.\n\
+ See also [JSON in Balas](../types.md#json).",
+            );
         }
         Group::Module(Module::Search) => return ("Search", "search", ABOUT_SEARCH),
     };
@@ -104,7 +122,7 @@ fn name_of(command: &Command) -> String {
 }
 
 /// Whether the command cannot be called without a subcommand.
-fn is_container(command: &Command) -> bool {
+pub(super) fn is_container(command: &Command) -> bool {
     !command.subcommands.is_empty() && command.spec.arity < -1
 }
 
@@ -114,15 +132,15 @@ pub(super) fn pages() -> Vec<(String, String)> {
         groups.entry(page_of(command.spec.group)).or_default().push(command);
     }
     let mut index = format!("{INTRODUCTION}\n## Groups\n\n| group | commands |\n|---|---|\n");
-    let mut pages = Vec::new();
+    let (mut pages, entries) = (Vec::new(), entries::load());
     for ((title, file, about), commands) in groups {
         let file = format!("{file}.md");
         let outermost = commands.iter().copied().filter(|command| !command.is_subcommand());
         index += &format!("| [{title}]({file}) | {} |\n", links(&file, outermost));
         let mut page = format!(
-            "# {title} commands\n\n{about}\n\nThe index explains [the notation](README.md#notation).\n"
+            "# {title} commands\n\n{about}\n\nSee the [notation](README.md#notation) for syntax, replies and examples.\n"
         );
-        page.extend(commands.into_iter().map(section));
+        page.extend(commands.into_iter().map(|command| section(command, entries.get(&name_of(command)))));
         pages.push((format!("commands/{file}"), page));
     }
     pages.push(("commands/README.md".into(), index));
@@ -138,7 +156,7 @@ fn links<'a>(file: &str, commands: impl Iterator<Item = &'a Command>) -> String 
     Vec::from_iter(commands.into_iter().map(link)).join(", ")
 }
 
-fn section(command: &Command) -> String {
+fn section(command: &Command, entry: Option<&Entry>) -> String {
     let (name, docs) = (name_of(command), command.docs);
     let level = if command.is_subcommand() { "###" } else { "##" };
     let mut text = format!("\n{level} {name}\n\n{}\n", docs.summary);
@@ -146,14 +164,18 @@ fn section(command: &Command) -> String {
         let categories = command.spec.acl_categories().iter_names();
         let categories = code_list(categories.map(|(name, _)| format!("@{}", name.to_lowercase())));
         text += &format!(
-            "\nSyntax:\n\n```text\n{}\n```\n\nACL categories: {categories}.",
-            notation::text_of(&name, docs.syntax)
+            "\nSyntax:\n\n```text\n{}\n```\n\n{}\n\nACL categories: {categories}.",
+            notation::text_of(&name, docs.syntax),
+            entry.map(Entry::text).unwrap_or_default()
         );
         let notes = [
-            (command.has(Flags::SENTINEL) && !command.has(Flags::ONLY_SENTINEL), " Also on a Sentinel."),
+            (
+                command.has(Flags::SENTINEL) && !command.has(Flags::ONLY_SENTINEL),
+                " Also available on a Sentinel.",
+            ),
             (docs.deprecated.is_some(), " Deprecated in Redis."),
-            (docs.is_internal, " Not meant for applications."),
-            (docs.syntax.contains("nargs"), " [`nargs` counts the words of its list](#search-commands)."),
+            (docs.is_internal, " For internal use."),
+            (docs.syntax.contains("nargs"), " [`nargs` counts the arguments that follow](#search-commands)."),
         ];
         text.extend(notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)));
         text.push('\n');

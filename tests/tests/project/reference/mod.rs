@@ -1,10 +1,12 @@
 //! Generates the reference from the tables of the program, and fails if the pages in `docs/reference` differ.
 
 mod notation;
+mod entries;
 mod commands;
 mod directives;
 mod metrics;
 mod syntax;
+mod examples;
 
 use super::docs::{pages_in, read, root};
 use std::collections::BTreeMap;

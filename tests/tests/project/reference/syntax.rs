@@ -99,7 +99,7 @@ fn fewest_words(arguments: &[Argument]) -> usize {
     required.map(|argument| usize::from(argument.token.is_some()) + of_value(argument)).sum()
 }
 
-fn add_tokens(arguments: &[Argument], tokens: &mut BTreeSet<&str>) {
+pub(super) fn add_tokens(arguments: &[Argument], tokens: &mut BTreeSet<&str>) {
     for argument in arguments {
         tokens.extend(argument.token);
         if let ArgumentKind::Block(inner) | ArgumentKind::OneOf(inner) = &argument.kind {
