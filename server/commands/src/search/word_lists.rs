@@ -7,7 +7,7 @@ use crate::common::prelude::*;
 use persistence::index_catalog::Kind;
 
 const FULL: ReplyError = ReplyError::fixed(
-    "ERR A dictionary or the synonyms of an index can have about 16 MB, and one group 256 KB",
+    "ERR A dictionary or an index's synonyms are limited to about 16 MB, and a synonym group to 256 KB",
 );
 
 fn synupdate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -57,7 +57,7 @@ fn dictdump(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::search("ft.synupdate", -4, flags!(WRITE | DENYOOM | EXCLUSIVE), synupdate)
         .since("1.2.0")
-        .summary("Adds terms to a group of synonyms.")
+        .summary("Adds terms to a synonym group.")
         .complexity("O(N) for N synonyms.")
         .syntax("index group [SKIPINITIALSCAN] term..."),
     row::search("ft.syndump", 2, flags!(READONLY), syndump)

@@ -8,7 +8,7 @@ use protocol::json_rules::Writer;
 use store::lazyfree;
 
 const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
-    "ERR this JSON.DEL empties a document, and it is unknown whether the server that has logged it has kept or deleted the key",
+    "ERR this JSON.DEL empties a document, and it is unknown whether the server that logged it kept or deleted the key",
 );
 
 /// As in Redis 8.8, a document whose root loses its last child is deleted.
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::json("json.clear", -2, flags!(WRITE), |cx, args| rules::write(cx, args, clear, syntax::clear))
         .keys(WRITES)
         .since("2.0.0")
-        .summary("Empties the JSON containers at a path, and sets the numbers to 0.")
+        .summary("Empties the JSON containers at a path, and sets numbers to 0.")
         .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
         .syntax("key:key [path]"),
 ];
