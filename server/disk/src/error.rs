@@ -68,7 +68,7 @@ pub enum LoadError {
     #[error("Can't load the key '{}' from the append only file {file}: {what}", key.escape_ascii())]
     Unsupported { file: String, key: Vec<u8>, what: rdb::Unsupported },
     #[error(
-        "Can't apply a command from the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
+        "Can't apply a command of the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
     )]
     NotApplied { file: String, offset: u64, command: String, error: String, kind: ErrorKind },
     #[error("The append only file {file} has the command '{name}', which a check must not run")]

@@ -145,7 +145,7 @@ impl Snapshots {
             return;
         };
         log::warning(&format!(
-            "Aborting the snapshot: it holds {} bytes of changed and deleted keys, and there is room for \
+            "Giving up the snapshot: it holds {} bytes of changed and deleted keys, and there is room for \
              {limit_bytes} (snapshot_buffer_limit in INFO).",
             SNAPSHOT.bytes()
         ));

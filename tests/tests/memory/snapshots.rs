@@ -204,7 +204,7 @@ fn a_snapshot_that_stands_still_at_its_limit_is_given_up() {
     (0..8000).for_each(|key| client.ok(&["SET", &format!("key:{key}"), "other"]));
     wait_for(&server, "connected_slaves", "0");
     wait_for(&server, "mem_snapshot_buffer", "0");
-    assert!(server.log().contains("Aborting the snapshot"), "{}", server.log());
+    assert!(server.log().contains("Giving up the snapshot"), "{}", server.log());
     let digest = server.ask(&["DEBUG", "DIGEST"]);
     begin_save(&server);
     finish_save(&server, &digest);
