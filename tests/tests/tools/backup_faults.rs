@@ -32,7 +32,7 @@ fn use_store(store: &MockStore, port: u16, timeout: &str) {
     assert_output(
         run("backup s3://backups/all --release --prune --keep 1"),
         0,
-        "Deleted 1 backup, and kept 1",
+        "Deleted 1 backup and kept 1",
     );
     assert_eq!(store.keys().len(), 3, "{:?}", store.keys());
 }

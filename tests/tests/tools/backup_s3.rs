@@ -168,7 +168,7 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
     );
     assert_output(store.run(&format!("restore s3://backups/all {node} --replace --latest")), 0, "all/first");
     assert_eq!(server.ask_line("GET key"), "first");
-    assert_output(store.run(&next), 0, "Deleted 1 backup, and kept 1");
+    assert_output(store.run(&next), 0, "Deleted 1 backup and kept 1");
     assert_eq!(
         ["manifest.json", "notes"].map(|name| store.file("GET", &format!("all/first/{name}"), "")),
         [404, 200]
@@ -176,7 +176,7 @@ fn a_backup_that_fails_is_not_offered_and_deletes_no_other() {
 
     // The store accepts the checksums for which Object Lock asks.
     let locked = serve(move |head, body| object_lock(head).unwrap_or_else(|| forward(port, head, body)));
-    assert_output(run(&mut tool(locked, &next)), 0, "Deleted 1 backup, and kept 1");
+    assert_output(run(&mut tool(locked, &next)), 0, "Deleted 1 backup and kept 1");
 
     let line = format!("backup {node} s3://backups/contested");
     let rival = line.clone();

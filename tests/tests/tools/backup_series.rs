@@ -90,11 +90,11 @@ fn the_backup_of_one_shard_does_not_count_for_its_cluster() {
             folder.display()
         ))
     };
-    assert_output(run(0, "--only-node"), 0, "Deleted 0 backups, and kept 1");
+    assert_output(run(0, "--only-node"), 0, "Deleted 0 backups and kept 1");
     assert!(!cluster.nodes[0].ask(&["INFO"]).contains("last_backup_time"));
-    assert_output(run(1, "--one-by-one"), 0, "Deleted 1 backup, and kept 1");
+    assert_output(run(1, "--one-by-one"), 0, "Deleted 1 backup and kept 1");
     assert!(cluster.nodes.iter().all(|node| node.info_number("last_backup_time") > 0));
-    assert_output(run(1, "--only-node"), 0, "Deleted 0 backups, and kept 2");
+    assert_output(run(1, "--only-node"), 0, "Deleted 0 backups and kept 2");
     let restore = format!("restore {} {} --latest", folder.display(), cluster.nodes[0].address());
     assert_output(balas(&restore), 1, "--latest could refer to any of these");
 }
@@ -158,7 +158,7 @@ fn the_loopback_addresses_of_two_machines_are_two_deployments() {
     let path = folder.file("series/other/manifest.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace(r#""machine":""#, r#""machine":"other-"#)).unwrap();
-    for expected in ["Deleted 0 backups, and kept 1", "Deleted 1 backup, and kept 1"] {
+    for expected in ["Deleted 0 backups and kept 1", "Deleted 1 backup, and kept 1"] {
         server.restart();
         assert_output(balas(&prune), 0, expected);
         assert!(Path::new(&path).exists());
@@ -176,12 +176,12 @@ fn the_backup_from_before_a_collapse_stays_until_it_is_released() {
     server.ok(&["FLUSHALL"]);
     (0..2).for_each(|_| assert_output(backup("shop"), 0, "good is the last backup taken before data loss"));
     assert_output(restore(""), 0, "Restored 100 keys");
-    (0..2).for_each(|_| assert_output(backup("shop"), 0, "Deleted 1 backup, and kept 2"));
+    (0..2).for_each(|_| assert_output(backup("shop"), 0, "Deleted 1 backup and kept 2"));
     assert_output(restore(""), 1, "good is the last backup taken before data loss");
     let (code, text) = balas(&format!("backup --verify --latest {directory}"));
     assert_eq!((code, text.matches("intact: 100 keys").count()), (Some(0), 2), "{text}");
     assert_output(balas(&format!("backup --release {directory}")), 0, "Released 1 backup");
-    assert_output(backup("shop"), 0, "Deleted 2 backups, and kept 1");
+    assert_output(backup("shop"), 0, "Deleted 2 backups and kept 1");
 
     server.ok(&["SET", "more", "1"]);
     assert_output(backup("drill"), 0, "Deleted 0 backups");

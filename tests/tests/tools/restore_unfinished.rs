@@ -54,14 +54,14 @@ fn a_backup_of_the_target_does_not_displace_the_source() {
         );
         let backup = format!("backup {} {} --dated --keep 1", first.address(), folder.display());
         assert_output(balas(&backup), 0, "is unfinished, so this backup may be missing keys");
-        assert_output(balas(&backup), 0, "Deleted 1 backup, and kept 2.");
+        assert_output(balas(&backup), 0, "Deleted 1 backup and kept 2.");
         assert_output(balas(&restore), 1, "--latest could refer to any of these");
         assert_output(
             balas(&format!("restore {source} {} {options}", first.address())),
             0,
             "Restored 2 keys",
         );
-        assert_output(balas(&backup), 0, "Deleted 2 backups, and kept 1.");
+        assert_output(balas(&backup), 0, "Deleted 2 backups and kept 1.");
     }
 }
 

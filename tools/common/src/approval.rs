@@ -109,7 +109,7 @@ impl Loss {
     }
 }
 
-/// Writes a line such as `Deletes on 10.0.0.1:6379: keys of database 0 in slots 0-99 200 (up to 7)`.
+/// Writes a line such as `Deletes on 10.0.0.1:6379: keys in database 0, in slots 0-99 200 (up to 7)`.
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match (&self.data, self.effect) {
