@@ -63,7 +63,7 @@ impl Entry {
     }
 
     /// Returns the Markdown that follows the syntax.
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let mut parts = self.paragraphs.clone();
         parts.extend((!self.options.is_empty()).then(|| self.options.join("\n")));
         parts.extend(self.reply.iter().map(|reply| format!("Reply: {reply}")));
