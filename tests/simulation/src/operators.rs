@@ -312,7 +312,7 @@ impl Operator<'_, '_> {
             let limit = self.shard.timeout() + Duration::from_secs(10);
             wait_at_most(limit, "a cache waits for a node that has no data", || self.shard.check_health());
         }
-        self.recover(successor);
+        self.recover(successor, &[]);
     }
 
     fn wreck(&mut self, steps: &[Step], winner: usize) {
@@ -322,6 +322,7 @@ impl Operator<'_, '_> {
         }
         // The end of this action may have to start all nodes.
         let reserve = self.shard.nodes.len();
+        let mut unrelated = Vec::new();
         for &step in steps {
             note(&format!("{step:?}"));
             match step {
@@ -340,6 +341,7 @@ impl Operator<'_, '_> {
                         Step::Empty(_) => files::empty(&self.folder(node), &["nodes."]),
                         _ => drop(self.insert_dump(node, false)),
                     }
+                    unrelated.extend((!matches!(step, Step::RollBack(_))).then_some(node));
                 }
                 Step::Write if !self.shard.write().is_empty() => {
                     // The files that a master has loaded are part of the shard's history now.
@@ -367,11 +369,12 @@ impl Operator<'_, '_> {
         if !self.shard.is_running(winner) {
             self.start(winner, false);
         }
-        self.recover(winner);
+        self.recover(winner, &unrelated);
     }
 
     /// Checks that a master which does not serve says why. Then makes the data of a node win, and starts the absent nodes.
-    fn recover(&mut self, winner: usize) {
+    /// The `unrelated` nodes have lost the shard's history.
+    fn recover(&mut self, winner: usize, unrelated: &[usize]) {
         sleep(Duration::from_secs(6));
         for node in self.shard.running_nodes() {
             wait_at_most(Duration::from_secs(6), "a master refuses writes without naming the cause", || {
@@ -414,6 +417,13 @@ impl Operator<'_, '_> {
         for node in self.shard.nodes.clone() {
             if !self.shard.is_running(node) {
                 self.start(node, false);
+                // If neither the Sentinels nor a common history link it to the winner, it cannot be told from a server of another
+                // group. The manual asks for REPLICAOF.
+                if self.shard.forgotten.contains(&node)
+                    && [node, winner].iter().any(|one| unrelated.contains(one))
+                {
+                    self.shard.repoint(node, winner);
+                }
             }
         }
         expect_winner(&self.shard, "after the return of the absent nodes");

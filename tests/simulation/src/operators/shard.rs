@@ -315,16 +315,22 @@ impl<'s, 'e> Shard<'s, 'e> {
                 &port,
             ]);
         }
-        // The Sentinels disconnect the clients of a server whose role they set.
-        let insist = |node, words: &[&str]| {
-            drop(wait_for("a server does not obey", || self.servers.call(node, words)))
-        };
-        insist(winner, &["FAILOVER", "RECOVER"]);
-        insist(winner, &["CONFIG", "REWRITE"]);
+        self.set_role(winner, &["FAILOVER", "RECOVER"]);
         for node in self.running_nodes().into_iter().filter(|node| *node != winner) {
             // No Sentinel may know this server.
-            insist(node, &["REPLICAOF", &ip, &port]);
-            insist(node, &["CONFIG", "REWRITE"]);
+            self.repoint(node, winner);
+        }
+    }
+
+    pub(super) fn repoint(&self, node: usize, master: usize) {
+        let address = self.servers.address(master);
+        self.set_role(node, &["REPLICAOF", &address.ip().to_string(), &address.port().to_string()]);
+    }
+
+    fn set_role(&self, node: usize, command: &[&str]) {
+        for words in [command, &["CONFIG", "REWRITE"]] {
+            // The Sentinels disconnect the clients of a server whose role they set.
+            wait_for("a server does not obey", || self.servers.call(node, words));
         }
     }
 

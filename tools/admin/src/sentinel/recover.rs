@@ -76,10 +76,12 @@ fn servers(
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
 }
 
-/// Returns the master of the chosen server, if it is running and is none of the `others`. It may belong to a different deployment.
+/// Returns the master of the chosen server, if it is none of the `others`. It may belong to a different deployment.
 fn unknown_master(chosen: &Info, others: &[Holder], logins: &Logins) -> Option<Address> {
     let master = chosen.master()?;
-    let info = Client::open(&master, &logins.servers).and_then(|mut client| client.info()).ok()?;
+    let Ok(info) = Client::open(&master, &logins.servers).and_then(|mut client| client.info()) else {
+        return (!others.iter().any(|(address, _)| *address == master)).then_some(master);
+    };
     let mut known = others.iter().filter_map(|(_, info)| info.as_ref());
     (info.is_master() && !known.any(|other| other.text("run_id") == info.text("run_id"))).then_some(master)
 }
