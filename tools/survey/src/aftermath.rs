@@ -36,9 +36,15 @@ pub fn set(text: impl Into<String>) {
 
 /// Prints the text to stderr, at most once.
 pub fn print() {
+    print_and(|| ());
+}
+
+/// Prints the text and runs `end_process`. Until that returns, the command cannot get to a step that would make the text untrue.
+pub(crate) fn print_and(end_process: impl FnOnce()) {
     // The lock is held meanwhile, so that no other thread ends the process too early.
     let mut texts = texts();
     if let Some(text) = texts.current.take() {
         let _ = writeln!(std::io::stderr(), "Interrupted. {text}");
     }
+    end_process();
 }

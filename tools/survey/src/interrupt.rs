@@ -77,7 +77,6 @@ fn take_over(signals: impl Iterator<Item = i32>) -> Result<Signals, Error> {
 }
 
 fn end_process(signal: i32) {
-    aftermath::print();
     // This fails only for an unknown signal.
-    let _ = signal_hook::low_level::emulate_default_handler(signal);
+    aftermath::print_and(|| drop(signal_hook::low_level::emulate_default_handler(signal)));
 }
