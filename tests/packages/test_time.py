@@ -127,6 +127,24 @@ def test_an_absent_node_catches_up(
         assert clocks(server) == {1}
 
 
+@pytest.mark.balas_cluster(settings={"hz": 1})
+def test_keys_that_expire_during_a_failover_are_gone_when_it_ends(balas_cluster: Cluster) -> None:
+    master = balas_cluster.master_of(KEY)
+    call(master, "SET", KEY, "1", "EX", str(HOUR))
+    master.kill()
+    balas_cluster.advance_time(HOUR)
+    balas_cluster.wait_ready()
+    assert call(balas_cluster.master_of(KEY), "DBSIZE") == 0
+
+
+def test_diff_follows_the_advanced_clock(balas_server: Server, tmp_path: Path) -> None:
+    call(balas_server.node, "SET", "lasting", "1")
+    call(balas_server.node, "SET", KEY, "1", "EX", str(HOUR))
+    run("balas", "backup", balas_server.url, tmp_path / "saved")
+    balas_server.advance_time(2 * HOUR)
+    assert "are equal" in run("balas", "diff", balas_server.url, tmp_path / "saved")
+
+
 def test_client_pause_only_hides_expired_keys(balas_server: Server) -> None:
     node = balas_server.node
     call(node, "SET", KEY, "1", "EX", str(HOUR))

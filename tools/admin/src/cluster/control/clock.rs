@@ -49,6 +49,11 @@ impl Clock {
         if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
     }
 
+    /// Removes the keys that expired while their shard had no master. Requires: each shard serves.
+    pub(super) fn finish(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
+        if self.0.offset_ms == 0 { Ok(()) } else { self.settle(local) }
+    }
+
     /// Returns to real time. Requires: the servers are empty.
     pub(super) fn clear(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if std::mem::take(&mut self.0.offset_ms) == 0 { Ok(()) } else { self.send(local, |_| true).map(drop) }

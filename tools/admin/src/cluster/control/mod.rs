@@ -179,7 +179,10 @@ impl<'a> Session<'a> {
             }
             Request::Failover { port } => actions::failover(port, deployment)?.into(),
             Request::MoveSlot { slot, port } => actions::move_slot(slot.number()?, port, deployment)?.into(),
-            Request::WaitReady { timeout_ms } => ready::wait(deployment, timeout_ms)?.into(),
+            Request::WaitReady { timeout_ms } => {
+                ready::wait(deployment, timeout_ms)?;
+                self.clock.finish(&deployment.local)?.into()
+            }
             Request::AdvanceTime { ms } => self.clock.advance(ms, &deployment.local)?.into(),
             Request::Reset => self.reset()?.into(),
             Request::Logs => self.logs().into(),
