@@ -32,7 +32,7 @@ export function bytes(value) {
   if (value === null) return UNKNOWN;
   let unit = 0;
   while (value >= 1024 ** (unit + 1) && unit + 1 < BYTE_UNITS.length) unit++;
-  return `${THREE_DIGITS.format(value / 1024 ** unit)} ${BYTE_UNITS[unit]}`;
+  return `${THREE_DIGITS.format(Math.round(value) / 1024 ** unit)} ${BYTE_UNITS[unit]}`;
 }
 
 /** @param {number | null} value From 0 to 1. */

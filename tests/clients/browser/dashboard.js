@@ -124,7 +124,7 @@ async function aMigrationIsShownWhileItRuns() {
 async function refusedWritesLeadToTheirNode() {
   const onThird = (/** @type {string[]} */ ...words) => call(nodes[2], PASSWORD, ...words);
   await onThird("CONFIG", "SET", "maxmemory", "1");
-  await status(`Writes are refused on ${at(nodes[2])}: maxmemory is reached`);
+  await status(`Writes are rejected on ${at(nodes[2])}: maxmemory is reached`);
   assert.equal(await page.locator(".node .address").first().textContent(), at(nodes[2]));
   assert.deepEqual(await page.locator(".node:not(.has-none) .address").allTextContents(), [at(nodes[2])]);
   await page.locator("#status").getByRole("link", { name: at(nodes[2]) }).click();

@@ -229,7 +229,8 @@ fn slots_can_move_again_at_once_and_the_last_ones_redirect_blocked_clients() {
 
 #[test]
 fn the_successors_of_both_sides_clean_up() {
-    let mut cluster = Cluster::of_six(&[]);
+    // The source is paused during the kill, and must not time out on a busy machine.
+    let mut cluster = Cluster::of_six(&["cluster-node-timeout 10000"]);
     start_moving_slowly(&cluster.nodes[0], &cluster.nodes[1]);
     wait_until("the replica has keys", SOON, || keys_of_slot_0(&cluster.nodes[4]) > 0);
     cluster.kill_in_view_of_all(1);

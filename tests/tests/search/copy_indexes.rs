@@ -92,7 +92,7 @@ fn assert_defined(server: &Server, name: &str, definition: &str) {
 #[test]
 fn copies_from_redis_what_balas_supports() {
     let [target, second] = [(); 2].map(|()| Server::start(Kind::Balas, &[]));
-    for line in ["NOT COPIED: the index 'shapes'", "has the index 'idx' already"] {
+    for line in ["NOT COPIED: the index 'shapes'", "already has the index 'idx'"] {
         assert_output(copy(&mock(REDIS), &target, &["--alias", "live", "--dictionary", "words"]), 1, line);
     }
     assert_eq!(target.ask_line("FT.DICTDUMP words"), "bar\nfoo");

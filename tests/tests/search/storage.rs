@@ -102,7 +102,7 @@ fn a_restore_creates_the_indexes() {
     let [target, stock] = [Kind::Balas, Kind::Stock].map(|kind| Server::start(kind, &[]));
     balas(&["restore", backup, &target.address()]);
     assert_filled(&target);
-    assert!(balas(&["restore", backup, &stock.address()]).contains("The search index 'idx' is not created"));
+    assert!(balas(&["restore", backup, &stock.address()]).contains("The search index 'idx' was not created"));
 }
 
 #[test]

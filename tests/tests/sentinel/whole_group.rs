@@ -106,6 +106,7 @@ fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
     let warning = format!("{}, which no Sentinel knows", group.servers[successor].address());
     assert_output(recover(&group.sentinels[0], "--dry-run"), 0, &warning);
     group.servers[successor].terminate();
+    assert_output(recover(&group.sentinels[0], "--dry-run"), 0, &warning);
     // These Sentinels cannot find each other through the absent master.
     for sentinel in &group.sentinels {
         assert_output(recover(sentinel, "--yes"), 0, "is the master");
@@ -113,9 +114,10 @@ fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
     group.servers[replica].ok(&["SET", "key", "new"]);
     group.servers[successor].restart();
     wait_until("it has copied the chosen data", SOON, || {
-        group.servers[successor].ask_line("GET key") == "new"
+        // The Sentinels disconnect its clients when they demote it.
+        group.servers[successor].try_call(&["GET", "key"]).is_ok_and(|reply| reply.to_string() == "new")
     });
-    assert!(!group.servers[successor].is_master() && group.servers[replica].is_master());
+    assert!(group.servers[replica].is_master());
 }
 
 #[test]

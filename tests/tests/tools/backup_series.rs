@@ -158,7 +158,7 @@ fn the_loopback_addresses_of_two_machines_are_two_deployments() {
     let path = folder.file("series/other/manifest.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace(r#""machine":""#, r#""machine":"other-"#)).unwrap();
-    for expected in ["Deleted 0 backups and kept 1", "Deleted 1 backup, and kept 1"] {
+    for expected in ["Deleted 0 backups and kept 1", "Deleted 1 backup and kept 1"] {
         server.restart();
         assert_output(balas(&prune), 0, expected);
         assert!(Path::new(&path).exists());

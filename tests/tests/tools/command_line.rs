@@ -87,14 +87,16 @@ fn a_typo_gets_a_suggestion() {
         ("sentinel staus", "mean:\n  balas sentinel status\n\n"),
         ("cluster del-node", "mean:\n  balas cluster remove-node\n\n"),
         ("cluster backup", "mean:\n  balas backup\n\n"),
-        ("cluster tied-nod", "'tied-nod'\n\n'balas cluster --help'"),
+        ("cluster tied-nod", "'tied-nod'\n\nRun 'balas cluster --help'"),
         ("PING", "balas cli PING"),
         ("cli --bigkey", "--bigkeys?"),
         ("change save --dryrun", "--dry-run?"),
         ("validate redis.conf", "mean:\n  balas check-config\n"),
         ("-V", "wrong number of arguments\nDid you mean --version?"),
+        ("check-config --load-dat", "Did you mean --load-data?"),
+        ("cli -V", "Did you mean --version?"),
         ("-p 7000", "Did you mean --port?"),
-        ("--config redis.conf", "first argument: balas redis.conf"),
+        ("--config redis.conf", "first argument, without an option"),
         ("--maxmemroy 1gb", "Did you mean --maxmemory?"),
         ("check-config --maxmemroy 1gb", "Did you mean --maxmemory?"),
         ("--maxmemory=1gb", "with a space: --maxmemory VALUE"),
@@ -114,9 +116,12 @@ fn a_typo_gets_a_suggestion() {
         shell.run(&format!("change set maxmemroy 1gb {}", server.port)),
         (
             Some(1),
-            "balas: unknown directive 'maxmemroy'. Nothing has changed. Did you mean maxmemory?\n".into()
+            "balas: 'maxmemroy' is not a runtime directive. Nothing has changed. Did you mean maxmemory?\n"
+                .into()
         )
     );
+    let line = format!("change set maxmemory-policy allkeys-lur {} --yes --no-save", server.port);
+    assert_output(shell.run(&line), 1, "every node refused this step");
 }
 
 #[test]

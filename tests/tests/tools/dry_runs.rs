@@ -94,6 +94,7 @@ impl Examples {
             ),
         );
         self.check(&format!("cluster failover 127.0.0.1:{port}"), "the master in place of");
+        self.check(&format!("cluster failover {port}"), &format!("in place of 127.0.0.1:{port}"));
         self.check("cluster restart --command false", "[6/6] Restart the master");
         self.check("cluster rebalance --roles", "Nothing is deleted");
         let mappings = Vec::from_iter(self.ports.iter().map(|port| format!("{port}={port}"))).join(" ");

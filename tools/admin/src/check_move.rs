@@ -88,7 +88,7 @@ fn print_next_step(kinds: &[Kind], to_cluster: bool) {
         () => "Live: a single server",
     };
     print_line!("Nothing blocks the move.");
-    print_line!("Next: run 'balas backup', and follow \"{section}\" in docs/tasks/migrating.md.");
+    print_line!("Next: take a backup, and follow \"{section}\" in docs/tasks/migrating.md.");
 }
 
 fn verdict(worst: Option<Weight>) -> Result<(), Error> {

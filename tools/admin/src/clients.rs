@@ -92,8 +92,10 @@ impl Line<'_> {
             line.has_address |=
                 matches!(short, Some('h' | 'p' | 'u' | 's')) || name == "--cluster" && is_cli(command);
             has_script |= name == "--eval";
-            line.needs_no_server |= matches!(&*name, "-v" | "--version" | "--intrinsic-latency");
-            if option.is_none() {
+            line.needs_no_server |= matches!(&*name, "-v" | "-V" | "--version" | "--intrinsic-latency");
+            if name == "-V" {
+                line.similar = Some("version");
+            } else if option.is_none() {
                 line.similar =
                     line.similar.or(name.strip_prefix("--").and_then(|name| suggest::option(command, name)));
             }

@@ -76,7 +76,9 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
     if !is_known && !steps.is_empty() {
         let advice =
             suggest::directive(name).map(|meant| format!(" Did you mean {meant}?")).unwrap_or_default();
-        return Err(Error::Usage(format!("unknown directive '{name}'. Nothing has changed.{advice}")));
+        return Err(Error::Usage(format!(
+            "'{name}' is not a runtime directive. Nothing has changed.{advice}"
+        )));
     }
     let mut stage = Stage::new(format!("Set {name}"), &[Topic::Directive], Some(name), steps);
     stage.losses = losses;

@@ -128,6 +128,8 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
     let (mut done, mut is_harmful, mut advice) = (Vec::new(), false, "");
+    // The number of nodes that have certainly stayed unchanged.
+    let mut refusals = 0;
     for step in &stage.steps {
         let node = &mut nodes.all[step.node];
         if is_harmful || interrupt.check().is_err() {
@@ -141,7 +143,10 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
                 done.push(node.address.to_string());
                 continue;
             }
-            Err(Failure::Refused(error)) => ("refused", error),
+            Err(Failure::Refused(error)) => {
+                refusals += usize::from(step.commands.len() == 1);
+                ("refused", error)
+            }
             Err(Failure::Unknown(error)) => ("not confirmed", error),
             Err(Failure::Undone(error)) => {
                 is_harmful = true;
@@ -162,6 +167,10 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
     );
     if failures.is_empty() {
         return Ok(());
+    }
+    if done.is_empty() && refusals == failures.len() {
+        print_line!("  {}", failures[0]);
+        return Err(Error::Unhealthy("every node refused this step, so it changed nothing".into()));
     }
     done.iter().for_each(|address| print_line!("  done: {address}"));
     failures.iter().for_each(|failure| print_line!("  {failure}"));

@@ -57,10 +57,11 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
         wait_for("all nodes to learn the new addresses", PATIENCE_MS, interrupt, || {
             member.refresh()?;
             let is_known = |(id, &port): (&String, &u16)| {
+                // A node that has been removed from the cluster still has its directory.
                 member
                     .view
                     .by_id(id)
-                    .is_some_and(|node| node.address.port == port && node.hostname.as_deref() == Some(host))
+                    .is_none_or(|node| node.address.port == port && node.hostname.as_deref() == Some(host))
             };
             Ok(ports_by_id.iter().all(is_known).then_some(()))
         })?;

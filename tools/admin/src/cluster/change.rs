@@ -194,7 +194,7 @@ impl<'a> Changer<'a> {
             ));
         }
         if !plan.is_new_owner && plan.finish_to.is_none() && plan.gather_from.is_empty() {
-            self.plan.steps.push(format!("Close {slots}, which stay on {owner}."));
+            self.plan.steps.push(format!("Close {slots}; the owner remains {owner}."));
         }
     }
 
@@ -286,15 +286,18 @@ impl<'a> Changer<'a> {
         result
     }
 
-    /// Returns the node with an address, a host name, or the beginning of an ID.
+    /// Returns the node with an address, a host name, a local port, or the beginning of an ID.
     pub(super) fn lookup(&self, name: &str) -> Result<Option<&Node>, Error> {
         let cluster = &self.cluster;
         let Ok(address) = name.parse::<Address>() else {
             let prefix = name.to_ascii_lowercase();
-            return match cluster.nodes().filter(|node| node.id.starts_with(&prefix)).collect::<Vec<_>>()[..] {
+            let short = common::connection::member_address(name).ok();
+            let is_named =
+                |node: &&Node| node.id.starts_with(&prefix) || short.as_ref() == Some(&node.address);
+            return match cluster.nodes().filter(is_named).collect::<Vec<_>>()[..] {
                 [] => Ok(None),
                 [node] if !name.is_empty() => Ok(Some(node)),
-                _ => Err(Error::Usage(format!("'{name}' matches several node IDs"))),
+                _ => Err(Error::Usage(format!("'{name}' matches several node IDs or addresses"))),
             };
         };
         if let Ok(mut client) = client::Client::connect(&address, &cluster.auth)

@@ -132,7 +132,10 @@ fn options_in(usage: &'static str) -> Vec<Arg> {
         while let Some(more) = lines.next_if(|line| line.starts_with("    ")) {
             help = format!("{help} {}", more.trim());
         }
-        options.push(arg.help(help.trim().trim_end_matches('.').to_owned()));
+        let help = help.trim();
+        options.push(
+            arg.help(help.strip_suffix('.').filter(|rest| !rest.ends_with('.')).unwrap_or(help).to_owned()),
+        );
     }
     options
 }

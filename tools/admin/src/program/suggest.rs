@@ -79,11 +79,13 @@ pub fn advice_for_directive(word: &str, is_argument: bool) -> Option<String> {
     let meant = match name {
         _ if !is_argument => directive(name)?,
         "-c" | "-f" | "conf" | "config" | "config-file" => {
-            return Some(format!("Pass the config file as the first argument: {} redis.conf", program()));
+            return Some("Pass the config file as the first argument, without an option.".into());
         }
         "-t" | "check" | "check-config" | "test-config" | "validate" | "dry-run" => {
             return Some(format!("To validate a config file, run: {} check-config redis.conf", program()));
         }
+        "load-data" => return Some(format!("Only {} check-config has this option.", program())),
+        _ if name.starts_with("load-d") || name == "load" => "load-data",
         "-V" => "version",
         "-p" => "port",
         "-a" | "pass" | "password" => "requirepass",

@@ -104,7 +104,7 @@ fn print_compression(report: &Report) {
         print_line!("value-compression saves {}. The sizes above are after compression.", bytes(saved_bytes));
     }
     match possible_saving_bytes {
-        Some(0) if saved_bytes == 0 => print_line!("value-compression finds nothing to save."),
+        Some(0) if saved_bytes == 0 => print_line!("value-compression would not save any memory."),
         Some(saving @ 1..) => print_line!(
             "With value-compression, Balas would save about {}, or {} of the memory used by keys.",
             bytes(saving),

@@ -68,7 +68,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         ("hit", totals.hit_rate.map_or("-".to_owned(), format::percent)),
         ("p99", totals.p99_us.map_or("-".to_owned(), |us| format::micros(us as f64))),
         ("net/s", format::bytes(totals.net_in_bytes_per_s + totals.net_out_bytes_per_s)),
-        ("clients", format::count(totals.clients as f64)),
+        ("conns", format::count(totals.clients as f64)),
         ("cpu", totals.cpu.map_or("-".to_owned(), format::percent)),
     ]);
     all.extend(totals.replica_ops_per_s.map(|ops| ("replica ops/s", format::count(ops))));
