@@ -1,5 +1,6 @@
 """Keeps the masters at `maxmemory` with keys that the clients do not use, and that are evicted before theirs."""
 
+import hashlib
 import itertools
 from collections.abc import Iterator
 from contextlib import closing
@@ -11,7 +12,7 @@ from migrate.data import tags_in
 
 LIMIT_BYTES = 32 << 20
 DIRECTIVES = (f"maxmemory {LIMIT_BYTES}", "maxmemory-policy volatile-ttl", "maxmemory-samples 64")
-VALUE = "c" * 8000
+VALUE_BYTES = 8000
 # Much less than that of the clients' keys, except for those that expire at once.
 TTL_SECONDS = 86_400
 KEYS_PER_ROUND = 100
@@ -23,6 +24,11 @@ def _evicted_keys(host: str) -> str:
     return fields(host, "INFO", "stats")["evicted_keys"]
 
 
+def _value(key: str) -> str:
+    """Only half of it compresses, so that a full cache with `value-compression` still fits on the test's disk."""
+    return hashlib.shake_128(key.encode()).hexdigest(VALUE_BYTES // 4).ljust(VALUE_BYTES, "c")
+
+
 def fill(host: str, ranges: list[tuple[int, int]], numbers: Iterator[int]) -> None:
     """Writes to some slots of each range, in proportion to its length, until the master evicts."""
     tags = [tag for first, last in ranges for tag in itertools.islice(tags_in(first, last), (last - first) // 200)]
@@ -30,7 +36,7 @@ def fill(host: str, ranges: list[tuple[int, int]], numbers: Iterator[int]) -> No
     with closing(Client(host, TIMEOUT_SECONDS)) as client:
         while tags and _evicted_keys(host) == before:
             keys = [f"cached:{{{next(next_tags)}}}{next(numbers)}" for _ in range(KEYS_PER_ROUND)]
-            commands: list[Command] = [["SET", key, VALUE, "EX", TTL_SECONDS] for key in keys]
+            commands: list[Command] = [["SET", key, _value(key), "EX", TTL_SECONDS] for key in keys]
             client.ask_all(commands)
 
 
