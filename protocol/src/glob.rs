@@ -28,7 +28,7 @@ pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     matches_with(pattern, text, false)
 }
 
-/// Like [`matches`], but ignores the case of ASCII letters.
+/// Like [`matches()`], but ignores the case of ASCII letters.
 pub fn matches_any_case(pattern: &[u8], text: &[u8]) -> bool {
     matches_with(pattern, text, true)
 }

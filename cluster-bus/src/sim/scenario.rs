@@ -41,7 +41,7 @@ pub struct Plan {
     pub restarts: usize,
     /// The number of times that a fault is injected or repaired.
     pub faults: usize,
-    /// The shards are [synchronous](super::synchronous). Then `restarts` is the number of single faults.
+    /// The shards are [synchronous]. Then `restarts` is the number of single faults.
     pub is_synchronous: bool,
     /// Crash a master at the end, and wait until its replica has replaced it.
     pub final_failover: bool,

@@ -20,7 +20,7 @@ pub(super) fn write(number: u64, mut put: impl FnMut(u8)) {
     put(rest as u8);
 }
 
-/// Reads a number that [`write`] has written. `next` returns its bytes.
+/// Reads a number that [`write()`] has written. `next` returns its bytes.
 #[inline(always)]
 pub(super) fn read(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     let mut byte = next()?;

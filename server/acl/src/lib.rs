@@ -7,7 +7,7 @@
 //!
 //! A flag of each session tells whether its user may do everything. So for most commands, the check is a test
 //! of this flag. Rules change with exclusive access, and then the flags of all sessions are updated
-//! ([`apply_to_sessions`]). Commands of blocked clients are run by other threads, which check the rules
+//! (`apply_to_sessions`). Commands of blocked clients are run by other threads, which check the rules
 //! themselves.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,4 +1,4 @@
-//! Opens links of the cluster bus: TLS if `tls-cluster` is on, then the handshake of [`identity`](super::identity).
+//! Opens links of the cluster bus: TLS if `tls-cluster` is on, then the handshake of [`identity`].
 //!
 //! ```text
 //!  first bytes          with authentication     without (stock nodes)

@@ -1,6 +1,6 @@
 //! The pause in which `balas backup` begins the snapshots of all shards, so that they are of one moment.
 //!
-//! **Invariant:** the pause ends with its connection, and at the latest after [`MAX_MS`].
+//! **Invariant:** the pause ends with its connection, and at the latest after [`BACKUP_PAUSE_MAX_MS`].
 
 use crate::Replication;
 use os::clock;

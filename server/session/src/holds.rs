@@ -18,11 +18,11 @@ pub enum HoldOwner {
     /// FAILOVER or CLUSTER FAILOVER, while a replica catches up.
     Failover,
     Shutdown,
-    /// The other masters. This hold begins when the [lease](cluster_bus::Machine::writes_until_ms) ends.
+    /// The other masters. This hold begins when the lease (`cluster_bus::Machine::writes_until_ms`) ends.
     Lease,
     /// The Sentinels, until they have confirmed that this server is the master.
     Sentinels,
-    /// The in-sync replicas. This hold begins when [their lease](cluster_bus::Machine::serves_until_ms) ends.
+    /// The in-sync replicas. This hold begins when their lease (`cluster_bus::Machine::serves_until_ms`) ends.
     Members,
     /// `balas backup`, until the snapshots of all shards have begun.
     Backup,

@@ -338,7 +338,7 @@ impl Dataset {
     }
 
     /// Makes an index show all keys as they are now, except for the stale ones of hidden slots. Returns the number of
-    /// [changes](LiveIndex::changes) that it has applied then, or `None` if it has become too late.
+    /// changes that it has applied then, or `None` if it has become too late.
     pub fn catch_up(
         &self,
         index: &LiveIndex,

@@ -65,7 +65,7 @@ pub struct PubSub {
     spaces: [RwLock<Names>; 3],
     /// The number of names in each space. Can be read without a lock.
     counts: [AtomicUsize; 3],
-    /// The [`Subscriptions`] of each client have a reference to this.
+    /// The `Subscriptions` of each client have a reference to this.
     clients: Arc<()>,
 }
 

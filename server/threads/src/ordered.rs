@@ -1,4 +1,4 @@
-//! Locks whose order is checked in builds with debug assertions. See [`lock_order`].
+//! Locks whose order is checked in builds with debug assertions. See `lock_order`.
 
 use crate::sync::{Condvar, Held, Level, Mutex, MutexGuard, before_waiting};
 use std::ops::{Deref, DerefMut};

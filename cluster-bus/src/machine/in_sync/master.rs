@@ -213,7 +213,7 @@ impl Machine {
     }
 
     /// Whether a full sync could destroy the only copy of acknowledged writes: this master is in doubt, or its
-    /// predecessor may still be [re-elected](super::reelection).
+    /// predecessor may still be [re-elected](crate::machine::reelection).
     pub fn must_spare(&self, replica: &NodeId) -> bool {
         let may_be_intact = |idx| self.says_intact(idx) != Some(false);
         self.awaits_first_set()

@@ -167,7 +167,7 @@ impl Node {
         })
     }
 
-    /// Returns the indices of up to `most` elements that equal `text`. See [`matches`].
+    /// Returns the indices of up to `most` elements that equal `text`. See [`matches()`].
     pub(super) fn matches(&self, from: End, most: usize, text: &[u8]) -> Vec<usize> {
         match &self.0 {
             // This loop is faster than one over any kind of node.

@@ -135,7 +135,7 @@ impl<W: Write> SnapshotWriter<W> {
         }
     }
 
-    /// Writes keys that were encoded with [`KeyEncoder::entry`].
+    /// Writes keys that were encoded with a [`KeyEncoder`].
     pub(super) fn entries(&mut self, encoded: &[u8]) -> io::Result<()> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.entries(encoded),

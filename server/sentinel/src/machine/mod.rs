@@ -16,7 +16,7 @@
 //!       ▲ ◀──────────────── valid reply ────────────────┘ ▲ ◀── fewer agree ────────────┘
 //! ```
 //!
-//! [`failover`](self::failover) shows the states of a failover, and [`early`](self::early) says when a master is down sooner.
+//! [`failover`] shows the states of a failover, and [`early`] says when a master is down sooner.
 //!
 //! **Invariant:** the same events in the same order cause the same actions.
 

@@ -16,7 +16,7 @@ pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
-/// Like [`survey`], but asks again for the rates of errors and evictions, or if it finds problems during a migration, at
+/// Like [`survey()`], but asks again for the rates of errors and evictions, or if it finds problems during a migration, at
 /// whose end the views differ for a moment.
 pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     let mut survey = survey(seed, auth)?;
