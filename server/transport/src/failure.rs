@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn rare_errors_are_words_too() {
         let alert = Error::AlertReceived(AlertDescription::BadRecordMac);
-        assert_eq!(describe(&alert), "the peer has ended the connection (alert: bad record mac)");
+        assert_eq!(describe(&alert), "the peer closed the connection (alert: bad record mac)");
         let message = io::Error::other(Error::InvalidMessage(InvalidMessage::MissingData("u8")));
         assert_eq!(explained(message).to_string(), "invalid message: missing data");
     }

@@ -329,7 +329,7 @@ mod tests {
             (
                 "container_maxmemory:9 maxmemory_policy:allkeys-lru",
                 "OOM",
-                "container is reached, and eviction does not free enough",
+                "memory limit is reached, and eviction does not free enough memory",
             ),
             ("rdb_last_bgsave_status:err", "MISCONF", "could not be saved. See the log for details"),
             ("aof_last_write_status:err", "MISCONF", "cannot be written. See the log for details"),
