@@ -35,6 +35,7 @@ fn fragmented(directives: &[&str]) -> Server {
 
 #[test]
 fn the_pages_of_removed_values_are_returned_by_default() {
+    balas_tests::missing::needs_linux_build("allocator RSS");
     let server = Server::start(Kind::Balas, &["enable-debug-command yes"]);
     // No pass starts for less. What an empty process has beyond its allocations grows with the size of the binary.
     let ignored_bytes: i64 = server.client().config("active-defrag-ignore-bytes").parse().expect("a number");

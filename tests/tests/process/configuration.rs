@@ -347,6 +347,7 @@ fn parameters_without_an_effect_are_reported() {
         &["activedefrag yes", "jemalloc-bg-thread no", "socket-mark-id 1", "tcp-backlog 2000000000"],
     );
     assert!(server.log().contains("have no effect in Balas: socket-mark-id."), "{}", server.log());
+    balas_tests::missing::needs_linux_build("kernel settings");
     let text = "WARNING: The TCP backlog setting of 2000000000 cannot be enforced";
     assert!(server.log().contains(text), "{}", server.log());
 }

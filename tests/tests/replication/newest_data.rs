@@ -9,6 +9,7 @@ use std::time::Duration;
 
 #[test]
 fn a_successor_that_restarts_empty_waits_for_its_predecessor() {
+    balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
         shard.first.terminate();
         wait_until("the replica takes over", SOON, || shard.second.is_master());
@@ -157,6 +158,7 @@ fn a_master_does_not_take_its_role_back_from_a_successor_that_has_served_for_lon
 
 #[test]
 fn a_backup_on_a_replaced_master_is_kept_aside_unless_it_is_marked_as_right() {
+    balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
         let (backup, dump) = (shard.first.folder.join("backup"), shard.first.folder.join("dump.rdb"));
         shard.first.ok(&["SAVE"]);
@@ -235,6 +237,7 @@ fn with_appendfsync_always_a_single_replica_waits_for_its_master() {
 
 #[test]
 fn a_master_that_is_stopped_in_order_is_replaced_later_than_one_that_crashes() {
+    balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
         let began = shard.second.info_number("uptime_in_seconds");
         shard.first.terminate();

@@ -62,6 +62,7 @@ fn insert_dump(node: &Server, key: &str) {
 
 #[test]
 fn a_shard_that_never_had_a_key_takes_a_dump_even_after_a_failover() {
+    balas_tests::missing::needs_linux_build("fast failover");
     std::thread::scope(|scope| {
         for start in [Shard::blank_in_cluster, Shard::blank_under_sentinel] {
             scope.spawn(move || {
@@ -110,6 +111,7 @@ fn a_dump_with_only_functions_is_an_import() {
 
 #[test]
 fn a_second_import_does_not_overwrite_the_first_after_a_diskless_sync() {
+    balas_tests::missing::needs_linux_build("fast failover");
     let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "save 3600 1\nrepl-diskless-load swapdb");
     shard.first.terminate();
     wait_until("the replica takes over", SOON, || shard.second.is_master());
@@ -183,6 +185,7 @@ fn a_clone_does_not_take_the_place_of_a_node_that_answers() {
 
 #[test]
 fn a_waiting_master_names_the_cause_and_check_prints_the_command_that_ends_the_wait() {
+    balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
         shard.first.terminate();
         wait_until_writable(&shard.second, "{b}lost");
@@ -237,6 +240,7 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
 
 #[test]
 fn a_node_keeps_three_sets_of_files_and_prefers_those_that_no_other_node_has() {
+    balas_tests::missing::needs_linux_build("fast failover");
     let mut shard = Shard::under_sentinel(NO_TIMEOUT_MS, SAVES);
     let name = |suffix: &str| shard.first.folder.join(format!("replaced-data-{}{suffix}", shard.first.port));
     let sets = [".1", ".2", ".3", ".4", ""].map(name);

@@ -34,6 +34,7 @@ fn a_replaced_master_that_returns_accepts_no_write() {
 
 #[test]
 fn a_planned_restart_loses_no_write() {
+    balas_tests::missing::needs_linux_build("fast failover");
     std::thread::scope(|scope| {
         for how in ["shutdown-on-sigterm default", "shutdown-on-sigterm failover"] {
             scope.spawn(move || {

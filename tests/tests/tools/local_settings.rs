@@ -149,6 +149,7 @@ fn a_start_that_cannot_succeed_names_the_cause_and_keeps_the_logs() {
 
 #[test]
 fn down_stops_nodes_whose_folder_is_deleted_and_removes_only_their_files() {
+    balas_tests::missing::needs_linux_build("orphaned nodes");
     let (project, port) = (Project(TempFolder::new()), free_ports(1));
     let (up, folder) = (format!("cluster up -d --nodes 1 -p {port}"), project.0.join("balas-cluster"));
     assert_output(project.run(&up), 0, "0-16383");
