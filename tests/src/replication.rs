@@ -1,8 +1,13 @@
 //! Masters and replicas.
 
 use crate::dataset::{assert_same, dataset};
+use crate::resp::Client;
 use crate::server::{Kind, Server};
 use crate::wait::{SOON, wait_until};
+use std::net::TcpListener;
+
+/// An RDB file without keys.
+pub const EMPTY_DUMP: &[u8] = b"REDIS0009\xff\0\0\0\0\0\0\0\0";
 
 impl Server {
     /// Starts a server that begins full syncs without delay, and has DEBUG DIGEST.
@@ -14,6 +19,23 @@ impl Server {
     /// Makes this server a replica of the one on `port`. Does not wait for the link.
     pub fn replicate(&self, port: u16) {
         self.ok(&["REPLICAOF", "127.0.0.1", &port.to_string()]);
+    }
+
+    /// Makes this server a replica of the test, which sends `dump` and then `stream`. Returns the master's end of the link.
+    pub fn replicate_test(&self, dump: &[u8], stream: &[u8]) -> Client {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        self.replicate(listener.local_addr().expect("the port").port());
+        let mut link = listener.accept().and_then(|(socket, _)| Client::over(socket)).expect("the replica");
+        loop {
+            match &*link.receive().texts()[0] {
+                "PING" => link.send_bytes(b"+PONG\r\n"),
+                "PSYNC" => break,
+                _ => link.send_bytes(b"+OK\r\n"),
+            }
+        }
+        let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), dump.len());
+        link.send_bytes(&[head.as_bytes(), dump, stream].concat());
+        link
     }
 
     /// Whether the link of this replica to its master is up.

@@ -101,7 +101,10 @@ impl Client {
     }
 
     pub fn connect_to(address: impl ToSocketAddrs) -> io::Result<Client> {
-        let stream = TcpStream::connect(address)?;
+        Client::over(TcpStream::connect(address)?)
+    }
+
+    pub fn over(stream: TcpStream) -> io::Result<Client> {
         stream.set_nodelay(true)?;
         // No test waits so long for a reply.
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;

@@ -251,7 +251,7 @@ impl Replication {
     }
 
     /// Returns the answer to GETACK. If writes are not on disk yet, [`Replication::owed_acknowledgement`] follows.
-    pub fn answer_getack(&self) -> Vec<u8> {
+    pub(crate) fn answer_getack(&self) -> Vec<u8> {
         let end = self.data.log().end();
         let is_owed = self.safe_offset(end) < end && self.in_sync.tells_safe_offset.load(Relaxed);
         self.in_sync.owed_offset.store(if is_owed { end } else { 0 }, Relaxed);

@@ -27,6 +27,8 @@ impl Replication {
                 // Clients on all threads can be waiting for acknowledgements.
                 self.mailboxes.post_all(|| Mail::LogMoved);
             }
+            // The answer bypasses the buffer for replies, which is emptied after each command of the master.
+            Request::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
             // Not about replication.
             Request::Debug
             | Request::ShareSocket(_)
@@ -34,11 +36,6 @@ impl Replication {
             | Request::SendStrings(_)
             | Request::AwaitIndexes(_)
             | Request::LoginFailed { .. } => {}
-            Request::AckMaster => {
-                if let Some((master, _)) = conn.master_link() {
-                    master.want_reply();
-                }
-            }
         }
     }
 

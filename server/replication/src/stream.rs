@@ -113,6 +113,6 @@ impl Replication {
         if has(Flags::WRITE) && !has(Flags::DENYOOM) {
             store::note_removal_by_master(&self.data);
         }
-        master.settle_reply(out);
+        out.clear();
     }
 }

@@ -18,8 +18,6 @@ pub struct MasterLink {
     json_writes: Vec<usize>,
     /// The number of commands in `held`.
     held_commands: usize,
-    /// The master has sent REPLCONF GETACK, the only command to which it gets a reply.
-    reply_wanted: bool,
 }
 
 impl MasterLink {
@@ -80,17 +78,5 @@ impl MasterLink {
         self.json_writes.clear();
         self.held.clear();
         self.held.shrink_to(KEPT_BYTES);
-    }
-
-    pub fn want_reply(&mut self) {
-        self.reply_wanted = true;
-    }
-
-    /// Removes the reply to a command, unless the master has asked for it.
-    #[inline]
-    pub fn settle_reply(&mut self, out: &mut Vec<u8>) {
-        if !std::mem::take(&mut self.reply_wanted) {
-            out.clear();
-        }
     }
 }

@@ -16,7 +16,7 @@ pub enum Request {
     Debug,
     /// Gets another handle for the socket. The client must wait with [`Wait::HandedOver`](super::wait::Wait::HandedOver).
     ShareSocket(Box<dyn FnOnce(os::Socket) + Send + Sync>),
-    /// Handles REPLCONF GETACK of the master, which gets a reply.
+    /// Answers REPLCONF GETACK of the master.
     AckMaster,
     /// The client has another user from now on.
     UserChanged,

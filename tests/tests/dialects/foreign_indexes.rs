@@ -2,12 +2,11 @@
 //! of these modules, because no test server has them.
 
 use super::folders::fail_to_start;
+use balas_tests::replication::EMPTY_DUMP;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 
 /// Each line, and the name in its warning if it is skipped.
 const LOG: &[(&str, Option<&str>)] = &[
@@ -71,21 +70,8 @@ fn a_command_that_writes_keys_is_not_skipped() {
 
 #[test]
 fn a_replica_keeps_its_link() {
-    let master = TcpListener::bind("127.0.0.1:0").unwrap();
-    let replica = Server::start(Kind::Balas, &[]);
-    replica.replicate(master.local_addr().unwrap().port());
-    let mut link = &master.accept().unwrap().0;
-    for line in BufReader::new(link).lines() {
-        match &*line.unwrap() {
-            "PING" => link.write_all(b"+PONG\r\n").unwrap(),
-            "REPLCONF" => link.write_all(b"+OK\r\n").unwrap(),
-            "PSYNC" => break,
-            _ => {}
-        }
-    }
-    let (dump, log) = (b"REDIS0011\xff\0\0\0\0\0\0\0\0", encoded(LOG.iter().map(|(line, _)| *line)));
-    let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), dump.len());
-    link.write_all(&[head.as_bytes(), dump, &log].concat()).unwrap();
+    let (replica, log) = (Server::start(Kind::Balas, &[]), encoded(LOG.iter().map(|(line, _)| *line)));
+    let _link = replica.replicate_test(EMPTY_DUMP, &log);
     wait_until("the whole stream counts", SOON, || {
         replica.info("slave_repl_offset") == log.len().to_string()
     });

@@ -9,8 +9,6 @@ use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::PathBuf;
 
 type Replies = &'static [(&'static str, &'static str)];
@@ -122,20 +120,8 @@ fn an_aof_is_loaded() {
 fn a_replica_follows_the_snapshot_and_the_stream_of_redis() {
     let (log, results) = writes();
     for (name, contents) in FILES.iter().filter(|(name, _)| name.starts_with("redis")) {
-        let (master, replica) = (TcpListener::bind("127.0.0.1:0").unwrap(), Server::start(Kind::Balas, &[]));
-        replica.ok(&["REPLICAOF", "127.0.0.1", &master.local_addr().unwrap().port().to_string()]);
-        let mut link = &master.accept().unwrap().0;
-        for line in BufReader::new(link).lines() {
-            match &*line.unwrap() {
-                "PING" => link.write_all(b"+PONG\r\n").unwrap(),
-                "REPLCONF" => link.write_all(b"+OK\r\n").unwrap(),
-                "PSYNC" => break,
-                _ => {}
-            }
-        }
-        let dump = fs::read(path(name)).unwrap();
-        let head = format!("+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), dump.len());
-        link.write_all(&[head.as_bytes(), &dump, &log].concat()).unwrap();
+        let replica = Server::start(Kind::Balas, &[]);
+        let _link = replica.replicate_test(&fs::read(path(name)).unwrap(), &log);
         wait_until("the last write has arrived", SOON, || replica.ask_line("EXISTS last") == "1");
         expect(&mut replica.client(), &[*contents, results].concat());
     }

@@ -1,5 +1,6 @@
 //! Masters and their replicas.
 
+mod acknowledgements;
 mod change_of_master;
 mod full_sync;
 mod messages;

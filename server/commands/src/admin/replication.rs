@@ -307,7 +307,6 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         if is("getack") {
             if cx.session.is(SessionFlags::MASTER) {
-                cx.reply.out.extend_from_slice(&cx.server.replication.answer_getack());
                 cx.session.ask(Request::AckMaster);
             }
             return Ok(());
