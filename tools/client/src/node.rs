@@ -238,6 +238,13 @@ impl Client {
         Ok(Info::parse(&self.request(&["INFO"])?.text()))
     }
 
+    /// Returns the result of TIME in microseconds, if it is valid. Unlike INFO, it follows a clock that a test has advanced.
+    pub fn time_us(&mut self) -> Result<Option<u64>, NodeError> {
+        let time = self.request(&["TIME"])?;
+        let part = |at: usize| time.items().get(at)?.text().parse::<u64>().ok();
+        Ok(part(0).zip(part(1)).and_then(|(seconds, us)| seconds.checked_mul(1_000_000)?.checked_add(us)))
+    }
+
     /// Returns CLUSTER INFO, which has the same format as INFO.
     pub fn cluster_info(&mut self) -> Result<Info, NodeError> {
         Ok(Info::parse(&self.request(&["CLUSTER", "INFO"])?.text()))

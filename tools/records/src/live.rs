@@ -122,13 +122,6 @@ fn unix_ms() -> i64 {
     survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// Returns the result of TIME, if it is allowed. Unlike INFO, it follows a clock that a test has advanced.
-fn data_time_us(client: &mut Client) -> Option<u64> {
-    let time = client.request(&["TIME"]).ok()?;
-    let part = |at: usize| time.items().get(at)?.text().parse::<u64>().ok();
-    part(0)?.checked_mul(1_000_000)?.checked_add(part(1)?)
-}
-
 impl KeyReader {
     /// Also returns the node's INFO.
     pub fn new(mut client: Client, pace: Arc<Pace>) -> Result<(KeyReader, Info), Error> {
@@ -136,7 +129,7 @@ impl KeyReader {
         // The node has read its clock at some time between the question and the answer.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));
-        let time_us = info.is_balas().then(|| data_time_us(&mut client)).flatten();
+        let time_us = info.is_balas().then(|| client.time_us().ok()?).flatten();
         let clock_offset_ms = time_us.or(info.number("server_time_usec")).map_or(0, offset);
         if info.is_loading() {
             return Err(Error::not_ready(client.address(), "is loading its data"));

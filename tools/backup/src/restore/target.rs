@@ -49,10 +49,7 @@ impl Master {
         let mut client = Client::open(address, auth)?;
         let info = client.info()?;
         check_is_master(address, &info)?;
-        let time = client.request(&["TIME"])?;
-        let part = |at: usize| time.items().get(at).and_then(|part| part.text().parse::<i64>().ok());
-        let ahead_ms =
-            part(0).zip(part(1)).map_or(0, |(s, us)| s.saturating_mul(1000) + us / 1000 - unix_ms());
+        let ahead_ms = client.time_us()?.map_or(0, |us| (us / 1000) as i64 - unix_ms());
         client.set_timeout(Some(TIMEOUT))?;
         // A large value can exceed `maxmemory-clients`. The user may not be allowed to ask for this.
         match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
