@@ -125,6 +125,23 @@ fn a_typo_gets_a_suggestion() {
 }
 
 #[test]
+fn a_change_that_all_nodes_refuse_shows_each_reason_once() {
+    let servers = [(); 3].map(|()| Server::start_for_replication(Kind::Balas, &[]));
+    let [master, replica, locked] = &servers;
+    for node in [replica, locked] {
+        node.replicate(master.port);
+        node.wait_until_in_sync(master);
+    }
+    locked.ok(&["ACL", "SETUSER", "default", "-config|set"]);
+    let line = format!("change set maxmemory-policy allkeys-lur {} --yes --no-save", master.port);
+    let (code, output) = Shell(TempFolder::new()).run(&line);
+    let reasons: Vec<&str> = output.lines().filter(|line| line.starts_with("  refused: ")).collect();
+    assert_eq!((code, reasons.len()), (Some(1), 2), "{output}");
+    assert!(reasons[0].contains(&master.address()) && reasons[0].contains(&replica.address()), "{output}");
+    assert!(reasons[1].contains(&format!("{}: NOPERM", locked.address())), "{output}");
+}
+
+#[test]
 fn each_kind_of_tool_reaches_a_server_by_each_form_of_address() {
     let (shell, server) =
         (Shell(TempFolder::new()), Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]));
@@ -279,6 +296,8 @@ fn without_an_address_only_commands_that_read_take_a_local_deployment() {
             grep 'pass --dir ./balas-sentinel' error
         done
         "$0" cli --dir balas-sentinel get a | grep kept
+        "$0" cluster up --detach --dir elsewhere --port 7000
+        "$0" cluster failover 7003 | grep '127.0.0.1:7003 is the master'
         "$0" server --repl-diskless-sync-delay 0 >log &
         until "$0" cli ping; do kill -0 $!; sleep 0.05; done
         "$0" check-move --json | grep :6379

@@ -11,7 +11,7 @@ use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
 use crate::args::{ClusterCommand, Command, DEFAULT_DIR, Login, Place, Seed, SentinelCommand, SentinelSeed};
 use client::{Access, Address, Auth};
-use common::connection::environment_has_address;
+use common::connection::{environment_has_address, member_address};
 use common::print_error;
 use local::folder::{Deployment, DeploymentFolder, NodeFolder, Role};
 use local::process;
@@ -122,9 +122,20 @@ fn is_named(place: &Place) -> bool {
 
 /// For a command about one node, whose address also names its cluster.
 fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
-    match node.parse() {
-        Ok(address) if !seed.place.is_given() => seed.node = address,
-        _ => cluster_node(seed, Effect::Writes)?,
+    if let Ok(address) = node.parse()
+        && !seed.place.is_given()
+    {
+        seed.node = address;
+        return Ok(());
+    }
+    cluster_node(seed, Effect::Writes)?;
+    // A number can also be the beginning of an ID, so it counts as a port only if there is no other cluster to ask.
+    if let Ok(address) = member_address(node)
+        && !is_named(&seed.place)
+        && seed.node == Address::local(SERVER_PORT)
+        && is_unused(SERVER_PORT)
+    {
+        seed.node = address;
     }
     Ok(())
 }

@@ -124,12 +124,20 @@ pub(super) fn run(
     Ok(())
 }
 
+/// Returns the text of a node's error without its address.
+fn reason_of(error: &Error) -> String {
+    match error {
+        Error::Node(error) => without_arguments(&error.cause),
+        error => without_arguments(error),
+    }
+}
+
 fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrupt) -> Result<(), Error> {
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
     let (mut done, mut is_harmful, mut advice) = (Vec::new(), false, "");
-    // The number of nodes that have certainly stayed unchanged.
-    let mut refusals = 0;
+    // The nodes that have certainly stayed unchanged, and their reasons.
+    let mut refusals = Vec::new();
     for step in &stage.steps {
         let node = &mut nodes.all[step.node];
         if is_harmful || interrupt.check().is_err() {
@@ -144,7 +152,9 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
                 continue;
             }
             Err(Failure::Refused(error)) => {
-                refusals += usize::from(step.commands.len() == 1);
+                if step.commands.len() == 1 {
+                    refusals.push((reason_of(&error), node.address.clone()));
+                }
                 ("refused", error)
             }
             Err(Failure::Unknown(error)) => ("not confirmed", error),
@@ -168,8 +178,10 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
     if failures.is_empty() {
         return Ok(());
     }
-    if done.is_empty() && refusals == failures.len() {
-        print_line!("  {}", failures[0]);
+    if done.is_empty() && refusals.len() == failures.len() {
+        for (reason, addresses) in grouped(refusals.iter().map(|(reason, address)| (reason, address))) {
+            print_line!("  refused: {}: {reason}", addresses.join(", "));
+        }
         return Err(Error::Unhealthy("every node refused this step, so it changed nothing".into()));
     }
     done.iter().for_each(|address| print_line!("  done: {address}"));
