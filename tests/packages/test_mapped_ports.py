@@ -60,6 +60,12 @@ def tool(directory: Path, line: str, code: int = 0) -> str:
     return run("balas", "cluster", *line.split(), "--dir", directory, code=code)
 
 
+def role_of(port: int) -> str:
+    with redis.Redis(port=port, password="secret", decode_responses=True) as client:
+        reply: Any = client.execute_command("ROLE")
+    return str(reply[0])
+
+
 @pytest.fixture
 def forwarders(tmp_path: Path) -> Iterator[list[Forwarder]]:
     with ExitStack() as stack:
@@ -97,6 +103,19 @@ def test_clients_follow_a_failover(tmp_path: Path, forwarders: list[Forwarder]) 
         assert increment_twice(4) != masters
         # This includes the restarted master.
         assert {int(address.split(":")[1]) for address in client.cluster_nodes()} == addresses
+
+
+def test_a_removed_node_does_not_delay_the_others(tmp_path: Path, forwarders: list[Forwarder]) -> None:
+    removed = next(each for each in forwarders if role_of(each.target) == "slave")
+    tool(tmp_path, f"remove-node 127.0.0.1:{removed.target} --yes")
+    tool(tmp_path, "announce localhost " + " ".join(f"{each.target}={each.port}" for each in forwarders))
+    kept = [each for each in forwarders if each is not removed]
+    for forwarder in kept:
+        forwarder.start()
+    client: Any = redis.RedisCluster("localhost", kept[0].port, password="secret")
+    with client:
+        assert [client.incr(key) for key in KEYS] == [1] * 3
+        assert {int(address.split(":")[1]) for address in client.cluster_nodes()} == {each.port for each in kept}
 
 
 def test_an_invalid_mapping_changes_nothing(balas_cluster: Cluster) -> None:
