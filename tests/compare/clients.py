@@ -397,6 +397,20 @@ class Visitors(Part):
         return come_and_go
 
 
+class Waiter(Part):
+    """The time of its WAIT counts for the longest wait."""
+
+    def __str__(self) -> str:
+        return "publishes messages, and waits for the replica after each"
+
+    def fits(self, scenario: Scenario) -> bool:
+        return scenario.settings.has_replica
+
+    def prepare(self, stage: Stage) -> Action:
+        stage.add_probe([["PUBLISH", "awaited", 1], ["WAIT", 1, 2000]])
+        return lambda: None
+
+
 @dataclass(frozen=True)
 class Searcher(Part):
     """Stock servers have no search. So this shows what an index does to the other clients and to the keys."""
@@ -431,4 +445,4 @@ class Searcher(Part):
 
 WRITERS: list[type[Part]] = [Adder, Changer, Scripts, Renewer]
 CLIENTS: list[type[Part]] = [*WRITERS, Reader, CachingReader, SlowReader, Trackers, Subscribers, Workers, Visitors]
-CLIENTS += [Garbage, Tenants, HotKeys, Idlers]
+CLIENTS += [Garbage, Tenants, HotKeys, Idlers, Waiter]
