@@ -235,8 +235,9 @@ impl Master {
         Some((address, &replica.server))
     }
 
-    /// Returns whether the group is being started after a planned stop, and the absent master may have been elected during
-    /// that stop. Its last writes are then in its files only.
+    /// Returns whether the group is being started after a planned stop, and the master may have been elected during that
+    /// stop. Its last writes are then in its files only. The wait continues after its start, until a replica has them: the master
+    /// counts as down until the next tick, and an election could begin or end in that time.
     pub(super) fn awaits_start_of_master(&self, cx: &Cx<'_>) -> bool {
         let is_starting = |replica: &Replica| {
             replica.server.info.watch_state.is_some_and(|state| state.is_planned_start)
@@ -244,7 +245,7 @@ impl Master {
         };
         let mut running = self.replicas.values().filter(|replica| replica.server.is_current());
         self.config_epoch > 0
-            && !self.server.is_current()
+            && (!self.server.is_current() || self.server.role == Some(Role::Master))
             && self.replicas.values().any(|replica| !replica.follows(cx, &self.profile.address))
             && running.clone().any(is_starting)
             && running.all(|replica| replica.synced_ms < replica.server.new_run_ms)

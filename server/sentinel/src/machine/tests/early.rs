@@ -128,6 +128,26 @@ fn a_replica_that_has_not_synchronized_is_promoted_only_by_an_operator() {
 }
 
 #[test]
+fn an_awaited_master_is_not_replaced_at_the_moment_of_its_start() {
+    let mut bench = Bench::with_balas_master("");
+    bench.hello(&format!("10.0.1.1,26379,{},1,m,{MASTER},6379,1", "a".repeat(40)));
+    let restarted =
+        |id: &str| format!("run_id:{}\n{}", id.repeat(40), orphan_info("a", 100, "planned_start=1"));
+    bench.lose_master(&restarted("b"), LinkEnd::Broken);
+    bench.infos.insert(OLD_REPLICA.to_owned(), restarted("c").replace("role:slave", "role:master"));
+    bench.pass(15_000);
+    assert!(bench.machine.masters["m"].awaits_start, "{:#?}", bench.events);
+    bench.dead.clear();
+    for _ in 0..30 {
+        bench.pass(100);
+        // The opinion of another Sentinel can arrive after the master's INFO, while the master still counts as down.
+        bench.call(|machine, cx| machine.masters.get_mut("m").unwrap().decide(cx, &mut machine.shared));
+    }
+    assert!(bench.has_event(&format!("-sdown master m {MASTER} 6379")), "{:#?}", bench.events);
+    assert!(!bench.events.iter().any(|event| event.starts_with("+try-failover")), "{:#?}", bench.events);
+}
+
+#[test]
 fn a_replica_replaces_an_empty_master_after_any_outage() {
     let mut bench = Bench::new();
     bench.infos.insert(MASTER.to_owned(), master_info(""));
