@@ -8,6 +8,10 @@ use crate::wire::Header;
 use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_slots};
 
+/// CLUSTER FAILOVER RECOVER raises the epoch by this much, because absent nodes can have held elections that no running node knows
+/// of. It is far below the step that other nodes accept.
+const RECOVERY_EPOCHS: u64 = 1000;
+
 impl Machine {
     /// Tells a master that takes itself for a replica in which epoch it was elected. If its message is only late, it knows that.
     pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
@@ -68,7 +72,7 @@ impl Machine {
         notice(cx, "Taking over the shard (user request).".to_owned());
         self.reset_manual_failover(cx);
         self.election.forget();
-        self.current_epoch = self.max_epoch().next();
+        self.current_epoch = Epoch(self.max_epoch().0.saturating_add(RECOVERY_EPOCHS));
         self.me_mut().config_epoch = self.current_epoch;
         let lacks_master =
             self.me().is_replica() && self.me().master.is_none_or(|idx| !self.nodes[idx].is_master());

@@ -3,6 +3,7 @@
 use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
+use balas_tests::sentinel::{Group, launch};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
@@ -235,6 +236,63 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
             assert_eq!(shard.first.call(&["KEYS", "*"]).texts(), ["{b}old"]);
         }
         assert_eq!(kept_keys(&shard.first, "appendonly yes"), ["{b}wrong"]);
+    });
+}
+
+#[test]
+fn recover_holds_when_nodes_return_that_have_seen_later_failovers() {
+    in_both(2000, "appendonly yes", |mut shard| {
+        let is_in_cluster = shard.is_in_cluster();
+        // These voters stop and return together with the first master.
+        let stale = usize::from(!is_in_cluster);
+        let start = |voter: &mut Server| {
+            if is_in_cluster {
+                voter.restart();
+            } else {
+                launch(voter);
+                voter.wait_until_ready();
+            }
+        };
+        shard.others[..stale].iter_mut().for_each(Server::kill);
+        shard.first.kill();
+        wait_until_writable(&shard.second, "{b}abandoned");
+        // The successor gets an epoch that is more than one above the last that the first master knows.
+        if is_in_cluster {
+            for node in [&shard.others[0], &shard.second] {
+                wait_until("its epoch grows", SOON, || {
+                    node.ask_line("CLUSTER BUMPEPOCH").starts_with("BUMPED")
+                });
+            }
+        } else {
+            let order = format!("SENTINEL FAILOVER m TO 127.0.0.1 {}", shard.second.port);
+            shard.others[stale..].iter().for_each(|sentinel| assert_eq!(sentinel.ask_line(&order), "OK"));
+        }
+        shard.others[stale..].iter_mut().chain([&mut shard.second]).for_each(Server::kill);
+
+        shard.first.restart();
+        shard.others[..stale].iter_mut().for_each(start);
+        let chosen = shard.first.address();
+        let tool = if is_in_cluster { format!("cluster recover {chosen}") } else { shard.tool("recover") };
+        // In a cluster, the other slots have no master.
+        let code = i32::from(is_in_cluster);
+        assert_output(
+            balas(&format!("{tool} --data-from {chosen} --yes")),
+            code,
+            "is the master, with 1 key",
+        );
+
+        // After a write, the data does not count as restored any more. In a cluster, that needs the other masters.
+        let (before, after) = shard.others[stale..].split_at_mut(if is_in_cluster { 2 } else { 0 });
+        before.iter_mut().for_each(start);
+        wait_until_writable(&shard.first, "{b}old");
+        after.iter_mut().for_each(start);
+        wait_until("the Sentinels agree", SOON, || {
+            after.iter().all(|sentinel| Group::named_port(sentinel) == shard.first.port)
+        });
+        assert!(!shard.others[0].log().contains("+config-update-from"), "{}", shard.others[0].log());
+        shard.second.restart();
+        shard.assert_keys(&["{b}old"]);
+        assert_eq!(kept_keys(&shard.second, "appendonly yes"), ["{b}abandoned", "{b}old"]);
     });
 }
 

@@ -108,6 +108,11 @@ fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
     group.servers[successor].terminate();
     assert_output(recover(&group.sentinels[0], "--dry-run"), 0, &warning);
     // These Sentinels cannot find each other through the absent master.
+    assert_output(
+        recover(&group.sentinels[0], "--dry-run"),
+        0,
+        "knows only 1 Sentinel. Run this command for each",
+    );
     for sentinel in &group.sentinels {
         assert_output(recover(sentinel, "--yes"), 0, "is the master");
     }
@@ -118,6 +123,9 @@ fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
         group.servers[successor].try_call(&["GET", "key"]).is_ok_and(|reply| reply.to_string() == "new")
     });
     assert!(group.servers[replica].is_master());
+    wait_until("it is a replica", SOON, || {
+        group.servers[successor].try_call(&["ROLE"]).is_ok_and(|role| role.to_string().starts_with("slave"))
+    });
 }
 
 #[test]

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use survey::clock::wait_until_solved;
 use survey::rules::sentinel::is_same;
 use survey::sentinel::View;
+use survey::table::plural;
 use survey::{Error, Interrupt, Logins, SentinelGroup};
 
 const POLL_MAX_MS: u64 = 500;
@@ -36,6 +37,17 @@ pub(super) fn run(args: &SentinelRecover, interrupt: &Interrupt) -> Result<(), E
         print_line!(
             "Warning: {winner} replicates {master}, which no Sentinel knows. If that server belongs to this group and remains a master, \
              send it REPLICAOF {} {}.",
+            winner.host,
+            winner.port
+        );
+    }
+    if let Some(view) = group.first.view(name).filter(|view| view.sentinel_count() < view.quorum()) {
+        print_line!(
+            "Warning: the quorum is {}, but {} knows only {}. Run this command for each Sentinel that it does not know, and send \
+             REPLICAOF {} {} to each server that is not listed below.",
+            view.quorum(),
+            args.seed.sentinel,
+            plural(view.sentinel_count(), "Sentinel"),
             winner.host,
             winner.port
         );
