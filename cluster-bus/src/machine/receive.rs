@@ -186,7 +186,13 @@ impl Machine {
     }
 
     /// UPDATE: another node has a greater configuration epoch for slots that this node claimed.
-    fn process_update(&mut self, cx: &mut Cx<'_>, config_epoch: Epoch, node: &NodeId, slots: &SlotBitmap) {
+    pub(super) fn process_update(
+        &mut self,
+        cx: &mut Cx<'_>,
+        config_epoch: Epoch,
+        node: &NodeId,
+        slots: &SlotBitmap,
+    ) {
         let Some(idx) = self.nodes.find(node) else { return };
         if self.nodes[idx].config_epoch >= config_epoch {
             return;

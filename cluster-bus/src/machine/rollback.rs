@@ -1,6 +1,6 @@
 //! The ways out for a shard whose nodes were started with old files: by itself, and at an operator's command.
 
-use super::node::{Node, NodeIdx};
+use super::node::NodeIdx;
 use super::send::Audience;
 use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
 use crate::id::Epoch;
@@ -92,9 +92,8 @@ impl Machine {
 
     /// Takes the slots of this shard's master. If it has `lacks_master`, they may have lost their owner.
     fn take_slots_of_shard(&mut self, lacks_master: bool) {
-        let is_owner = |(_, node): &(NodeIdx, &Node)| node.shard == self.me().shard && node.is_voter();
-        match self.nodes.iter().filter(is_owner).max_by_key(|(_, node)| node.config_epoch) {
-            Some((owner, _)) => self.move_slots(owner, self.me),
+        match self.owner_in_shard() {
+            Some(owner) => self.move_slots(owner, self.me),
             None if lacks_master => Slot::all().for_each(|slot| _ = self.assign(slot, self.me)),
             None => {}
         }

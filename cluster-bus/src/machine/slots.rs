@@ -144,9 +144,12 @@ impl Machine {
             taken_from_shard > 0 && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty());
         // Redis 7.0 sends no shard ID, and an UPDATE has none. A new master that takes all slots at once is a successor.
         let is_successor = is_same_shard || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
-        if is_emptied && (self.config.allow_replica_migration || is_successor) {
-            self.become_replica_of_new_owner(cx, claimer);
-            return;
+        if is_emptied {
+            // The claimer may have got the last slots from a successor whose own claim has arrived before.
+            let successor = if is_successor { Some(claimer) } else { self.owner_in_shard() };
+            if let Some(master) = successor.or(self.config.allow_replica_migration.then_some(claimer)) {
+                return self.become_replica_of_new_owner(cx, master);
+            }
         }
         if is_emptied && self.me().is_master() {
             self.log_last_slot_gone(cx, claimer);
@@ -154,6 +157,12 @@ impl Machine {
         if !lost_by_me.is_empty() {
             cx.out.push(Action::DeleteSlotKeys { slots: lost_by_me });
         }
+    }
+
+    /// Returns the master with slots in this node's shard. Of several, it is the one with the greatest epoch.
+    pub(super) fn owner_in_shard(&self) -> Option<NodeIdx> {
+        let owners = self.nodes.iter().filter(|(_, node)| node.shard == self.me().shard && node.is_voter());
+        owners.max_by_key(|(_, node)| node.config_epoch).map(|(idx, _)| idx)
     }
 
     /// Logs that this node stays a master without slots.
