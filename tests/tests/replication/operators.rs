@@ -273,6 +273,8 @@ fn recover_holds_when_nodes_return_that_have_seen_later_failovers() {
         shard.others[..stale].iter_mut().for_each(start);
         let chosen = shard.first.address();
         let tool = if is_in_cluster { format!("cluster recover {chosen}") } else { shard.tool("recover") };
+        let (_, plan) = balas(&format!("{tool} --data-from {chosen} --dry-run"));
+        assert_eq!(plan.contains("half of the masters are unreachable"), is_in_cluster, "{plan}");
         // In a cluster, the other slots have no master.
         let code = i32::from(is_in_cluster);
         assert_output(

@@ -2,6 +2,7 @@
 
 use super::change::Changer;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, Holder};
+use client::Address;
 use client::topology::Node;
 use common::print_line;
 use operations::cluster::{Cluster, Member};
@@ -17,6 +18,7 @@ pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
     let peers = peers_of(cluster, &id);
     let others = holders(cluster, &peers);
     let info = cluster.members[winner].client.info()?;
+    warn_of_missed_changes(cluster, &address, info.is_balas());
     let Some(_approval) = chosen_data::approve((&address, &info), &others, changer.consent)? else {
         return Ok(());
     };
@@ -46,6 +48,25 @@ pub(super) fn run(changer: &mut Changer<'_>, name: &str) -> Result<(), Error> {
         ));
     }
     Ok(())
+}
+
+/// Without a majority of the masters, the running nodes may not know the last failover or resharding.
+fn warn_of_missed_changes(cluster: &Cluster, winner: &Address, is_balas: bool) {
+    let has_slots = |node: &&Node| node.slot_count() > 0;
+    let absent = cluster.absent.iter().map(|absent| &absent.node).filter(has_slots).count();
+    if 2 * absent < cluster.nodes().filter(has_slots).count() {
+        return;
+    }
+    let risk = if is_balas {
+        format!(
+            "If they moved slots away from {winner} while it was down, these move back, and the other masters delete their keys"
+        )
+    } else {
+        format!(
+            "If they replaced {winner} while it was down, its successor replaces its data again, because it does not run Balas"
+        )
+    };
+    print_line!("Warning: at least half of the masters are unreachable. {risk} when they return.");
 }
 
 /// Returns the other nodes of a shard. Its replicas may name different masters, or each other.
