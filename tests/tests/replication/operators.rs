@@ -243,7 +243,7 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
 fn recover_holds_when_nodes_return_that_have_seen_later_failovers() {
     in_both(2000, "appendonly yes", |mut shard| {
         let is_in_cluster = shard.is_in_cluster();
-        // These voters stop and return together with the first master.
+        // The number of voters that miss the failover: one Sentinel, or no master of a cluster.
         let stale = usize::from(!is_in_cluster);
         let start = |voter: &mut Server| {
             if is_in_cluster {
@@ -283,7 +283,8 @@ fn recover_holds_when_nodes_return_that_have_seen_later_failovers() {
             "is the master, with 1 key",
         );
 
-        // After a write, the data does not count as restored any more. In a cluster, that needs the other masters.
+        // Until its first write, the chosen data wins as a restore, whatever the epochs are. In a cluster, a write needs the
+        // other masters, so they start before it. The Sentinels start after it.
         let (before, after) = shard.others[stale..].split_at_mut(if is_in_cluster { 2 } else { 0 });
         before.iter_mut().for_each(start);
         wait_until_writable(&shard.first, "{b}old");

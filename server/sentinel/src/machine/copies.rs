@@ -236,8 +236,8 @@ impl Master {
     }
 
     /// Returns whether the group is being started after a planned stop, and the master may have been elected during that
-    /// stop. Its last writes are then in its files only. The wait continues after its start, until a replica has them: the master
-    /// counts as down until the next tick, and an election could begin or end in that time.
+    /// stop. Its last writes are then in its files only. This stays true after the master has started, until a replica has
+    /// synchronized, because the master counts as down until the next tick and must not be replaced in that time.
     pub(super) fn awaits_start_of_master(&self, cx: &Cx<'_>) -> bool {
         let is_starting = |replica: &Replica| {
             replica.server.info.watch_state.is_some_and(|state| state.is_planned_start)

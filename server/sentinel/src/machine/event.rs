@@ -9,7 +9,7 @@ use protocol::link::{Endpoints, LinkEnd};
 pub struct Cx<'a> {
     /// The time of a clock that cannot be set, in milliseconds since any moment. All intervals are measured with it.
     pub steady_ms: i64,
-    /// Unix time. It shows that the clock of the host was set, and is the epoch of an operator's order.
+    /// Unix time. It shows that the clock of the host was set, and is the lowest epoch for SENTINEL FAILOVER … TO.
     pub unix_ms: i64,
     pub timing: &'a Timing,
     pub hosts: &'a Hosts,

@@ -102,7 +102,8 @@ impl Machine {
             master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
         let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
         cx.out.push(Action::Log { level: LogLevel::Notice, text });
-        // Absent Sentinels can have greater epochs than this one knows. The Unix time exceeds them, even those of earlier orders.
+        // Absent Sentinels can have greater epochs than this one knows. The Unix time exceeds them, also if they come
+        // from an earlier SENTINEL FAILOVER … TO.
         let epoch = self.shared.current_epoch.saturating_add(1).max(cx.unix_ms.try_into().unwrap_or(0));
         self.shared.adopt_epoch(cx, &master.profile, epoch);
         master.config_epoch = self.shared.current_epoch;
