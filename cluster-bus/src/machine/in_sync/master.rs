@@ -418,6 +418,19 @@ impl Machine {
         self.adopt_set(&set);
     }
 
+    /// Gives the proposal the next stamp if another node has a different set with the same one. This master has then used the
+    /// stamp before, and its nodes.conf was rolled back since.
+    pub(super) fn outbid_forgotten_set(&mut self, cx: &Cx<'_>, other: &InSyncSet) {
+        let proposal = self.in_sync.as_master.as_ref().and_then(|master| master.proposal);
+        let is_rivaled = |mine: &&InSyncSet| mine.stamp == other.stamp && *mine != other;
+        if other.shard == self.me().shard
+            && proposal.is_some_and(|proposal| proposal.stamp == other.stamp)
+            && let Some(mine) = self.in_sync.sets.get(&other.shard).filter(is_rivaled)
+        {
+            self.propose(cx, mine.members.clone());
+        }
+    }
+
     /// Returns the newest proposal if it is in nodes.conf. Otherwise, the next process could use its stamp again.
     fn saved_proposal(&self) -> Option<Proposal> {
         self.in_sync

@@ -44,7 +44,10 @@ impl Machine {
         for extension in extensions {
             match extension {
                 Extension::Proposal(set) => self.process_proposal(cx, link, sender, set),
-                Extension::KnownSet(set) => self.adopt_set(set),
+                Extension::KnownSet(set) => {
+                    self.adopt_set(set);
+                    self.outbid_forgotten_set(cx, set);
+                }
                 Extension::Pledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
                 Extension::Overdue(pledge) => {
                     self.nodes[sender].in_sync.overdue_epoch = pledge.epoch;
@@ -71,7 +74,8 @@ impl Machine {
                 return self.answer_proposals(cx);
             }
         }
-        if self.in_sync.sets.get(&set.shard).is_some_and(|known| known.stamp > set.stamp)
+        let is_in_the_way = |known: &InSyncSet| known.stamp >= set.stamp && known != set;
+        if self.in_sync.sets.get(&set.shard).is_some_and(is_in_the_way)
             || self.overdue_pledge(cx, master).is_some()
         {
             self.send_set(cx, master, master);

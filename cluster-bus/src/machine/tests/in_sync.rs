@@ -171,6 +171,27 @@ fn a_dropped_replica_replaces_its_restarted_master_if_no_other_is_intact() {
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
 }
 
+/// The master forgets that it has dropped its member, and proposes it with a stamp that the voters already have.
+#[test]
+fn a_master_with_an_old_nodes_conf_has_its_set_stored() {
+    for forgotten in 1..=4 {
+        let mut cluster = with_member();
+        let conf = cluster.machines[0].nodes_conf();
+        for _ in 1..forgotten {
+            cluster.call(0, |m, _| m.propose_set_again());
+            cluster.serve(3);
+        }
+        cluster.drop_member();
+        (0..3).for_each(|_| cluster.serve_once(false));
+        cluster.remove(0, |link| Event::LinkDown { link });
+        cluster.absent.clear();
+        cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+        cluster.serve(30);
+        let rule = CommitRule { awaited: vec![cluster.machines[3].my_id()], is_stored: true };
+        assert_eq!(cluster.machines[0].commit_rule(), Some(&rule), "{forgotten} forgotten sets");
+    }
+}
+
 #[test]
 fn only_the_admitted_replica_is_told_of_the_pause_for_a_manual_failover() {
     let mut cluster = Cluster::connected(5, 3);
