@@ -322,7 +322,7 @@ impl Operator<'_, '_> {
         }
         // The end of this action may have to start all nodes.
         let reserve = self.shard.nodes.len();
-        let mut unrelated = Vec::new();
+        let (mut unrelated, mut has_reset) = (Vec::new(), false);
         for &step in steps {
             note(&format!("{step:?}"));
             match step {
@@ -353,9 +353,7 @@ impl Operator<'_, '_> {
                         && self.shard.starts_left() >= reserve + self.shard.voters.len() =>
                 {
                     self.shard.voters.clone().for_each(|node| self.shard.stop(node, Cause::Shutdown));
-                    let absent =
-                        self.shard.nodes.iter().copied().filter(|node| !self.shard.is_running(*node));
-                    self.shard.forgotten = absent.collect();
+                    has_reset = true;
                     for node in self.shard.voters.clone() {
                         self.shard.write_first_configuration(node);
                         self.shard.start(node);
@@ -363,6 +361,9 @@ impl Operator<'_, '_> {
                 }
                 Step::Wait { ms } => sleep(Duration::from_millis(ms)),
                 Step::Start(_) | Step::Write | Step::ResetSentinels => {}
+            }
+            if has_reset {
+                self.shard.note_absent_nodes();
             }
         }
         let winner = self.shard.node(winner);
@@ -416,12 +417,12 @@ impl Operator<'_, '_> {
         expect_winner(&self.shard, "after the recovery");
         for node in self.shard.nodes.clone() {
             if !self.shard.is_running(node) {
-                self.start(node, false);
                 // If neither the Sentinels nor a common history link it to the winner, it cannot be told from a server of another
-                // group. The manual asks for REPLICAOF.
-                if self.shard.forgotten.contains(&node)
-                    && [node, winner].iter().any(|one| unrelated.contains(one))
-                {
+                // group. The tool and the manual ask for REPLICAOF.
+                let is_stranger = wait_for("a Sentinel does not answer", || self.shard.is_unknown(node))
+                    && [node, winner].iter().any(|one| unrelated.contains(one));
+                self.start(node, false);
+                if is_stranger {
                     self.shard.repoint(node, winner);
                 }
             }

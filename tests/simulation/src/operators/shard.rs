@@ -30,8 +30,8 @@ pub(super) struct Shard<'s, 'e> {
     /// The nodes that are not retired.
     pub nodes: Vec<usize>,
     pub voters: Range<usize>,
-    /// The nodes that were away when the Sentinels lost their state. As in Redis, they can return as replicas of a replica.
-    pub forgotten: Vec<usize>,
+    /// The nodes that Sentinels with new files may not have found in time. As in Redis, they can return as replicas of a replica.
+    forgotten: BTreeSet<usize>,
     starts: usize,
     keys_made: usize,
 }
@@ -54,7 +54,7 @@ impl<'s, 'e> Shard<'s, 'e> {
             scope,
             nodes,
             voters,
-            forgotten: Vec::new(),
+            forgotten: BTreeSet::new(),
             starts: 0,
             keys_made: 0,
         };
@@ -255,8 +255,14 @@ impl<'s, 'e> Shard<'s, 'e> {
         Ok(master)
     }
 
+    /// Notes the nodes that are away. Requires: the Sentinels have lost their files.
+    pub(super) fn note_absent_nodes(&mut self) {
+        let running = self.running_nodes();
+        self.forgotten.extend(self.nodes.iter().filter(|node| !running.contains(node)));
+    }
+
     /// Whether the Sentinels have forgotten a node, and none has found it again.
-    fn is_unknown(&self, node: usize) -> io::Result<bool> {
+    pub(super) fn is_unknown(&self, node: usize) -> io::Result<bool> {
         let (address, mut is_unknown) =
             (self.servers.address(node).to_string(), self.forgotten.contains(&node));
         for voter in self.voters.clone().filter(|_| !self.is_cluster()) {
