@@ -30,6 +30,8 @@ app.conf.update(
         "visibility_timeout": VISIBILITY_S,
         "unacked_restore_interval": 1,
         "unacked_restore_throttle": 1,
+        # A worker takes this lock each second. By default, one that is killed meanwhile blocks redelivery for five minutes.
+        "unacked_mutex_expire": SHORT_VISIBILITY_S,
     },
     result_expires=600,
     task_track_started=True,
@@ -85,6 +87,13 @@ def end(worker, how):
     return worker.wait(timeout=TIMEOUT_S)
 
 
+def wait_until(condition, complaint):
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, complaint
+        time.sleep(0.02)
+
+
 def all_kinds_of_tasks_work():
     assert add.delay(2, 3).get(timeout=TIMEOUT_S) == 5
     assert group(add.s(n, n) for n in range(40))().get(timeout=TIMEOUT_S) == [2 * n for n in range(40)]
@@ -106,22 +115,21 @@ def all_kinds_of_tasks_work():
 def a_task_of_a_killed_worker_is_done_by_another(worker, folder, log):
     marker = os.path.join(folder, "taken")
     task = hangs_until_delivered_again.delay(marker)
-    deadline = time.monotonic() + TIMEOUT_S
-    while not os.path.exists(marker):
-        assert time.monotonic() < deadline, "no worker has taken the task"
-        time.sleep(0.02)
+    wait_until(lambda: os.path.exists(marker), "no worker has taken the task")
     assert task.status in ("PENDING", "STARTED")
     end(worker, signal.SIGKILL)
+    broker = app.connection().default_channel.client
+    queues = ("unacked", "unacked_index", "celery")
     other = start_worker("second@localhost", log, SHORT_VISIBILITY_S)
     try:
         assert task.get(timeout=TIMEOUT_S) == "done by another worker"
+        # The result is stored first. A worker that ends before the acknowledgment puts the task back.
+        wait_until(lambda: broker.exists(*queues) == 0, "the task is not acknowledged")
     finally:
         # SIGTERM ends a worker when its tasks are done.
         assert end(other, signal.SIGTERM) == 0
-    client = app.backend.client
-    broker = app.connection().default_channel.client
-    assert broker.hlen("unacked") == 0 and broker.zcard("unacked_index") == 0 and broker.llen("celery") == 0
-    assert client.ttl(f"celery-task-meta-{task.id}") > 0
+    assert broker.exists(*queues) == 0
+    assert app.backend.client.ttl(f"celery-task-meta-{task.id}") > 0
 
 
 def main():

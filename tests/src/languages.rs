@@ -90,6 +90,7 @@ pub fn run_script_with(language: Language, name: &str, ports: &[u16], mut handle
         printed.push('\n');
     }
     let status = child.wait().expect("a child of this process");
-    assert!(status.success(), "{name}: {status}\n{printed}");
+    // Python names the cause last, and a summary of failures has only their first lines.
+    assert!(status.success(), "{name}: {status}: {}\n{printed}", printed.lines().last().unwrap_or_default());
     println!("{name}\n{printed}");
 }
