@@ -239,64 +239,65 @@ fn recover_makes_the_data_of_a_replica_win_over_that_of_a_running_master() {
     });
 }
 
+/// Restarts the successor that the first node has missed, and checks that its data loses and is kept.
+fn assert_successor_yields(shard: &mut Shard) {
+    shard.second.restart();
+    shard.assert_keys(&["{b}old"]);
+    assert_eq!(kept_keys(&shard.second, "appendonly yes"), ["{b}abandoned", "{b}old"]);
+}
+
 #[test]
-fn recover_holds_when_nodes_return_that_have_seen_later_failovers() {
-    in_both(2000, "appendonly yes", |mut shard| {
-        let is_in_cluster = shard.is_in_cluster();
-        // The number of voters that miss the failover: one Sentinel, or no master of a cluster.
-        let stale = usize::from(!is_in_cluster);
-        let start = |voter: &mut Server| {
-            if is_in_cluster {
-                voter.restart();
-            } else {
-                launch(voter);
-                voter.wait_until_ready();
-            }
-        };
-        shard.others[..stale].iter_mut().for_each(Server::kill);
-        shard.first.kill();
-        wait_until_writable(&shard.second, "{b}abandoned");
-        // The successor gets an epoch that is more than one above the last that the first master knows.
-        if is_in_cluster {
-            for node in [&shard.others[0], &shard.second] {
-                wait_until("its epoch grows", SOON, || {
-                    node.ask_line("CLUSTER BUMPEPOCH").starts_with("BUMPED")
-                });
-            }
-        } else {
-            let order = format!("SENTINEL FAILOVER m TO 127.0.0.1 {}", shard.second.port);
-            shard.others[stale..].iter().for_each(|sentinel| assert_eq!(sentinel.ask_line(&order), "OK"));
-        }
-        shard.others[stale..].iter_mut().chain([&mut shard.second]).for_each(Server::kill);
+fn recover_holds_when_masters_return_that_have_seen_later_failovers() {
+    let mut shard = Shard::in_cluster(2000, "appendonly yes");
+    shard.first.kill();
+    wait_until_writable(&shard.second, "{b}abandoned");
+    // The successor gets an epoch that is more than one above the last that the first master knows.
+    for node in [&shard.others[0], &shard.second] {
+        wait_until("its epoch grows", SOON, || node.ask_line("CLUSTER BUMPEPOCH").starts_with("BUMPED"));
+    }
+    shard.others.iter_mut().chain([&mut shard.second]).for_each(Server::kill);
 
-        shard.first.restart();
-        shard.others[..stale].iter_mut().for_each(start);
-        let chosen = shard.first.address();
-        let tool = if is_in_cluster { format!("cluster recover {chosen}") } else { shard.tool("recover") };
-        let (_, plan) = balas(&format!("{tool} --data-from {chosen} --dry-run"));
-        assert_eq!(plan.contains("half of the masters are unreachable"), is_in_cluster, "{plan}");
-        // In a cluster, the other slots have no master.
-        let code = i32::from(is_in_cluster);
-        assert_output(
-            balas(&format!("{tool} --data-from {chosen} --yes")),
-            code,
-            "is the master, with 1 key",
-        );
+    shard.first.restart();
+    let recover = format!("cluster recover {0} --data-from {0}", shard.first.address());
+    let (_, plan) = balas(&format!("{recover} --dry-run"));
+    assert!(plan.contains("half of the masters are unreachable"), "{plan}");
+    // The other slots have no master.
+    assert_output(balas(&format!("{recover} --yes")), 1, "is the master, with 1 key");
 
-        // Until its first write, the chosen data wins as a restore, whatever the epochs are. In a cluster, a write needs the
-        // other masters, so they start before it. The Sentinels start after it.
-        let (before, after) = shard.others[stale..].split_at_mut(if is_in_cluster { 2 } else { 0 });
-        before.iter_mut().for_each(start);
-        wait_until_writable(&shard.first, "{b}old");
-        after.iter_mut().for_each(start);
-        wait_until("the Sentinels agree", SOON, || {
-            after.iter().all(|sentinel| Group::named_port(sentinel) == shard.first.port)
-        });
-        assert!(!shard.others[0].log().contains("+config-update-from"), "{}", shard.others[0].log());
-        shard.second.restart();
-        shard.assert_keys(&["{b}old"]);
-        assert_eq!(kept_keys(&shard.second, "appendonly yes"), ["{b}abandoned", "{b}old"]);
+    // Until its first write, the chosen data wins as a restore, whatever the epochs are. A write needs the other masters.
+    shard.others.iter_mut().for_each(Server::restart);
+    wait_until_writable(&shard.first, "{b}old");
+    assert_successor_yields(&mut shard);
+}
+
+#[test]
+fn recover_holds_when_sentinels_return_that_have_seen_later_failovers() {
+    let mut shard = Shard::under_sentinel(2000, "appendonly yes");
+    let start = |sentinel: &mut Server| {
+        launch(sentinel);
+        sentinel.wait_until_ready();
+    };
+    shard.others[0].kill();
+    shard.first.kill();
+    wait_until_writable(&shard.second, "{b}abandoned");
+    // The successor gets an epoch that is more than one above the last that the first Sentinel knows.
+    let order = format!("SENTINEL FAILOVER m TO 127.0.0.1 {}", shard.second.port);
+    shard.others[1..].iter().for_each(|sentinel| assert_eq!(sentinel.ask_line(&order), "OK"));
+    shard.others[1..].iter_mut().chain([&mut shard.second]).for_each(Server::kill);
+
+    shard.first.restart();
+    start(&mut shard.others[0]);
+    let recover = format!("{} --data-from {}", shard.tool("recover"), shard.first.address());
+    assert_output(balas(&format!("{recover} --yes")), 0, "is the master, with 1 key");
+
+    // Until its first write, the chosen data wins as a restore, whatever the epochs are.
+    wait_until_writable(&shard.first, "{b}old");
+    shard.others[1..].iter_mut().for_each(start);
+    wait_until("the Sentinels agree", SOON, || {
+        shard.others.iter().all(|sentinel| Group::named_port(sentinel) == shard.first.port)
     });
+    assert!(!shard.others[0].log().contains("+config-update-from"), "{}", shard.others[0].log());
+    assert_successor_yields(&mut shard);
 }
 
 #[test]
