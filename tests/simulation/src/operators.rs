@@ -317,6 +317,8 @@ impl Operator<'_, '_> {
 
     fn wreck(&mut self, steps: &[Step], winner: usize) {
         self.take_snapshots();
+        let replicas =
+            Vec::from_iter(self.shard.nodes.iter().copied().filter(|node| !self.shard.is_master(*node)));
         if winner.is_multiple_of(2) {
             self.shard.fail_over();
         }
@@ -341,7 +343,9 @@ impl Operator<'_, '_> {
                         Step::Empty(_) => files::empty(&self.folder(node), &["nodes."]),
                         _ => drop(self.insert_dump(node, false)),
                     }
-                    unrelated.extend((!matches!(step, Step::RollBack(_))).then_some(node));
+                    // The files of a replica with the configuration of a master mean that it was taken out of its group.
+                    let has_left = replicas.contains(&node) && self.shard.starts_as_master(node);
+                    unrelated.extend((has_left || !matches!(step, Step::RollBack(_))).then_some(node));
                 }
                 Step::Write if !self.shard.write().is_empty() => {
                     // The files that a master has loaded are part of the shard's history now.
@@ -374,7 +378,7 @@ impl Operator<'_, '_> {
     }
 
     /// Checks that a master which does not serve says why. Then makes the data of a node win, and starts the absent nodes.
-    /// The `unrelated` nodes have lost the shard's history.
+    /// The `unrelated` nodes have lost the shard's history, or their list of its servers.
     fn recover(&mut self, winner: usize, unrelated: &[usize]) {
         sleep(Duration::from_secs(6));
         for node in self.shard.running_nodes() {
