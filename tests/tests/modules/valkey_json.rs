@@ -153,6 +153,10 @@ fn random_commands_have_the_results_of_valkey() {
     let Some(module) = module() else { return };
     let servers = [Server::start(Kind::Valkey9, &[&module]), Server::start(Kind::Balas, &[AS_VALKEY])];
     let (mut clients, (mut generator, count)) = (servers.each_ref().map(Server::client), random());
+    let as_redis = Server::start(Kind::Balas, &[]);
+    as_redis.ok(&["JSON.SET", "k", "$", "{}"]);
+    let is_filter_of_redis =
+        |word: &String| word.contains("[?") && !as_redis.call(&["JSON.GET", "k", word]).is_error();
     for _ in 0..count {
         let (write, read) = (generator.write(), generator.read());
         for command in [write, read.clone()] {
@@ -163,9 +167,17 @@ fn random_commands_have_the_results_of_valkey() {
             let replies = replies.map(|reply| {
                 if command[0] == "JSON.RESP" { reply.replace(['$', '"', ':'], "") } else { reply }
             });
+            let is_rejected = replies.each_ref().map(|reply| reply.starts_with("-SYNTAXERR"));
+            if is_rejected == [true, false] && command.iter().any(is_filter_of_redis) {
+                // A filter that only Redis has keeps working, so a write may have changed any document.
+                for reset in KEYS.map(|key| generator.reset(key)) {
+                    clients.iter_mut().for_each(|client| client.ok(&reset));
+                }
+                continue;
+            }
             // Of several errors in a filter, each server may report another one. Only Valkey limits `..`.
             let is_limited = replies[0].starts_with("-LIMIT Total") && command == read;
-            if !is_limited && !replies.iter().all(|reply| reply.starts_with("-SYNTAXERR")) {
+            if !is_limited && is_rejected != [true, true] {
                 assert_eq!(replies[1], replies[0], "{command:?} for {before:?}");
             }
             if replies[0].starts_with('-') && documents(&mut clients[0]) != before {
