@@ -376,7 +376,7 @@ impl Machine {
         let start = cx.out.len();
         for &slot in slots_with_keys {
             match self.slots.owner(slot) {
-                _ if self.transfers.of_slot(slot).is_some() => continue,
+                _ if self.transfers.of_slot(slot).is_some() || self.lost.slots.contains(slot) => continue,
                 Some(owner) if owner == self.me || self.slots.importing.contains_key(&slot) => continue,
                 Some(owner) => {
                     notice(

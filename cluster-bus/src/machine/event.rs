@@ -198,6 +198,8 @@ pub enum Action {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
+        /// They were lost before this node was confirmed as a master, so clients may have written to its other slots since.
+        was_postponed: bool,
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).
     RoutingChanged,

@@ -41,6 +41,7 @@ mod idle_links;
 mod in_sync;
 mod lease;
 mod links;
+mod lost_slots;
 mod manual;
 mod migration;
 mod node;
@@ -102,6 +103,7 @@ pub struct Machine {
     preferred_ip: NodeIp,
     nodes: NodeTable,
     slots: SlotTable,
+    lost: lost_slots::LostSlots,
     links: Links,
     current_epoch: Epoch,
     state: ClusterState,
@@ -246,6 +248,7 @@ impl Machine {
         self.follow_master(cx);
         self.advance_in_sync(cx);
         self.advance_transfers(cx);
+        self.advance_lost_slots(cx);
         if self.todo.routing {
             self.follow_successors();
         }

@@ -75,6 +75,7 @@ impl Machine {
             preferred_ip: nodes[me].address.ip,
             nodes,
             slots: SlotTable::default(),
+            lost: Default::default(),
             links: Links::default(),
             current_epoch: Epoch(0),
             state: ClusterState::default(),

@@ -83,6 +83,7 @@ impl Machine {
         if self.me().slots.is_empty() {
             self.take_slots_of_shard(lacks_master);
         }
+        self.take_back_from_successor();
         self.state.end_waits(cx.now_ms);
         self.in_sync.trust_dataset();
         self.continue_as_master(cx);

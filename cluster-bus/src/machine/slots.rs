@@ -3,7 +3,7 @@
 use super::node::NodeIdx;
 use super::send::Audience;
 use super::slot_table::Imported;
-use super::{Action, Cx, LogLevel, Machine, log, notice};
+use super::{Cx, LogLevel, Machine, log, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
 use crate::wire::Header;
@@ -86,7 +86,7 @@ impl Machine {
     /// Assigns the slots in `claims` to `claimer`, except those whose owner has the same or a greater epoch.
     ///
     /// If this node's shard loses its last slot, this node becomes a replica of the claimer, if that is its successor
-    /// or `cluster-allow-replica-migration` allows it. Otherwise, the keys in the lost slots are deleted.
+    /// or `cluster-allow-replica-migration` allows it. Otherwise, it [gives up the keys](Machine::give_up_keys) in the lost slots.
     /// An import stays open if its slot gets another owner, so that a repair finds the keys that have arrived.
     ///
     /// Recently imported slots are defended, see [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
@@ -155,7 +155,7 @@ impl Machine {
             self.log_last_slot_gone(cx, claimer);
         }
         if !lost_by_me.is_empty() {
-            cx.out.push(Action::DeleteSlotKeys { slots: lost_by_me });
+            self.give_up_keys(cx, claimer, lost_by_me);
         }
     }
 

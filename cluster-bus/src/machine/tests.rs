@@ -1,5 +1,6 @@
 mod elections;
 mod in_sync;
+mod lost_slots;
 mod lost_winner;
 mod preferences;
 mod replica_migration;

@@ -737,7 +737,7 @@ impl World {
                     self.trace(host, &format!("{level:?} {text}"))
                 }
                 Action::RoutingChanged => self.update_routes(host),
-                Action::DeleteSlotKeys { slots } => self.delete_keys(host, &slots.into_iter().collect()),
+                Action::DeleteSlotKeys { slots, .. } => self.delete_keys(host, &slots.into_iter().collect()),
                 Action::Log { .. } | Action::FlushData | Action::DeliverPublish { .. } => {}
             }
         }

@@ -18,7 +18,7 @@ pub(crate) enum Apply {
     /// Tells the state machine that writes are paused, and at which offset.
     TellPaused,
     /// Sets the files that this node has loaded aside, if it has keys in these slots.
-    KeepFiles(Vec<Slot>),
+    KeepFiles { slots: Vec<Slot>, was_postponed: bool },
     /// Tells the clients of this replica who follow keys in these slots that another shard has them.
     TellLeaving(Vec<Slot>),
 }
@@ -72,7 +72,7 @@ impl Decisions {
     pub(crate) fn slots_to_delete(&self) -> BTreeSet<Slot> {
         let mut slots = BTreeSet::new();
         for decision in self.queue.lock().iter() {
-            if let Apply::Action(Action::DeleteSlotKeys { slots: lost }) = decision {
+            if let Apply::Action(Action::DeleteSlotKeys { slots: lost, .. }) = decision {
                 slots.extend(lost);
             }
         }
@@ -119,7 +119,8 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
         let is_deferred = in_transaction
-            && (matches!(decision, Apply::TellPaused | Apply::KeepFiles(_)) || decision.is_in_background());
+            && (matches!(decision, Apply::TellPaused | Apply::KeepFiles { .. })
+                || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
     deferred.into_iter().for_each(|decision| cluster.decisions.add(decision));
@@ -127,7 +128,7 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
 
 fn execute_in_background(cluster: &Cluster, decision: Apply) {
     match decision {
-        Apply::Action(Action::DeleteSlotKeys { slots }) => {
+        Apply::Action(Action::DeleteSlotKeys { slots, .. }) => {
             slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot))
         }
         Apply::TellLeaving(slots) => slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot)),
@@ -142,9 +143,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
     let proof = ExclusiveProof::of(&exclusive);
     let action = match decision {
         Apply::Action(action) => action,
-        Apply::KeepFiles(slots) => {
+        Apply::KeepFiles { slots, was_postponed } => {
             if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
-                cluster.replication.keep_files_of_lost_slots(proof);
+                cluster.replication.keep_files_of_lost_slots(proof, was_postponed);
             }
             return;
         }
@@ -186,7 +187,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             finish_valkey_imports(cluster);
             let slots = cluster.abandon_imports();
             if !slots.is_empty() {
-                cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots }));
+                cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots, was_postponed: false }));
             }
         }
         Action::FlushData => {

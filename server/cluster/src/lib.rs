@@ -350,8 +350,8 @@ impl Cluster {
             | Action::SaveConfig { .. } => {
                 let _ = self.to_bus.send(Task::Other(Box::new(action)));
             }
-            Action::DeleteSlotKeys { ref slots } => {
-                self.decisions.add(Apply::KeepFiles(slots.clone()));
+            Action::DeleteSlotKeys { ref slots, was_postponed } => {
+                self.decisions.add(Apply::KeepFiles { slots: slots.clone(), was_postponed });
                 self.decisions.add(Apply::Action(action));
             }
             // `DeliverPublish` does not get here, because the bus thread has taken it out of the actions.

@@ -76,10 +76,11 @@ impl LinkAttempt<'_> {
 }
 
 impl Replication {
-    /// Sets the files of this master aside before it deletes the keys of slots that it has lost, if it has only just loaded them.
-    pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>) {
-        if !self.has_written() && std::mem::take(&mut self.target.lock().loaded.as_master) {
-            let why = "This node has loaded keys of slots that belong to other masters, and deletes them.";
+    /// Sets the files of this master aside before it deletes the keys of slots that it has lost, if it has lost them before it served.
+    pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
+        if (was_postponed || !self.has_written()) && std::mem::take(&mut self.target.lock().loaded.as_master)
+        {
+            let why = "This node has keys of slots that belong to other masters, and deletes them.";
             // The error is logged. The keys must go anyway, because the slots could return.
             let _ = self.set_files_aside(proof, Worth::Unique, why);
         }

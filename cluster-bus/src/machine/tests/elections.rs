@@ -46,28 +46,6 @@ fn the_end_of_the_process_starts_an_election_and_sets_no_flag() {
 }
 
 #[test]
-fn a_returning_master_follows_its_successor_although_another_shard_takes_its_last_slot() {
-    for allow_replica_migration in [true, false] {
-        let mut cluster = with_replica();
-        let conf = NodesConf::parse(cluster.machines[0].nodes_conf_text().as_bytes(), false).unwrap();
-        cluster.crash_master(|link| Event::LinkClosed { link });
-        cluster.tick(20);
-        let (slot, [other, successor]) = (Slot::new(0).unwrap(), [1, 3].map(|at| cluster.id(at)));
-        cluster.call(1, |m, cx| m.set_slot_importing(cx, slot, successor.as_bytes())).unwrap();
-        cluster.call(1, |m, cx| m.set_slot_node(cx, slot, other.as_bytes(), 0)).unwrap();
-        cluster.tick(20);
-        let claims =
-            [3, 1].map(|at| cluster.machines[at].me()).map(|me| (me.id, me.config_epoch, me.slots.clone()));
-        cluster.call(0, |m, cx| {
-            *m = Machine::restore(cx, Config { allow_replica_migration, ..m.config.clone() }, &conf);
-            claims.iter().for_each(|(id, epoch, slots)| m.process_update(cx, *epoch, id, slots.bitmap()));
-        });
-        let returned = &cluster.machines[0];
-        assert_eq!(returned.me().master.map(|master| returned.nodes[master].id), Some(claims[0].0));
-    }
-}
-
-#[test]
 fn a_replica_that_was_loading_long_ago_serves_at_once_after_its_election() {
     let mut cluster = with_replica();
     let conf = NodesConf::parse(cluster.machines[3].nodes_conf_text().as_bytes(), false).unwrap();

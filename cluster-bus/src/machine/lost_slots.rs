@@ -1,0 +1,77 @@
+//! When a master deletes its keys in slots that it has lost.
+//!
+//! A master that was replaced learns of that claim by claim. If slots have moved on from its successor, no single claim takes
+//! them all, so it seems to stay a master for a moment. As a replica, it needs all its keys, because it can be elected.
+//!
+//! **Invariant:** a master that may have been replaced deletes no keys until the other masters have confirmed its role.
+
+use super::node::NodeIdx;
+use super::send::Audience;
+use super::{Action, Cx, Machine};
+use protocol::Slot;
+use protocol::slot_set::SlotSet;
+
+/// The time for further claims to arrive. Redis masters grant no leases, so nothing else shows that they have none to report.
+const CLAIMS_MS: i64 = 2000;
+
+/// The slots that this master has lost, and whose keys it still has.
+#[derive(Default)]
+pub(super) struct LostSlots {
+    pub slots: SlotSet,
+    /// When the last one was lost, by the steady clock.
+    since_ms: i64,
+    /// Since when a quorum has answered after that, and takes this node for a master.
+    supported_ms: Option<i64>,
+}
+
+impl Machine {
+    /// Deletes the keys in slots that `claimer` has taken from this master, now or later.
+    pub(super) fn give_up_keys(&mut self, cx: &mut Cx<'_>, claimer: NodeIdx, slots: Vec<Slot>) {
+        let may_be_replaced = self.nodes[claimer].shard == self.me().shard
+            || self.state.is_restarted_master
+            || self.needs_lease() && self.writes_until_ms <= cx.steady_ms
+            || !self.lost.slots.is_empty();
+        if !may_be_replaced {
+            return cx.out.push(Action::DeleteSlotKeys { slots, was_postponed: false });
+        }
+        self.lost.slots.extend(slots);
+        (self.lost.since_ms, self.lost.supported_ms) = (cx.steady_ms, None);
+        // Each node that knows another owner of the remaining slots answers with an UPDATE.
+        self.broadcast_pong(cx, Audience::Everybody);
+    }
+
+    /// Takes back the slots that another node of this shard has taken, if their keys are still here.
+    pub(super) fn take_back_from_successor(&mut self) {
+        for slot in self.lost.slots.clone().iter() {
+            if self.slots.owner(slot).is_some_and(|owner| self.nodes[owner].shard == self.me().shard) {
+                self.unassign(slot);
+                self.assign(slot, self.me);
+            }
+        }
+    }
+
+    /// Does the postponed deletions that are due. Called at the end of each call, so before any key of an import arrives.
+    pub(super) fn advance_lost_slots(&mut self, cx: &mut Cx<'_>) {
+        if self.lost.slots.is_empty() {
+            return;
+        }
+        let lost_ms = self.lost.since_ms;
+        let is_supported = self.state.ok
+            && self.hears_voters_after(cx.now_ms - (cx.steady_ms - lost_ms))
+            && self.is_supported_after(lost_ms);
+        self.lost.supported_ms = self.lost.supported_ms.or(Some(cx.steady_ms)).filter(|_| is_supported);
+        let is_confirmed = self.lost.supported_ms.is_some_and(|at_ms| cx.steady_ms - at_ms >= CLAIMS_MS);
+        // An atomic import deletes old keys itself.
+        let is_foreign = |slot: &Slot| {
+            self.me().is_master()
+                && self.slots.owner(*slot) != Some(self.me)
+                && self.transfers.of_slot(*slot).is_none_or(|transfer| transfer.stage.is_of_source())
+        };
+        let is_due = |slot: &Slot| is_confirmed || self.slots.importing.contains_key(slot);
+        let (due, kept): (Vec<Slot>, Vec<Slot>) = self.lost.slots.iter().filter(is_foreign).partition(is_due);
+        self.lost.slots = kept.into_iter().collect();
+        if !due.is_empty() {
+            cx.out.push(Action::DeleteSlotKeys { slots: due, was_postponed: true });
+        }
+    }
+}

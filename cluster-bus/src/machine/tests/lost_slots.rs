@@ -1,0 +1,110 @@
+//! A master returns, and learns claim by claim that it has lost slots.
+
+use super::elections::with_replica;
+use super::*;
+use protocol::slot_set::SlotSet;
+
+const MOVED: Slot = Slot::new(0).unwrap();
+
+impl Cluster {
+    /// Node 1 imports [`MOVED`] from its owner.
+    fn move_slot_from(&mut self, owner: usize) {
+        let [target, source] = [1, owner].map(|at| self.id(at));
+        self.call(1, |m, cx| m.set_slot_importing(cx, MOVED, source.as_bytes())).unwrap();
+        self.call(1, |m, cx| m.set_slot_node(cx, MOVED, target.as_bytes(), 0)).unwrap();
+        self.tick(20);
+    }
+
+    /// Node 3 replaces node 0, and gives a slot away. Node 0 has only been silent, unless it `restarts`. It has no links yet.
+    fn with_outdated_master(restarts: bool) -> Cluster {
+        let mut cluster = with_replica();
+        cluster.crash_master(|link| Event::LinkClosed { link });
+        cluster.tick(20);
+        cluster.move_slot_from(3);
+        cluster.tick(200);
+        if restarts {
+            cluster.restart_first();
+        }
+        cluster
+    }
+
+    fn restart_first(&mut self) {
+        let conf = self.machines[0].nodes_conf();
+        self.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    }
+
+    /// Node 0 gets an UPDATE about a master.
+    fn tell_claim_of(&mut self, at: usize) {
+        let node = self.machines[at].me();
+        let (id, epoch, slots) = (node.id, node.config_epoch, node.slots.clone());
+        self.call(0, |m, cx| {
+            m.process_update(cx, epoch, &id, slots.bitmap());
+            m.step(cx, Event::Replication(ReplicationFacts::default()));
+        });
+    }
+
+    /// Returns the slots whose keys node 0 has deleted.
+    fn deleted(&self) -> SlotSet {
+        let slots = self.actions.iter().filter_map(|(at, action)| match action {
+            Action::DeleteSlotKeys { slots, .. } if *at == 0 => Some(slots),
+            _ => None,
+        });
+        slots.flatten().copied().collect()
+    }
+}
+
+#[test]
+fn a_replaced_master_keeps_its_keys_and_follows_its_successor_in_any_order_of_claims() {
+    for order in [[3, 1], [1, 3]] {
+        for [restarts, allow_replica_migration] in [[true, true], [true, false], [false, true]] {
+            let mut cluster = Cluster::with_outdated_master(restarts);
+            cluster.machines[0].config.allow_replica_migration = allow_replica_migration;
+            cluster.tell_claim_of(order[0]);
+            cluster.now_ms += 10_000;
+            cluster.call(0, |m, cx| m.step(cx, Event::Tick));
+            cluster.tell_claim_of(order[1]);
+            cluster.absent.clear();
+            cluster.tick(100);
+            let returned = &cluster.machines[0];
+            let master = returned.me().master.map(|master| returned.nodes[master].id);
+            assert_eq!(master, Some(cluster.machines[3].my_id()), "{order:?}, restarts: {restarts}");
+            assert_eq!(cluster.deleted(), SlotSet::default(), "{order:?}, restarts: {restarts}");
+        }
+    }
+}
+
+#[test]
+fn recover_takes_back_the_slots_of_the_successor_with_their_keys() {
+    let mut cluster = Cluster::with_outdated_master(true);
+    let slots = cluster.machines[0].me().slots.clone();
+    cluster.tell_claim_of(3);
+    cluster.call(0, |m, cx| m.recover(cx)).unwrap();
+    cluster.absent.clear();
+    cluster.tick(100);
+    assert_eq!((&cluster.machines[0].me().slots, cluster.deleted()), (&slots, SlotSet::default()));
+}
+
+#[test]
+fn a_master_that_keeps_its_role_deletes_the_keys_of_a_lost_slot() {
+    let mut cluster = Cluster::connected(3, 3);
+    cluster.move_slot_from(0);
+    assert_eq!(cluster.deleted(), SlotSet::from_iter([MOVED]));
+
+    for imports in [false, true] {
+        let mut cluster = Cluster::connected(3, 3);
+        cluster.remove(0, |link| Event::LinkClosed { link });
+        cluster.move_slot_from(0);
+        cluster.restart_first();
+        cluster.tell_claim_of(1);
+        cluster.call(0, |m, cx| m.account_for_keys(cx, &[MOVED]));
+        assert_eq!(cluster.deleted(), SlotSet::default());
+        if imports {
+            let source = cluster.id(1);
+            cluster.call(0, |m, cx| m.set_slot_importing(cx, MOVED, source.as_bytes())).unwrap();
+        } else {
+            cluster.absent.clear();
+            cluster.tick(50);
+        }
+        assert_eq!(cluster.deleted(), SlotSet::from_iter([MOVED]), "imports: {imports}");
+    }
+}
