@@ -102,6 +102,14 @@ impl Machine {
         !self.needs_lease() || self.nodes.iter().filter(supports).count() > self.count_masters().0 / 2
     }
 
+    /// Like [`Machine::is_supported_after`], but only grants count.
+    pub(super) fn has_grants_after(&self, since_ms: i64) -> bool {
+        let has_granted = |(idx, node): &(NodeIdx, &Node)| {
+            node.is_voter() && (*idx == self.me || node.lease.granted_ms > Some(since_ms))
+        };
+        self.me().is_voter() && self.nodes.iter().filter(has_granted).count() > self.count_masters().0 / 2
+    }
+
     /// Returns the time between two requests. The shorter it is, the sooner a master that hangs can be replaced.
     pub(super) fn lease_interval_ms(&self) -> i64 {
         (self.state.size as i64 * INTERVAL_PER_VOTER_MS)

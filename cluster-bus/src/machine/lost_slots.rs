@@ -55,23 +55,33 @@ impl Machine {
         if self.lost.slots.is_empty() {
             return;
         }
-        let lost_ms = self.lost.since_ms;
-        let is_supported = self.state.ok
-            && self.hears_voters_after(cx.now_ms - (cx.steady_ms - lost_ms))
-            && self.is_supported_after(lost_ms);
-        self.lost.supported_ms = self.lost.supported_ms.or(Some(cx.steady_ms)).filter(|_| is_supported);
-        let is_confirmed = self.lost.supported_ms.is_some_and(|at_ms| cx.steady_ms - at_ms >= CLAIMS_MS);
+        let (lost, master) = (std::mem::take(&mut self.lost.slots), self.my_shard_master());
         // An atomic import deletes old keys itself.
         let is_foreign = |slot: &Slot| {
-            self.me().is_master()
-                && self.slots.owner(*slot) != Some(self.me)
+            self.slots.owner(*slot) != master
                 && self.transfers.of_slot(*slot).is_none_or(|transfer| transfer.stage.is_of_source())
         };
+        let foreign = Vec::from_iter(lost.iter().filter(is_foreign));
+        if self.me().is_replica() {
+            // A sync removes these keys. If this node is promoted first, it deletes them then.
+            return self.transfers.discarded.extend(foreign.into_iter().filter(|_| self.follows_successor));
+        }
+        let is_confirmed = self.has_kept_role(cx);
         let is_due = |slot: &Slot| is_confirmed || self.slots.importing.contains_key(slot);
-        let (due, kept): (Vec<Slot>, Vec<Slot>) = self.lost.slots.iter().filter(is_foreign).partition(is_due);
-        self.lost.slots = kept.into_iter().collect();
+        let (due, kept): (Vec<Slot>, Vec<Slot>) = foreign.into_iter().partition(is_due);
+        self.lost.slots.extend(kept);
         if !due.is_empty() {
             cx.out.push(Action::DeleteSlotKeys { slots: due, was_postponed: true });
         }
+    }
+
+    /// Whether a quorum has taken this node for a master since it lost the last slot.
+    fn has_kept_role(&mut self, cx: &Cx<'_>) -> bool {
+        let lost_ms = self.lost.since_ms;
+        let is_supported =
+            self.hears_voters_after(cx.now_ms - (cx.steady_ms - lost_ms)) && self.is_supported_after(lost_ms);
+        self.lost.supported_ms = self.lost.supported_ms.or(Some(cx.steady_ms)).filter(|_| is_supported);
+        self.has_grants_after(lost_ms)
+            || self.lost.supported_ms.is_some_and(|at_ms| cx.steady_ms - at_ms >= CLAIMS_MS)
     }
 }

@@ -148,6 +148,7 @@ impl Machine {
             // The claimer may have got the last slots from a successor whose own claim has arrived before.
             let successor = if is_successor { Some(claimer) } else { self.owner_in_shard() };
             if let Some(master) = successor.or(self.config.allow_replica_migration.then_some(claimer)) {
+                self.lost.slots.extend(lost_by_me);
                 return self.become_replica_of_new_owner(cx, master);
             }
         }

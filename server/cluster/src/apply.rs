@@ -187,7 +187,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
             finish_valkey_imports(cluster);
             let slots = cluster.abandon_imports();
             if !slots.is_empty() {
-                cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots, was_postponed: false }));
+                // A former master that has not synced still has the files that it has loaded.
+                cluster.decisions.add(Apply::KeepFiles { slots: slots.clone(), was_postponed: true });
+                cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
             }
         }
         Action::FlushData => {

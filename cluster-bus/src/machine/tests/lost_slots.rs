@@ -69,6 +69,7 @@ fn a_replaced_master_keeps_its_keys_and_follows_its_successor_in_any_order_of_cl
             let master = returned.me().master.map(|master| returned.nodes[master].id);
             assert_eq!(master, Some(cluster.machines[3].my_id()), "{order:?}, restarts: {restarts}");
             assert_eq!(cluster.deleted(), SlotSet::default(), "{order:?}, restarts: {restarts}");
+            assert_eq!(Vec::from_iter(returned.discarded_slots()), [MOVED], "for its promotion");
         }
     }
 }
@@ -103,7 +104,7 @@ fn a_master_that_keeps_its_role_deletes_the_keys_of_a_lost_slot() {
             cluster.call(0, |m, cx| m.set_slot_importing(cx, MOVED, source.as_bytes())).unwrap();
         } else {
             cluster.absent.clear();
-            cluster.tick(50);
+            cluster.tick(5);
         }
         assert_eq!(cluster.deleted(), SlotSet::from_iter([MOVED]), "imports: {imports}");
     }
