@@ -224,7 +224,32 @@ impl Master {
         }
         let has_compared = server.ready_with_ms(followed, cx.steady_ms) >= COMPARISON_MS;
         let has_accepted = !info.master_lost_data && !state.was_master;
-        if has_accepted { longer.or(Some(address)) } else { newest }.filter(|_| has_compared)
+        if !has_accepted {
+            return newest.filter(|_| has_compared);
+        }
+        // The master has no data of its own, so its offset does not count against a server that refuses the followed one.
+        let refuses =
+            |replica: &Replica| replica.server.info.master_lost_data && replica.follows(cx, address);
+        let will_compare = |(other, replica): (&Address, &Replica)| {
+            let server = &replica.server;
+            other != address
+                && server.is_current()
+                && server.info.watch_state.is_some()
+                && (server.role == Some(Role::Master)
+                    || replica.follows(cx, address) && server.was_master() && !refuses(replica))
+        };
+        let is_open = self.restarted_source(cx).is_some() && self.replicas.iter().any(will_compare);
+        self.longest_copy(cx, refuses).or(longer).or(Some(address)).filter(|_| has_compared && !is_open)
+    }
+
+    /// Returns the restarted master whose data this one has accepted, after starting as its replica. Its promotion would end
+    /// all comparisons, so other masters must compare their data with it first.
+    pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
+        let (address, source) = self.followed_by(cx, &self.server)?;
+        let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();
+        let has_accepted = !self.server.info.master_lost_data && !self.server.was_master();
+        (is_restarted && has_accepted && self.has_started_as_replica() && self.server.is_ready())
+            .then_some(address)
     }
 
     /// Returns the server that `server` replicates, if this Sentinel takes it for a replica.

@@ -11,11 +11,18 @@ use crate::info::Role;
 
 /// The number of other Sentinels of one master. Anybody who can publish on it can announce Sentinels that do not exist.
 const MAX_SENTINELS: usize = 100;
+/// Another Sentinel with the address of this one is gone if it has missed so many hello messages.
+const SILENT_HELLOS: i64 = 3;
 
 impl Machine {
     pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &Hello) {
-        if hello.id == self.shared.my_id || !self.masters.contains_key(&hello.master_name) {
+        if !self.masters.contains_key(&hello.master_name) {
             return;
+        }
+        if hello.id == self.shared.my_id {
+            // A partial resync can replay the messages of an earlier Sentinel at this address. One that keeps sending is
+            // another process, behind NAT.
+            return self.remove_peers_at(cx, hello, cx.steady_ms - SILENT_HELLOS * cx.timing.hello_ms);
         }
         let [knows_sentinel, knows_master] =
             [&hello.sentinel, &hello.master].map(|at| self.shared.knows_host(cx, at));
@@ -89,7 +96,7 @@ impl Machine {
             let details = format!("ip {} port {} for {id}", cx.hosts.shown(&address.host), address.port);
             master.profile.emit(cx, LogLevel::Notice, "+sentinel-address-switch", Subject::Master, &details);
         } else {
-            self.remove_peers_at(cx, hello);
+            self.remove_peers_at(cx, hello, i64::MAX);
         }
         let now_ms = cx.steady_ms;
         let new_peer = || Peer { address: address.clone(), link: Link::new(now_ms, false) };
@@ -111,11 +118,13 @@ impl Machine {
         true
     }
 
-    /// Removes Sentinels with another ID at the address of this sender, because they no longer exist.
-    fn remove_peers_at(&mut self, cx: &mut Cx<'_>, hello: &Hello) {
+    /// Removes Sentinels with another ID at the address of this sender, because they no longer exist. Those that have sent a
+    /// hello message since `silent_since_ms` stay.
+    fn remove_peers_at(&mut self, cx: &mut Cx<'_>, hello: &Hello, silent_since_ms: i64) {
         let Some(master) = self.masters.get(&hello.master_name) else { return };
         let same_address = |id: &&String| {
             **id != hello.id
+                && master.sentinels[*id].hello_ms < silent_since_ms
                 && self
                     .shared
                     .peers

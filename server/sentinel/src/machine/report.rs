@@ -215,17 +215,23 @@ impl Master {
         let wrong_role_ms = 4 * cx.timing.hello_ms;
         let (sane, is_appointed) = (self.looks_sane(cx), self.is_appointed(now_ms));
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
+        let source =
+            self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let server = &mut replica.server;
+        // Redis and Valkey do not compare.
+        let to = if sane {
+            Some(self.profile.address.clone())
+        } else {
+            source.filter(|_| server.info.watch_state.is_some())
+        };
         let long_enough =
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
         // A majority of the Sentinels names another master, and it has not been promoted since.
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
-        if !is_promoted && sane && (long_enough || is_replaced || is_appointed) {
-            let to = self.profile.address.clone();
-            if server.send_replicaof(cx, &self.profile, Some(&to)) {
-                self.profile.notice(cx, "+convert-to-slave", Subject::Replica(address));
-            }
+        let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
+        if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
+            self.profile.notice(cx, "+convert-to-slave", Subject::Replica(address));
         }
     }
 

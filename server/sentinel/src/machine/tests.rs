@@ -257,6 +257,21 @@ fn a_failover_emits_the_events_of_redis() {
 }
 
 #[test]
+fn another_sentinel_at_the_own_address_is_forgotten_when_it_falls_silent() {
+    let mut bench = Bench::new();
+    let hello = |id: &str| format!("10.0.1.3,26379,{id},0,m,{MASTER},6379,0");
+    let earlier = "e".repeat(40);
+    for round in 0..10 {
+        if round < 5 {
+            bench.hello(&hello(&earlier));
+        }
+        bench.pass(1900);
+        bench.hello(&hello(SELF));
+        assert_eq!(bench.machine.masters["m"].sentinels.contains_key(&earlier), round < 7, "round {round}");
+    }
+}
+
+#[test]
 fn without_votes_there_is_no_failover() {
     let mut bench = Bench::new();
     bench.votes = Votes::None;

@@ -147,6 +147,35 @@ fn an_awaited_master_is_not_replaced_at_the_moment_of_its_start() {
     assert!(!bench.events.iter().any(|event| event.starts_with("+try-failover")), "{:#?}", bench.events);
 }
 
+/// The master of a new configuration file replicates a former master, whose successor has restarted too.
+#[test]
+fn a_followed_master_is_promoted_only_after_other_masters_have_compared_their_data() {
+    for (refuses, winner) in [(true, NEW_REPLICA), (false, OLD_REPLICA)] {
+        let mut bench = Bench::new();
+        let info = |id: &str, role: &str, state: &str| {
+            format!("run_id:{}\n{role}sentinel_watch:offset=100,{state}\n", id.repeat(40))
+        };
+        let following = replica_info(OLD_REPLICA, 900, 100)
+            + &format!("waiting_replicas:{OLD_REPLICA}:6379,{NEW_REPLICA}:6379\n");
+        bench.infos.insert(MASTER.to_owned(), info("a", &following, "role=settled"));
+        for (id, host) in [("b", OLD_REPLICA), ("c", NEW_REPLICA)] {
+            bench.infos.insert(host.to_owned(), info(id, "role:master\n", "role=replaced,holding=1"));
+        }
+        bench.pass(5000);
+        assert!(!bench.is_replaced(), "{:#?}", bench.events);
+        assert!(
+            bench.commands.contains(&format!("{NEW_REPLICA} SLAVEOF {OLD_REPLICA} 6379")),
+            "{:?}",
+            bench.commands
+        );
+        let compared = replica_info(OLD_REPLICA, 200, 100).replace("status:up", "status:down")
+            + &format!("master_lost_data:{}\n", u8::from(refuses));
+        bench.infos.insert(NEW_REPLICA.to_owned(), info("c", &compared, "role=settled"));
+        bench.pass(5000);
+        assert_eq!(bench.machine.master_address("m"), Some(&address(winner)), "{:#?}", bench.events);
+    }
+}
+
 #[test]
 fn a_replica_replaces_an_empty_master_after_any_outage() {
     let mut bench = Bench::new();
