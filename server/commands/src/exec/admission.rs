@@ -122,7 +122,9 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        return Break(match server.data.holds().overdue().filter(|_| can_grow_log(session, &found)) {
+        // The hold ends only a moment after REPLICAOF, and the master's commands must not fail meanwhile.
+        let can_fail = !session.is(SessionFlags::MASTER) && can_grow_log(session, &found);
+        return Break(match server.data.holds().overdue().filter(|_| can_fail) {
             Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
             None => outcome,
         });
