@@ -25,6 +25,10 @@ pub(crate) struct Record {
     pub is_intact: bool,
     /// The point that the data files have reached. `None` for an AOF that is being written.
     pub files_at: Option<Term>,
+    /// Describes the RDB file after a shutdown, if that may have no point in it.
+    pub dump_digest: Option<String>,
+    /// The present RDB file has another digest. This is not stored.
+    pub has_other_dump: bool,
     pub end: End,
     pub rules: Option<RestartRules>,
     /// The last point at which the dataset of a master was seen without keys.
@@ -139,7 +143,9 @@ impl Record {
     pub(crate) fn point_of(&self, files: &Files) -> Option<Term> {
         match files {
             Files::Missing => None,
-            Files::Dump { point } => point.clone().or(self.files_at.clone().filter(|point| point.end == 0)),
+            Files::Dump { point } => {
+                point.clone().or(self.files_at.clone().filter(|point| point.end == 0 && !self.has_other_dump))
+            }
             Files::Aof { point, .. } => point.clone(),
         }
     }
@@ -194,6 +200,8 @@ impl Record {
             has_final_replicas: field("final-replicas").is_some(),
             is_cache: field("cache").is_some(),
             is_unchanged: field("unchanged").is_some(),
+            dump_digest: field("dump-digest").map(str::to_owned),
+            has_other_dump: false,
             sync_file: field("sync-file").map(str::to_owned),
             peers: addresses("masters"),
             overruled: addresses("overruled"),
@@ -239,6 +247,7 @@ impl fmt::Display for Record {
             ("was-master", flag(self.was_master)),
             ("final-replicas", flag(self.has_final_replicas)),
             ("cache", flag(self.is_cache)),
+            ("dump-digest", self.dump_digest.clone()),
             ("sync-file", self.sync_file.clone()),
             ("unchanged", flag(self.is_unchanged)),
             ("masters", Address::list(&self.peers)),
@@ -319,6 +328,14 @@ mod tests {
         ] {
             assert_eq!(reported(&record(lines), &files, has_keys), expected, "{lines} with {files:?}");
         }
+    }
+
+    #[test]
+    fn two_files_without_a_point_differ_by_their_digest() {
+        let mut stopped = record("lineage own 1 a:0,b:0; files-at a:0; stopped saved; dump-digest 90:7");
+        assert_eq!(reported(&stopped, &dump(""), true), "own 1 a:0,n:0?");
+        stopped.has_other_dump = true;
+        assert_eq!(reported(&stopped, &dump(""), true), "replaced 1 n:0");
     }
 
     #[test]

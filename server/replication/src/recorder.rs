@@ -11,7 +11,7 @@ use protocol::lineage::{Lineage, Start, Term};
 use sentinel::{Address, PLANNED_START_MS, RestartRules};
 use session::HoldOwner;
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -78,8 +78,13 @@ struct Notes {
 
 impl Recorder {
     pub(crate) fn open(config: &Config) -> Recorder {
-        let (file, last) =
-            if config.is_sentinel { Default::default() } else { RecordFile::open(&config.settings_shared()) };
+        let settings = config.settings_shared();
+        let (file, mut last) =
+            if config.is_sentinel { Default::default() } else { RecordFile::open(&settings) };
+        last.has_other_dump = last
+            .dump_digest
+            .as_ref()
+            .is_some_and(|known| digest_of_dump(&settings).is_some_and(|now| now != *known));
         let notes = Mutex::new(Notes {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),
@@ -518,6 +523,8 @@ impl Replication {
                 && self.syncs_without_exception()
                 && self.disk.aof().durable_offset().is_some(),
             files_at: self.disk.saves().dump_point().filter(|_| !self.settings().appendonly),
+            dump_digest: None,
+            has_other_dump: false,
             end: End::Open,
             rules: self.restart_rules(),
             empty_at,
@@ -564,8 +571,23 @@ impl Replication {
         if is_saved && settings.appendonly {
             record.files_at = self.data.position(proof).map(|position| position.point());
         }
+        if !settings.appendonly && record.files_at.as_ref().is_some_and(|point| point.end == 0) {
+            record.dump_digest = digest_of_dump(&settings);
+        }
         file.store(&settings, Some(record));
     }
+}
+
+/// Returns a text that depends on the content of the RDB file, whose end has its checksum. Unlike a stamp, it survives a copy.
+fn digest_of_dump(settings: &Settings) -> Option<String> {
+    const TAIL_BYTES: u64 = 4096;
+    let file = std::fs::File::open(settings.dir.join(&settings.dbfilename)).ok()?;
+    let len = file.metadata().ok()?.len();
+    let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
+    file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
+    // The CRC of a file that ends with its own CRC is always 0.
+    tail.reverse();
+    Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
 }
 
 /// Returns a text that changes whenever the RDB file is saved or replaced.
