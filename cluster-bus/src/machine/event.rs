@@ -198,7 +198,8 @@ pub enum Action {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
-        /// They were lost before this node was confirmed as a master, so clients may have written to its other slots since.
+        /// The deletion has waited until this node was confirmed as a master. The server then keeps the files that it has
+        /// loaded, even if clients have written since.
         was_postponed: bool,
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).

@@ -11,7 +11,7 @@ use super::{Action, Cx, Machine};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
-/// The time for further claims to arrive. Redis masters grant no leases, so nothing else shows that they have none to report.
+/// How long a master without a new lease waits for further claims before it deletes the keys. Redis masters grant no leases.
 const CLAIMS_MS: i64 = 2000;
 
 /// The slots that this master has lost, and whose keys it still has.

@@ -76,7 +76,8 @@ impl LinkAttempt<'_> {
 }
 
 impl Replication {
-    /// Sets the files of this master aside before it deletes the keys of slots that it has lost, if it has lost them before it served.
+    /// Sets the files of this master aside before it deletes the keys of slots that it has lost. That needs files which it
+    /// loaded as a master, and either no write since or a postponed deletion.
     pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
         if (was_postponed || !self.has_written()) && std::mem::take(&mut self.target.lock().loaded.as_master)
         {

@@ -25,9 +25,9 @@ pub(crate) struct Record {
     pub is_intact: bool,
     /// The point that the data files have reached. `None` for an AOF that is being written.
     pub files_at: Option<Term>,
-    /// Describes the RDB file after a shutdown, if that may have no point in it.
+    /// The size and checksum of the RDB file at a clean shutdown. It identifies a file without a replication offset.
     pub dump_digest: Option<String>,
-    /// The present RDB file has another digest. This is not stored.
+    /// The RDB file at this start does not match `dump_digest`. This is not stored.
     pub has_other_dump: bool,
     pub end: End,
     pub rules: Option<RestartRules>,

@@ -578,14 +578,15 @@ impl Replication {
     }
 }
 
-/// Returns a text that depends on the content of the RDB file, whose end has its checksum. Unlike a stamp, it survives a copy.
+/// Returns the size of the RDB file and a checksum of its end, which includes the file's own CRC. Unlike [`stamp_of_dump`], it
+/// stays the same if the file is copied.
 fn digest_of_dump(settings: &Settings) -> Option<String> {
     const TAIL_BYTES: u64 = 4096;
     let file = std::fs::File::open(settings.dir.join(&settings.dbfilename)).ok()?;
     let len = file.metadata().ok()?.len();
     let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
     file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
-    // The CRC of a file that ends with its own CRC is always 0.
+    // In file order, the result would be 0 for every small file, because it ends with its own CRC.
     tail.reverse();
     Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
 }

@@ -422,7 +422,7 @@ impl Operator<'_, '_> {
         for node in self.shard.nodes.clone() {
             if !self.shard.is_running(node) {
                 // If neither the Sentinels nor a common history link it to the winner, it cannot be told from a server of another
-                // group. The tool and the manual ask for REPLICAOF.
+                // group. The manual asks for REPLICAOF.
                 let is_stranger = wait_for("a Sentinel does not answer", || self.shard.is_unknown(node))
                     && [node, winner].iter().any(|one| unrelated.contains(one));
                 self.start(node, false);

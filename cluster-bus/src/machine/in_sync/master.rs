@@ -422,10 +422,10 @@ impl Machine {
     /// stamp before, and its nodes.conf was rolled back since.
     pub(super) fn outbid_forgotten_set(&mut self, cx: &Cx<'_>, other: &InSyncSet) {
         let proposal = self.in_sync.as_master.as_ref().and_then(|master| master.proposal);
-        let is_rivaled = |mine: &&InSyncSet| mine.stamp == other.stamp && *mine != other;
+        let conflicts = |mine: &&InSyncSet| mine.stamp == other.stamp && *mine != other;
         if other.shard == self.me().shard
             && proposal.is_some_and(|proposal| proposal.stamp == other.stamp)
-            && let Some(mine) = self.in_sync.sets.get(&other.shard).filter(is_rivaled)
+            && let Some(mine) = self.in_sync.sets.get(&other.shard).filter(conflicts)
         {
             self.propose(cx, mine.members.clone());
         }

@@ -74,8 +74,8 @@ impl Machine {
                 return self.answer_proposals(cx);
             }
         }
-        let is_in_the_way = |known: &InSyncSet| known.stamp >= set.stamp && known != set;
-        if self.in_sync.sets.get(&set.shard).is_some_and(is_in_the_way)
+        let blocks_proposal = |known: &InSyncSet| known.stamp >= set.stamp && known != set;
+        if self.in_sync.sets.get(&set.shard).is_some_and(blocks_proposal)
             || self.overdue_pledge(cx, master).is_some()
         {
             self.send_set(cx, master, master);

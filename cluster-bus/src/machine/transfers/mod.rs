@@ -151,7 +151,8 @@ impl Machine {
         self.nodes.find(id).is_some_and(|idx| slots.iter().all(|slot| self.is_in_shard_of(slot, idx)))
     }
 
-    /// Returns the slots of other masters that have been here in a migration, or that this node lost as a master. Keys in them are outdated.
+    /// Returns the slots of other masters that have been here in a migration, or that this node lost as a master. Keys in them
+    /// are outdated.
     pub fn discarded_slots(&self) -> impl Iterator<Item = Slot> {
         self.transfers.discarded.iter().filter(|slot| {
             self.slots.owner(*slot).is_some_and(|owner| owner != self.me)
