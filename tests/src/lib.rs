@@ -43,6 +43,7 @@ pub mod resp;
 pub mod scenario;
 pub mod server;
 pub mod sentinel;
+mod test_clock;
 pub mod wait;
 
 pub use test_attribute::test;

@@ -514,8 +514,9 @@ fn writes_do_not_wait_forever_when_most_masters_were_reset() {
 /// replica waits.
 #[test]
 fn a_manual_failover_succeeds_while_clients_use_wait() {
-    let cluster =
-        Cluster::start(&[Kind::Balas; 2], &["enable-debug-command yes", "cluster-node-timeout 15000"]);
+    let directives =
+        ["enable-debug-command yes", "cluster-node-timeout 15000", "cluster-manual-failover-timeout 60000"];
+    let cluster = Cluster::start(&[Kind::Balas; 2], &directives);
     cluster.form(1);
     let (master, replica) = (&cluster.nodes[0], &cluster.nodes[1]);
     master.ok(&["SET", "a", "1"]);
@@ -523,8 +524,8 @@ fn a_manual_failover_succeeds_while_clients_use_wait() {
     // The replica learns the master's final offset at once, and reaches it after the sleep.
     let mut client = replica.client();
     client.send_all(&[&["CLUSTER", "FAILOVER"][..], &["DEBUG", "SLEEP", "0.3"]]);
-    // A manual failover is aborted after 5 s.
-    wait_until("the replica has taken over", Duration::from_secs(4), || {
+    // If the stream stalled, it would do so until the failover timeout, which is longer than this wait.
+    wait_until("the replica has taken over", SOON, || {
         master.call(&["WAIT", "9", "5"]);
         !master.is_master()
     });

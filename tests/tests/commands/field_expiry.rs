@@ -261,6 +261,7 @@ fn a_replica_hides_expired_fields_until_its_master_deletes_them() {
     expect(r, "HGET small c", "$-1");
     // This command deletes the field on the master, which replicates the deletion.
     expect(c, "HLEN small", ":2");
+    replica.wait_until_in_sync(&master);
     wait_until("the replica deletes the field", SOON, || {
         replica.ask(&["DEBUG", "DIGEST"]) == master.ask(&["DEBUG", "DIGEST"])
     });

@@ -102,11 +102,16 @@ fn a_client_that_reads_a_long_reply_slowly_is_not_idle() {
 #[test]
 fn client_unblock_cancels_the_timeout_of_the_blocking_command() {
     let node = Server::start(Kind::Balas, &[]);
+    let mut other = node.accepted_client();
     let mut client = node.client();
     let id = client.ask(&["CLIENT", "ID"]);
-    let begun = now();
+    // The server reads both commands together, so the timeout cannot pass between them.
+    node.pause();
     client.send(&["BLPOP", "queue", "1"]);
-    wait_until("the client is unblocked", SOON, || node.ask(&["CLIENT", "UNBLOCK", &id]) == "1");
+    other.send(&["CLIENT", "UNBLOCK", &id]);
+    node.resume();
+    assert_eq!(other.receive().to_string(), "1");
+    let begun = now();
     assert_eq!(client.receive().to_string(), "-1");
     client.send(&["BLPOP", "other", "0"]);
     wait_until("the old timeout has passed", SOON, || begun.elapsed() > Duration::from_millis(1300));

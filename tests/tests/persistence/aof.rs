@@ -86,9 +86,11 @@ fn with_strict_everysec_writes_are_not_answered_while_a_sync_takes_too_long() {
     client.ok(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);
     let (begun, written) = (now(), start_writing(&server, "key"));
     wait_until("a sync is stuck", SOON, || server.info_number("aof_pending_bio_fsync") == 1);
-    // At first, writes are still answered.
-    let at_first = written.load(Relaxed);
-    wait_until("writes go on", SOON, || written.load(Relaxed) > at_first + 100);
+    // At first, writes are still answered. One pipeline needs only one round trip before the deadline.
+    client.send_all(&[&["INCR", "early"][..]; 100]);
+    for count in 1..=100 {
+        assert_eq!(client.receive().as_i64(), Some(count));
+    }
     let is_held = || {
         let before = written.load(Relaxed);
         thread::sleep(Duration::from_millis(200));

@@ -4,7 +4,6 @@ use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{assert_same, dataset, fill_server};
 use balas_tests::folder::TempFolder;
 use balas_tests::load::{Acknowledged, Load, LoadReport, Write, missing};
-use balas_tests::missing::takes_long;
 use balas_tests::replication::assert_replicates;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
@@ -46,7 +45,6 @@ fn a_cluster_recovers_after_all_nodes_were_killed_under_load() {
 /// The nodes.conf of the later ones says that the earlier ones have failed.
 #[test]
 fn masters_that_were_stopped_one_after_the_other_serve_soon_after_the_restart() {
-    takes_long();
     const NODE_TIMEOUT: &str = "cluster-node-timeout 10000";
     let mut cluster = Cluster::start(&[Kind::Balas; 3], &[NODE_TIMEOUT]);
     cluster.form(3);
@@ -377,13 +375,15 @@ fn after_a_shutdown_a_replica_in_a_cluster_continues_with_a_partial_sync() {
 /// follows in the incremental file.
 #[test]
 fn a_key_that_persist_has_kept_after_an_aof_rewrite_survives_a_late_restart() {
-    let mut node = Server::start(Kind::Balas, &AOF);
-    node.ok(&["SET", "kept", "1", "PX", "1500"]);
+    let mut node = Server::start_with_test_clock(&AOF);
+    node.ok(&["SET", "kept", "1", "EX", "3600"]);
+    node.ok(&["SET", "expired", "1", "EX", "3600"]);
     rewrite_aof(&node);
     assert_eq!(node.call(&["PERSIST", "kept"]).as_i64(), Some(1), "the key has not expired");
     node.terminate();
-    std::thread::sleep(Duration::from_millis(1600));
+    node.advance_time(Duration::from_secs(7200));
     node.restart();
+    assert_eq!(node.ask(&["EXISTS", "expired"]), "0");
     assert_eq!(node.ask(&["GET", "kept"]), "1");
 }
 
@@ -391,13 +391,19 @@ fn a_key_that_persist_has_kept_after_an_aof_rewrite_survives_a_late_restart() {
 fn with_aof_timestamp_enabled_the_aof_has_timestamps() {
     let mut node = Server::start(Kind::Balas, &[AOF[0], AOF[1], "aof-timestamp-enabled yes"]);
     let load = Load::start(vec![node.port], "load", Acknowledged::ByReply);
-    let begun = now();
-    wait_until("some seconds have passed", SOON, || begun.elapsed() > Duration::from_millis(2500));
+    let second = || node.call(&["TIME"]).texts()[0].parse::<u64>().expect("seconds");
+    let mut last_second = 0;
+    for _ in 0..3 {
+        wait_until("another second has begun", SOON, || second() > last_second);
+        load.wait_for_more(10);
+        last_second = second();
+    }
     let report = load.stop();
     wait_until_written(&node, &report.writes.last().expect("there were writes").value);
     let text = String::from_utf8_lossy(&fs::read(newest_increment(&node)).expect("the AOF")).into_owned();
     assert!(text.starts_with("#TS:"), "{}", &text[..40]);
-    assert!((3..6).contains(&text.matches("#TS:").count()), "one per second");
+    let stamps = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("#TS:")));
+    assert!(stamps.len() >= 3 && stamps.is_sorted_by(|a, b| a < b), "one per second: {stamps:?}");
     let kept = dataset(&mut node.client());
     node.kill();
     node.restart();

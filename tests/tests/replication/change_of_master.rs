@@ -5,6 +5,7 @@
 
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
+use std::time::Duration;
 
 /// Without pings, offsets change only with writes.
 const NO_PINGS: &str = "repl-ping-replica-period 3600";
@@ -162,12 +163,15 @@ fn a_full_sync_aborts_transactions_that_watch_a_replaced_key() {
 #[test]
 fn tracking_clients_are_notified_of_keys_that_expire_on_a_writable_replica() {
     let master = start(&[]);
-    let replica = replica_of(&master, &["replica-read-only no"]);
+    let replica = Server::start_with_test_clock(&["replica-read-only no"]);
+    replica.replicate(master.port);
+    replica.wait_until_linked();
     let mut client = replica.client();
     client.call(&["HELLO", "3"]);
     client.ok(&["CLIENT", "TRACKING", "ON"]);
-    replica.ok(&["SET", "own", "v", "PX", "200"]);
-    client.call(&["GET", "own"]);
+    replica.ok(&["SET", "own", "v", "EX", "3600"]);
+    assert_eq!(client.ask(&["GET", "own"]), "v");
+    replica.advance_time(Duration::from_secs(3600));
     assert_eq!(client.receive().to_string(), "invalidate\nown");
 }
 

@@ -1,7 +1,7 @@
 //! Scripts that run for a long time, or use keys that they did not declare.
 
 use balas_tests::node::{Node, Reply};
-use balas_tests::wait::wait_until;
+use balas_tests::wait::{SOON, wait_until};
 use std::time::Duration;
 
 const FOREVER: &str = "while true do end";
@@ -121,9 +121,11 @@ fn keys_do_not_expire_while_a_script_runs() {
     let mut server = Node::ours(&["busy-reply-threshold 20", "hz 100", "maxmemory-policy allkeys-random"]);
     for keys in ["0", "1"] {
         let reads = "{redis.call('EXISTS', 'a'), redis.call('EXISTS', 'b'), redis.call('DBSIZE')}";
-        let script = format!("local before = {reads} {WAIT} return {{before, {reads}}}");
+        // The script starts the TTLs itself, so the keys cannot expire before it runs.
+        let expire = "for _, key in ipairs{'a', 'b', 'c'} do redis.call('PEXPIRE', key, 50) end";
+        let script = format!("{expire} local before = {reads} {WAIT} return {{before, {reads}}}");
         for key in ["a", "b", "c"] {
-            server.ask(&["SET", key, "1", "PX", "50"]);
+            server.ask(&["SET", key, "1"]);
         }
         let seen = server.ask(&["EVAL", &script, keys, "a"]);
         assert_eq!(seen.list()[0], seen.list()[1], "{keys} keys declared");
@@ -137,11 +139,7 @@ fn keys_do_not_expire_while_a_script_runs() {
         "for i = 1, 100 do redis.call('SET', i, string.rep('x', 500000)) end {WAIT} return redis.call('DBSIZE')"
     );
     assert_eq!(eval(&mut server, &script).text(), "100");
-    let is_evicted = (0..1000).any(|_| {
-        std::thread::sleep(Duration::from_millis(5));
-        server.ask(&["DBSIZE"]).text() != "100"
-    });
-    assert!(is_evicted);
+    wait_until("keys are evicted", SOON, || server.ask(&["DBSIZE"]).text() != "100");
 }
 
 #[test]

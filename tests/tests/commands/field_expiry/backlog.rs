@@ -26,6 +26,8 @@ fn expect(server: &Server, lines: &[(&str, &str)]) {
 }
 
 fn wait_for_same_data(master: &Server, replica: &Server) {
+    // DEBUG DIGEST hides expired keys, so equal digests alone do not show that their deletions have arrived.
+    replica.wait_until_in_sync(master);
     wait_until("the replica has the data of its master", SOON, || {
         replica.ask(&["DEBUG", "DIGEST"]) == master.ask(&["DEBUG", "DIGEST"])
     });
@@ -124,6 +126,7 @@ fn a_backlog_that_outlasts_a_tick_is_removed_here_and_on_the_replica() {
     wait_until("all is removed", SOON, || {
         [master.info("expired_keys"), master.info("expired_subkeys")] == ["10000", "10000"]
     });
+    wait_until("the last step has ended", SOON, || master.ask(&["DBSIZE"]) == "0");
     assert!(master.info_number("expired_time_cap_reached_count") > 0);
     wait_for_same_data(&master, &replica);
     expect(&replica, &[("DBSIZE", "0")]);
@@ -137,6 +140,8 @@ fn the_cycle_removes_as_many_fields_as_have_expired() {
     add_expired_fields(&mut node.client(), "h", 20_000);
     add_expired_fields(&mut node.client(), "gone", 1_000);
     wait_until("the fields are removed", SOON, || node.info("expired_fields") == "21000");
+    // The cycle counts fields while it holds their slot, and the key counts follow when it unlocks. These reads wait for that.
+    expect(&node, &[("HLEN h", "1"), ("EXISTS gone", "0")]);
     assert!(node.info("db0").starts_with("keys=1,expires=0,avg_ttl=0,keys_with_volatile_items=1"));
     // A time in the past counts too.
     expect(&node, &[("HEXPIRE h 0 FIELDS 2 stays missing", "2 -2"), ("HSETEX h PXAT 1 FIELDS 1 new 1", "1")]);
