@@ -1,10 +1,6 @@
 //! Simulated clusters. A failed test prints the seed, and the command that repeats the run.
 
-#[macro_use]
-extern crate balas_tests;
-
 use balas_cluster_bus::sim::{Outcome, Plan, run, run_many};
-use balas_tests::missing::takes_long;
 
 fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {
     outcomes.unwrap_or_else(|failure| panic!("{failure}"))
@@ -14,7 +10,6 @@ fn all(outcomes: Result<Vec<Outcome>, String>) -> Vec<Outcome> {
 /// failovers and migrations. Finally, a master crashes, and its replica replaces it.
 #[test]
 fn five_hundred_seeds_of_six_nodes() {
-    takes_long();
     let outcomes = all(run_many(0..500, Plan::six_nodes));
     let failovers: Vec<i64> = outcomes.iter().filter_map(|outcome| outcome.failover_ms).collect();
     let elections: usize = outcomes.iter().map(|outcome| outcome.elections_won).sum();
@@ -26,7 +21,6 @@ fn five_hundred_seeds_of_six_nodes() {
 /// Short restarts, pauses, lost files, new addresses and repeated failovers lose no write, and stop no other shard.
 #[test]
 fn everyday_disturbances_cost_nothing() {
-    takes_long();
     all(run_many(0..60, Plan::everyday));
 }
 
@@ -42,14 +36,12 @@ fn synchronous_shards_keep_their_promise() {
 /// Migrations begin before all nodes are informed about the previous one, and nodes take the same epochs.
 #[test]
 fn slots_belong_to_the_nodes_that_the_operator_chose() {
-    takes_long();
     all(run_many(0..200, |_| Plan::resharding(40)));
 }
 
 /// Slots move atomically under all faults: one shard serves them, no write is lost, and each migration ends.
 #[test]
 fn atomic_migrations_keep_one_owner_and_all_writes() {
-    takes_long();
     for is_synchronous in [false, true] {
         let outcomes = all(run_many(0..7, |seed| Plan::moving(seed, is_synchronous)));
         let migrations: usize = outcomes.iter().map(|outcome| outcome.migrations_done).sum();
@@ -69,7 +61,6 @@ fn a_source_that_resumes_on_a_timer_is_noticed() {
 
 #[test]
 fn other_cluster_sizes() {
-    takes_long();
     all(run_many(0..20, |_| Plan::sized(5, 2, 25)));
     all(run_many(0..40, |_| Plan::sized(2, 3, 20)));
     all(run_many(0..100, |_| Plan::sized(1, 2, 10)));

@@ -7,6 +7,7 @@ mod common;
 
 use balas_cluster_bus::{Action, Epoch, FailoverMode, NodesConf};
 use balas_tests::resp::split_line;
+use balas_tests::runner::main;
 use balas_tests::server::Server;
 use common::{SocketNode, drive_until, start_stock, stock_node};
 use protocol::Slot;

@@ -7,6 +7,7 @@ use balas_persistence::check::{AofMode, RdbMode, check_aof, check_aof_command, c
 use balas_tests::folder::TempFolder;
 use balas_tests::missing::tool;
 use balas_tests::process::Process;
+use balas_tests::runner::main;
 use std::fs;
 use std::path::{Path, PathBuf};
 

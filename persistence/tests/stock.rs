@@ -9,6 +9,7 @@ use balas_persistence::rdb::*;
 use balas_tests::folder::TempFolder;
 use balas_tests::missing::tool;
 use balas_tests::resp::Value;
+use balas_tests::runner::main;
 use keyspace::object::TypedValue;
 use keyspace::types::Limits;
 use keyspace::types::hash::HashValue;

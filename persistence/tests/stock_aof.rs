@@ -1,11 +1,15 @@
 //! Exchanges AOFs with a Redis server, and tests preambles and failed writes.
 
+#[macro_use]
+extern crate balas_tests;
+
 mod support;
 
 use balas_persistence::aof::*;
 use balas_persistence::rdb::*;
 use balas_persistence::storage::{Disk, Storage, StorageFile, TemporaryFile, write_atomically};
 use balas_tests::folder::TempFolder;
+use balas_tests::runner::main;
 use balas_tests::wait::{SOON, wait_until};
 use keyspace::{Entry, NewValue};
 use std::fs;

@@ -12,10 +12,16 @@ impl TempFolder {
     #[allow(clippy::new_without_default, reason = "it creates a folder")]
     pub fn new() -> TempFolder {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("balas-test-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        TempFolder(path)
+        loop {
+            let name = format!("balas-test-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+            let path = std::env::temp_dir().join(name);
+            match std::fs::create_dir(&path) {
+                Ok(()) => return TempFolder(path),
+                // An interrupted test had the same process ID.
+                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+                Err(error) => panic!("{}: {error}", path.display()),
+            }
+        }
     }
 
     /// The path of a file in this folder, as text for command lines and configuration files.

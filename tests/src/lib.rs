@@ -40,6 +40,7 @@ pub mod process;
 pub mod proxy;
 pub mod replication;
 pub mod resp;
+pub mod runner;
 pub mod scenario;
 pub mod server;
 pub mod sentinel;

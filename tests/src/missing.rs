@@ -1,19 +1,22 @@
-//! Tests that are left out: because a tool is missing, or because they belong only to `tests/run --all`.
+//! Skipping tests that need a missing tool or feature.
 //!
-//! A test ends where it first needs something that is not there. Its program must take the attribute `#[test]` from this
-//! crate, with `#[macro_use] extern crate balas_tests;`.
+//! The [runner](crate::runner) reports a test as ignored if any part of it was skipped. The parts that do run can still
+//! fail it.
 
-use std::fs::OpenOptions;
+use std::fs::File;
 use std::io::Write;
-use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
+use std::panic::{catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The payload of the unwinding that ends a test.
+/// The environment variable that names the file in which a test lists what it is missing.
+pub(crate) const LIST_VARIABLE: &str = "BALAS_TEST_MISSING";
+
+/// The panic payload that ends a skipped test.
 struct Skipped;
 
-/// Runs the body of a test.
-pub fn run(test: impl FnOnce() + UnwindSafe) {
+/// Runs a test that may call [`skip`].
+pub(crate) fn run(test: fn()) {
     if let Err(payload) = catch_unwind(test)
         && !payload.is::<Skipped>()
     {
@@ -21,14 +24,15 @@ pub fn run(test: impl FnOnce() + UnwindSafe) {
     }
 }
 
-/// Whether this is `tests/run` without `--all`. It uses no optional tool, so it runs the same tests on each machine.
-fn is_quick() -> bool {
+/// Whether only the tests in `tests/quick.txt` are running.
+pub(crate) fn is_quick() -> bool {
     std::env::var_os("BALAS_QUICK").is_some()
 }
 
 /// Returns the path of an optional program, which can be a name in `PATH`.
 pub fn find(program: &Path) -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH").filter(|_| !is_quick())?;
+    assert!(!is_quick(), "a test in tests/quick.txt must not need {}", program.display());
+    let folders = std::env::var_os("PATH")?;
     std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
@@ -39,13 +43,6 @@ pub fn tool(name: &str) -> Command {
         skip(name);
     }
     Command::new(name)
-}
-
-/// Ends a test that takes long, if only the quick ones are wanted.
-pub fn takes_long() {
-    if is_quick() {
-        skip("more time");
-    }
 }
 
 /// Ends a test of a feature that the portable build lacks. `docs/internals/build.md` lists these features.
@@ -64,29 +61,25 @@ pub fn needs_linux(part: &str) {
     }
 }
 
-/// Ends the running test, because it needs something that is missing. Requires: this is the thread of the test.
+/// Ends the running test, because it needs something that is missing. Requires: this is the test's own thread.
 #[track_caller]
 pub fn skip(needed: &str) -> ! {
     leave_out(needed);
     resume_unwind(Box::new(Skipped))
 }
 
-/// Records that a part of the running test is left out. With `CI=true`, the test fails instead, except in a quick run.
+/// Records that a part of the running test is skipped. Fails the test instead if `tests/all` requires all tools.
 #[track_caller]
 pub fn leave_out(needed: &str) {
-    assert!(is_quick() || std::env::var_os("CI").is_none_or(|value| value != "true"), "{needed} is missing");
+    assert!(std::env::var_os("BALAS_REQUIRE_TOOLS").is_none(), "{needed} is missing");
     leave_out_anywhere(needed);
 }
 
-/// Like [`leave_out`], also with `CI=true`. For what cannot be installed.
+/// Like [`leave_out`], for something that cannot be installed and is therefore never required.
+#[track_caller]
 pub fn leave_out_anywhere(needed: &str) {
-    let line = format!("{}: needs {needed}\n", std::thread::current().name().unwrap_or("a test"));
-    let written = match std::env::var_os("BALAS_LEFT_OUT") {
-        Some(list) => {
-            OpenOptions::new().append(true).open(list).and_then(|mut list| list.write_all(line.as_bytes()))
-        }
-        // The test runner would hide the output of `eprint!`.
-        None => std::io::stderr().write_all(format!("left out: {line}").as_bytes()),
-    };
-    written.expect("the list of tests that are left out is writable");
+    // Any other runner would report the test as passed.
+    let list = std::env::var_os(LIST_VARIABLE).unwrap_or_else(|| panic!("{needed} is missing"));
+    let mut list = File::options().create(true).append(true).open(list).expect("the runner's list");
+    list.write_all(format!("{needed}\n").as_bytes()).expect("the runner's list is writable");
 }

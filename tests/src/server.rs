@@ -10,7 +10,6 @@
 
 use crate::folder::TempFolder;
 use crate::missing;
-use crate::ports::ReservedPort;
 use crate::process::Process;
 use crate::resp::{Client, Value};
 use crate::wait::{SOON, now, wait_until};
@@ -125,7 +124,6 @@ pub struct Server {
     preparations: String,
     /// `None` after the process has ended.
     process: Option<Process>,
-    _reserved: ReservedPort,
 }
 
 impl Server {
@@ -153,15 +151,16 @@ impl Server {
 
     /// Creates the folder and redis.conf, but does not start the process. [`Server::restart`] does.
     pub fn new(kind: Kind, directives: &[&str]) -> Server {
-        let (reserved, folder) = (ReservedPort::choose(), TempFolder::new());
-        let port = reserved.port;
+        // The port stays reserved until the test ends, because the server's peers may keep connecting to it.
+        let port = free_port();
+        let folder = TempFolder::new();
         let mut lines = directives.to_vec();
         if !lines.iter().any(|line| line.starts_with("save ")) {
             lines.push("save \"\"");
         }
         let conf = format!("{}\nport {port}\ndir {}\n", lines.join("\n"), folder.display());
         fs::write(folder.join("redis.conf"), conf).expect("redis.conf is written");
-        Server { kind, port, folder, preparations: String::new(), process: None, _reserved: reserved }
+        Server { kind, port, folder, preparations: String::new(), process: None }
     }
 
     /// Starts the process, and does not wait until it is ready.

@@ -1,5 +1,4 @@
-//! Tests of whole processes, by topic. They are one program, which is linked once and whose tests wait at the same time.
-//! Only `fuzz` is a program of its own, because it counts the allocations of its process.
+//! Tests of whole processes, by topic. They form one program, so they are linked only once.
 
 #[macro_use]
 extern crate balas_tests;
@@ -22,3 +21,5 @@ mod security;
 mod sentinel;
 mod tools;
 mod web;
+
+use balas_tests::runner::main;

@@ -1,16 +1,16 @@
-//! A `#[test]` that `balas_tests::missing::skip` can end. The test runner of Rust cannot skip a test that has begun.
+//! The `#[test]` attribute of test programs that use `balas_tests::runner`.
 
-use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
+use proc_macro::TokenStream;
 
-/// Like the usual attribute, with the body inside `balas_tests::missing::run`.
+/// Registers a function as a test.
 #[proc_macro_attribute]
 pub fn test(_: TokenStream, function: TokenStream) -> TokenStream {
-    let mut signature: Vec<TokenTree> = function.into_iter().collect();
-    let closure = Group::new(Delimiter::Parenthesis, after("||", signature.pop()));
-    let body = Group::new(Delimiter::Brace, after("::balas_tests::missing::run", [closure.into()]));
-    after("#[::core::prelude::v1::test]", signature.into_iter().chain([body.into()]))
-}
-
-fn after(code: &str, tokens: impl IntoIterator<Item = TokenTree>) -> TokenStream {
-    code.parse::<TokenStream>().expect("valid code").into_iter().chain(tokens).collect()
+    let mut from_keyword = function.clone().into_iter().skip_while(|token| token.to_string() != "fn");
+    let name = from_keyword.nth(1).expect("#[test] is followed by a function");
+    let registration = format!(
+        "::balas_tests::runner::submit! {{
+            ::balas_tests::runner::Test {{ path: concat!(module_path!(), \"::{name}\"), function: {name} }}
+        }}"
+    );
+    TokenStream::from_iter([function, registration.parse().expect("valid code")])
 }

@@ -2,7 +2,6 @@
 
 use balas_tests::dataset::databases;
 use balas_tests::generate::Generator;
-use balas_tests::missing::takes_long;
 use balas_tests::resp::Client;
 use balas_tests::scenario::{assert_same_replies, run};
 use balas_tests::server::{Kind, Server};
@@ -185,7 +184,6 @@ fn blocked_clients_get_the_same_replies_as_in_stock() {
 /// The consumers are blocked on several keys with different slots.
 #[test]
 fn each_pushed_element_is_popped_exactly_once() {
-    takes_long();
     const KEYS: usize = 12;
     const CONSUMERS: usize = 8;
     const PRODUCERS: usize = 4;

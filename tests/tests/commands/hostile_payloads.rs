@@ -3,7 +3,6 @@
 
 use balas_tests::dataset::databases;
 use balas_tests::generate::Generator;
-use balas_tests::missing::takes_long;
 use balas_tests::mutate::{Mutator, corpus, with_footer};
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server};
@@ -54,7 +53,6 @@ fn a_client_cannot_choose_members_with_the_same_hash() {
 
 #[test]
 fn values_that_restore_accepts_are_usable_by_all_commands() {
-    takes_long();
     let first_seed = variable("BALAS_FUZZ_SEED").unwrap_or(1) << 40;
     let payloads = variable("BALAS_FUZZ_INPUTS").unwrap_or(PAYLOADS);
     let directives =

@@ -2,7 +2,6 @@
 
 use balas_tests::dataset::{assert_same, databases};
 use balas_tests::generate::Generator;
-use balas_tests::missing::takes_long;
 use balas_tests::server::{Kind, Server};
 
 const CLIENTS: u64 = 6;
@@ -34,7 +33,6 @@ fn send_all(server: &Server, seed: u64) {
 
 #[test]
 fn the_aof_of_many_clients_contains_the_dataset() {
-    takes_long();
     let seed = std::env::var("BALAS_DIFF_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1u64);
     let directives = ["appendonly yes", "appendfsync no", "io-threads 4"];
     let mut server = Server::start(Kind::Balas, &directives);

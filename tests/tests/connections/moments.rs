@@ -1,6 +1,5 @@
 //! Each command takes effect at one moment, with the time of that moment, however many threads there are.
 
-use balas_tests::missing::takes_long;
 use balas_tests::resp::{Client, Value};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -149,7 +148,6 @@ fn the_variables_of_a_library_exist_once() {
 
 #[test]
 fn dbsize_gets_its_turn_among_threads_that_are_never_idle() {
-    takes_long();
     let server = Server::start(Kind::Balas, &["io-threads 3", "busy-reply-threshold 100000"]);
     let [mut counter, first, second] = [(); 3].map(|()| server.accepted_client());
     counter.call(&["EVAL", SLOW, "1", "any", "0"]);

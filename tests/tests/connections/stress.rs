@@ -8,7 +8,6 @@
 mod workloads;
 
 use balas_tests::dataset::{Dataset, assert_same, databases};
-use balas_tests::missing::takes_long;
 use balas_tests::resp::Value;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, now};
@@ -78,7 +77,6 @@ fn without_negative_zeros(dataset: &mut Dataset) {
 
 #[test]
 fn with_four_threads_no_write_is_lost_or_applied_twice() {
-    takes_long();
     let (seed, seconds) = (variable("BALAS_STRESS_SEED", 1), variable("BALAS_STRESS_SECONDS", 12));
     println!("BALAS_STRESS_SEED={seed} BALAS_STRESS_SECONDS={seconds}");
     let half = Duration::from_millis(seconds * 500);

@@ -2,7 +2,6 @@
 //! where that is not possible.
 
 use balas_tests::missing::leave_out_anywhere;
-use balas_tests::missing::takes_long;
 use balas_tests::operate::wait_for;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
@@ -84,7 +83,6 @@ fn fill(server: &Server, value_bytes: usize, meanwhile: impl Fn()) {
 
 #[test]
 fn a_cache_with_a_replica_and_snapshots_stays_inside() {
-    takes_long();
     let Some(group) = Group::new("cache") else { return };
     let server = group.start("", &["maxmemory 100mb", LRU, "repl-diskless-sync-delay 0"]);
     let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", server.port)]);
@@ -99,7 +97,6 @@ fn a_cache_with_a_replica_and_snapshots_stays_inside() {
 
 #[test]
 fn a_replica_that_stands_still_is_disconnected_and_the_keys_stay() {
-    takes_long();
     let Some(group) = Group::new("lag") else { return };
     let server = group.start("", &["maxmemory 100mb", LRU, "repl-diskless-sync-delay 0"]);
     let replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", server.port)]);
@@ -114,7 +111,6 @@ fn a_replica_that_stands_still_is_disconnected_and_the_keys_stay() {
 
 #[test]
 fn a_full_sync_that_stands_still_is_given_up_and_the_keys_stay() {
-    takes_long();
     for maxmemory in ["maxmemory 75%", "maxmemory 0"] {
         let Some(group) = Group::new("sync") else { return };
         let server = group.start("", &[maxmemory, LRU, "repl-diskless-sync-delay 0", "rdbcompression no"]);
@@ -130,7 +126,6 @@ fn a_full_sync_that_stands_still_is_given_up_and_the_keys_stay() {
 
 #[test]
 fn without_maxmemory_keys_are_evicted_for_the_limit() {
-    takes_long();
     let Some(group) = Group::new("unlimited") else { return };
     group.limit(2 * LIMIT_BYTES).expect("a new limit");
     let server = group.start("", &[LRU]);
@@ -143,7 +138,6 @@ fn without_maxmemory_keys_are_evicted_for_the_limit() {
 
 #[test]
 fn files_in_memory_count_and_cached_files_do_not() {
-    takes_long();
     for (folder, least_percent, most_percent) in [("/dev/shm", 20, 35), ("/var/tmp", 70, 90)] {
         let Some(group) = Group::new("files") else { return };
         // The server inherits the only descriptor of the file.
@@ -157,7 +151,6 @@ fn files_in_memory_count_and_cached_files_do_not() {
 
 #[test]
 fn a_percentage_follows_the_limit() {
-    takes_long();
     let Some(group) = Group::new("resized") else { return };
     let server = group.start("", &["maxmemory 50%"]);
     assert_eq!(server.info_number("maxmemory"), LIMIT_BYTES / 2);
@@ -167,7 +160,6 @@ fn a_percentage_follows_the_limit() {
 
 #[test]
 fn the_log_says_if_a_percentage_is_of_the_machine() {
-    takes_long();
     let is_of_machine =
         |server: &Server| server.log().contains("'maxmemory 50%' is a share of the machine's");
     let outside = Server::start(Kind::Balas, &["maxmemory 50%"]);

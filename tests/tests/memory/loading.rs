@@ -1,7 +1,6 @@
 //! The peak of resident memory while a dataset is loaded or replicated. It must fit where the running node has fitted.
 
 use super::usage::peak_megabytes;
-use balas_tests::missing::takes_long;
 use balas_tests::server::{Kind, Server};
 
 const MAXMEMORY_BYTES: usize = 48 << 20;
@@ -38,7 +37,6 @@ fn a_full_sync_needs_no_room_for_two_datasets() {
 
 #[test]
 fn the_gaps_of_evictions_are_closed_while_the_aof_is_loaded() {
-    takes_long();
     // With LRU, the gaps would depend on how many seconds the writes take.
     let mut server =
         start(&["appendonly yes", "auto-aof-rewrite-percentage 0", "maxmemory-policy allkeys-random"]);

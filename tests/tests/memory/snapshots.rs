@@ -1,6 +1,5 @@
 //! What a running snapshot keeps: it evicts no keys, refuses no writes, and has a limit.
 
-use balas_tests::missing::takes_long;
 use balas_tests::operate::wait_for;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -124,7 +123,6 @@ fn flushed_keys_of_different_sizes_count_with_their_real_memory() {
 
 #[test]
 fn changes_of_a_large_value_are_not_refused_and_maxmemory_still_holds() {
-    takes_long();
     let long = "string.rep('v', 200)";
     let types = [
         (format!("redis.call('HSET', 'k', i, {long})"), "HSET k # other"),

@@ -2,7 +2,6 @@
 
 use balas_tests::dataset::fill_server;
 use balas_tests::load::{Acknowledged, Load};
-use balas_tests::missing::takes_long;
 use balas_tests::operate::{FULL_DISK, fill_with, wait_for};
 use balas_tests::proxy::Proxy;
 use balas_tests::replication::assert_replicates;
@@ -279,7 +278,6 @@ fn a_replica_without_history_requests_a_full_sync() {
 
 #[test]
 fn a_replica_that_cannot_save_the_snapshot_waits_before_it_retries() {
-    takes_long();
     let master = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0", "rdbcompression no"]);
     fill_with(&master, 10, &"x".repeat(100_000));
     let master_port = master.port.to_string();

@@ -1,7 +1,6 @@
 //! Two faults in a row, and restores: the newest data survives, in a cluster and under Sentinel.
 
 use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
-use balas_tests::missing::takes_long;
 use balas_tests::server::Server;
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
@@ -38,7 +37,6 @@ fn a_successor_does_not_wait_for_a_predecessor_that_has_lost_its_id() {
 
 #[test]
 fn a_master_takes_its_role_back_after_all_nodes_were_stopped_one_by_one() {
-    takes_long();
     let mut shard = Shard::in_cluster(2000, SAVES);
     shard.first.terminate();
     wait_until("the replica takes over", SOON, || shard.second.is_master());
@@ -106,7 +104,6 @@ fn a_restore_survives_a_crash_before_the_replica_has_copied_it() {
 
 #[test]
 fn a_successor_whose_keys_were_deleted_does_not_get_the_old_ones_back() {
-    takes_long();
     for saves in [true, false] {
         in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
             shard.first.terminate();
@@ -140,7 +137,6 @@ fn a_master_takes_its_role_back_from_a_dead_successor_which_then_keeps_its_files
 
 #[test]
 fn a_master_does_not_take_its_role_back_from_a_successor_that_has_served_for_long() {
-    takes_long();
     let mut shard = Shard::in_cluster(1000, "appendonly yes");
     shard.first.kill();
     wait_until_writable(&shard.second, "{b}old");
@@ -248,7 +244,6 @@ fn a_master_that_is_stopped_in_order_is_replaced_later_than_one_that_crashes() {
 
 #[test]
 fn the_file_of_a_full_sync_brings_no_keys_back_into_a_cache() {
-    takes_long();
     for has_taken_over in [false, true] {
         in_both(NO_TIMEOUT_MS, "enable-debug-command yes", |mut shard| {
             shard.second.ok(&["CONFIG", "REWRITE"]);
@@ -286,7 +281,6 @@ fn a_stopped_cache_does_not_wait_for_its_replica() {
 
 #[test]
 fn an_emptied_master_waits_for_a_replica_that_loads_for_longer_than_the_timeout() {
-    takes_long();
     in_both(3000, SAVES, |mut shard| {
         for number in 0..100 {
             let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(1024).collect();

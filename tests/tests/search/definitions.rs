@@ -48,7 +48,6 @@ fn concurrent_changes_get_one_order() {
 
 #[test]
 fn concurrent_changes_get_one_order_in_many_rounds() {
-    balas_tests::missing::takes_long();
     race_changes(10);
 }
 

@@ -1,6 +1,5 @@
 //! What protects a server from clients that do not authenticate, or not yet.
 
-use balas_tests::missing::takes_long;
 use balas_tests::resp::{Client, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, now, wait_until};
@@ -127,7 +126,6 @@ fn incomplete_commands_before_authentication_need_little_memory() {
 
 #[test]
 fn clients_that_do_not_authenticate_make_room_when_it_is_needed() {
-    takes_long();
     const DIRECTIVES: [&str; 2] = ["requirepass secret", "maxclients 3"];
     let [full, other] = [(); 2].map(|()| Server::start(Kind::Balas, &DIRECTIVES));
     let mut patient = other.accepted_client();

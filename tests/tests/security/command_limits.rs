@@ -2,7 +2,6 @@
 
 use crate::memory::usage::peak_megabytes;
 use balas_tests::calls::{Stage, TEXT_MARK, Way, sections};
-use balas_tests::missing::takes_long;
 use balas_tests::resp::{encode, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::wait_until;
@@ -65,7 +64,6 @@ fn with_large_values(directives: &[&str]) -> Stage {
 /// The calls run in a transaction, so that none waits for its timeout.
 #[test]
 fn no_count_path_or_pattern_fills_the_memory() {
-    takes_long();
     let mut stage = with_large_values(&[
         "client-output-buffer-limit normal 2mb 0 0",
         "maxmemory 30mb",

@@ -1,6 +1,5 @@
 //! All servers and Sentinels are stopped and started, and their configuration files may be written anew.
 
-use balas_tests::missing::takes_long;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::{Group, MASTER, launch};
 use balas_tests::server::{Kind, Server};
@@ -47,7 +46,6 @@ fn stopped_after_failover(has_new_servers: bool, has_new_sentinels: bool) -> Gro
 
 #[test]
 fn the_last_master_wins_although_it_starts_last() {
-    takes_long();
     std::thread::scope(|scope| {
         for (has_new_servers, has_new_sentinels) in
             [(false, false), (true, false), (false, true), (true, true)]
@@ -96,7 +94,6 @@ fn forgotten_successor() -> (Group, usize, usize) {
 
 #[test]
 fn a_forgotten_master_that_returns_after_a_recovery_becomes_a_replica() {
-    takes_long();
     let (mut group, successor, replica) = forgotten_successor();
     let chosen = group.servers[replica].address();
     let recover = |sentinel: &Server, consent| {

@@ -4,7 +4,6 @@ use super::backup::Tool;
 use super::manager::balas;
 use super::mock_store::{MockStore, STALL, object_lock, refusal, response, run, tool};
 use balas_tests::folder::TempFolder;
-use balas_tests::missing::takes_long;
 use balas_tests::operate::wait_for;
 use balas_tests::output::assert_output;
 use balas_tests::server::{Kind, Server};
@@ -73,7 +72,6 @@ fn each_request_outlasts_each_passing_fault() {
 
 #[test]
 fn each_kind_of_request_outlasts_a_stall() {
-    takes_long();
     let (store, mut seen) = (MockStore::default(), BTreeSet::new());
     let port = store.port(move |head, work| {
         let kind = ["uploadId", "list-type", "if-none-match"].map(|word| head.contains(word));
@@ -211,7 +209,6 @@ fn kill_during(line: &str, requests: usize, victim: Victim, store: &MockStore, s
 /// `BALAS_KILL_SEED` and `BALAS_KILL_ROUNDS` choose other runs. Nine rounds have each victim with each command.
 #[test]
 fn after_any_kill_a_good_backup_remains_and_the_same_command_finishes() {
-    takes_long();
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<usize>().unwrap());
     let seed = number("BALAS_KILL_SEED", 1);
     let (mut rng, store) = (fastrand::Rng::with_seed(seed as u64), MockStore::default());

@@ -2,7 +2,6 @@
 
 use super::start;
 use balas_tests::http::{Response, connect, exchange, get, open_port};
-use balas_tests::missing::takes_long;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::io::{Read, Write};
@@ -120,7 +119,6 @@ fn idle_connections_make_room_for_a_probe() {
 /// All this takes ten seconds, so it shares a test.
 #[test]
 fn slow_requests_are_ended_and_a_stuck_node_is_not_healthy() {
-    takes_long();
     let (server, port) = start(&["enable-debug-command yes"]);
     let begin = |bytes: &[u8]| {
         let mut stream = connect(port);

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::tools::pty::Pty;
-use balas_tests::missing::takes_long;
 use balas_tests::server::{Server, free_port};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
@@ -108,7 +107,6 @@ fn a_server_sends_control_sequences_only_with_raw() {
 
 #[test]
 fn stat_and_replica_follow_a_server() {
-    takes_long();
     let mut server = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
     let mut replica = Terminal::start(&server, "--replica");
     replica.expect("Logging commands from master.");
