@@ -104,7 +104,7 @@ install_packages() {
 # A Python with redis-py and what is built on it, and with what builds and tests the wheel.
 need_python() {
     step=python
-    local venv=$CARGO_TARGET_DIR/python lists=({tests/clients,tests/packages,packages}/requirements.txt)
+    local venv=$CARGO_TARGET_DIR/python lists=({tests/clients,tests/packaging/packages,packages}/requirements.txt)
     if ! command -v python3 >/dev/null; then
         echo "no python3: the tests of redis-py and its frameworks are left out"
         return
@@ -132,10 +132,10 @@ want_cargo_deny() {
     fi
 }
 
-# Helm from conda-forge, and what else tests/deploy needs. Its packages of Python are installed also without Helm, for mypy.
+# Helm from conda-forge, and what else tests/packaging/deploy needs. Its packages of Python are installed also without Helm, for mypy.
 want_deploy_tools() {
     step=python
-    local venv=$CARGO_TARGET_DIR/python wanted=tests/deploy/requirements.txt
+    local venv=$CARGO_TARGET_DIR/python wanted=tests/packaging/deploy/requirements.txt
     if [ -x "$venv/bin/pip" ] && ! cmp -s "$wanted" "$venv/deploy" &&
         "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$wanted"; then
         cp "$wanted" "$venv/deploy"

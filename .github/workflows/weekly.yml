@@ -28,11 +28,11 @@ jobs:
           - name: macos-on-linux
             command: .ci/in-container tests/macos
           - name: cargo-install
-            command: .ci/in-container tests/install/run git crates
+            command: .ci/in-container tests/packaging/install/run git crates
           - name: containers
-            command: tests/containers/run
+            command: tests/packaging/containers/run
           - name: chart
-            command: .ci/in-container tests/deploy/kubernetes/run
+            command: .ci/in-container tests/packaging/deploy/kubernetes/run
           - name: redis-suite
             command: .ci/in-container tests/redis-suite/run target/redis
             evidence: target/redis-suite

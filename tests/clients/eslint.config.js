@@ -19,5 +19,5 @@ module.exports = [
     },
   },
   { files: ["tests/clients/**/*.js", "packages/npm/*.js"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
-  { files: ["tests/packages/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
+  { files: ["tests/packaging/packages/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

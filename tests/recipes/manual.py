@@ -65,7 +65,7 @@ def section(page: str, heading: str, language: str = "console") -> list[Block]:
 
 
 def pages() -> list[str]:
-    """The pages for users, except two: the benchmarks take minutes, and tests/packages runs the page about testing."""
+    """The pages for users, except the benchmarks, which are slow, and testing, which the package tests run."""
     left_out = ("docs/internals/", "docs/reference/benchmarks.md", "docs/start/testing.md")
     names = (str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))
     return ["README.md", *(name for name in names if not name.startswith(left_out))]

@@ -1,4 +1,4 @@
-"""Several services on one machine. The test stands in for systemd, and tests/deploy checks the rest of the unit."""
+"""Several services on one machine. The test stands in for systemd; tests/packaging/deploy checks the unit."""
 
 import re
 import socket

@@ -1,10 +1,10 @@
-//! The example calls of all commands in `tests/calls.txt`, and a server on which they work.
+//! The example calls of all commands in `tests/data/calls.txt`, and a server on which they work.
 
 use crate::cluster::Cluster;
 use crate::resp::{Client, encode, split_line};
 use crate::server::{Kind, Server};
 
-const CALLS: &str = include_str!("../calls.txt");
+const CALLS: &str = include_str!("../data/calls.txt");
 const LIBRARY: &str = "#!lua name=lib
     redis.register_function{function_name='f', callback=function(keys) return redis.call('get', keys[1]) end, flags={'no-writes'}}";
 

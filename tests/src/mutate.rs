@@ -1,6 +1,6 @@
 //! Damaged DUMP payloads: a corpus of valid ones, and a mutator that changes them at random.
 //!
-//! `tests/corpus/` has a reply of stock's DUMP for each type and encoding, written by a test in
+//! `tests/data/corpus/` has a reply of stock's DUMP for each type and encoding, written by a test in
 //! `tests/tests/fuzz/main.rs`, and values in encodings that only older or newer versions write.
 
 use crc::{CRC_64_REDIS, Crc};
@@ -19,12 +19,12 @@ const SPECIAL: [u8; 24] = [
 ];
 
 pub fn corpus_folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("data/corpus")
 }
 
 /// The names and payloads of the corpus, without footers.
 pub fn corpus() -> Vec<(String, Vec<u8>)> {
-    let files = std::fs::read_dir(corpus_folder()).expect("tests/corpus exists");
+    let files = std::fs::read_dir(corpus_folder()).expect("tests/data/corpus exists");
     let mut found: Vec<(String, Vec<u8>)> = files
         .map(|file| {
             let file = file.expect("a file");
@@ -34,7 +34,7 @@ pub fn corpus() -> Vec<(String, Vec<u8>)> {
         })
         .collect();
     found.sort();
-    assert!(found.len() > 20, "only {} payloads in tests/corpus", found.len());
+    assert!(found.len() > 20, "only {} payloads in tests/data/corpus", found.len());
     found
 }
 

@@ -191,7 +191,7 @@ fn damaged_lzf_data_is_refused_or_has_the_stated_length() {
 
 #[test]
 fn damaged_rdb_files_are_refused_or_usable() {
-    let folder = corpus_folder().join("../../persistence/tests/fixtures");
+    let folder = corpus_folder().join("../../../persistence/tests/fixtures");
     let files = std::fs::read_dir(folder).expect("the fixtures of persistence");
     let mut corpus: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
     corpus.retain(|path| path.extension().is_some_and(|extension| extension == "rdb"));
@@ -261,9 +261,9 @@ const RECIPES: &str = "
     string-hll-sparse PFADD _ a b c d e f g
 ";
 
-/// Not a test: writes `tests/corpus/` with the DUMP of a stock server. Other files in that folder stay.
+/// Not a test: writes `tests/data/corpus/` with the DUMP of a stock server. Other files in that folder stay.
 #[test]
-#[ignore = "writes tests/corpus"]
+#[ignore = "writes tests/data/corpus"]
 fn write_the_corpus() {
     let server = Server::start(
         Kind::Stock,
@@ -295,6 +295,6 @@ fn write_the_corpus() {
     for name in names {
         let dump = client.call(&["DUMP", name]);
         let payload = dump.bytes().unwrap_or_else(|| panic!("no DUMP of {name}"));
-        std::fs::write(corpus_folder().join(name), payload).expect("a file in tests/corpus");
+        std::fs::write(corpus_folder().join(name), payload).expect("a file in tests/data/corpus");
     }
 }

@@ -1,4 +1,4 @@
-//! `tests/calls.txt` has a working call of each command.
+//! `tests/data/calls.txt` has a working call of each command.
 
 use balas_tests::calls::{Call, Stage, sections};
 use balas_tests::server::{Kind, Server};
@@ -32,7 +32,7 @@ fn each_command_has_a_call() {
     let mut names = Server::start(Kind::Balas, &[]).call(&["COMMAND", "LIST"]).texts();
     assert!(names.len() > 400);
     names.retain(|name| !calls.iter().any(|call| call.is_of(name)));
-    assert!(names.is_empty(), "tests/calls.txt lacks {names:?}");
+    assert!(names.is_empty(), "tests/data/calls.txt lacks {names:?}");
     assert!(sections(&["keys"]).iter().all(|call| call.error.is_none()));
 }
 

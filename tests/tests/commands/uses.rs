@@ -6,7 +6,7 @@ use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Calls with options that decide about lookups, besides those of `tests/calls.txt`.
+/// Calls with options that decide about lookups, besides those of `tests/data/calls.txt`.
 const WITH_OPTIONS: &str = "SET k:s a NX; SET k:s a XX; SET k:s a KEEPTTL; SET k:s a IFEQ hidden; SET k:s a NX GET; \
     SET k:s a IFNE a; MSETEX 2 k:n a k:s a NX; MSETEX 2 k:n a k:s a XX; DELIFEQ k:s a; DELEX k:s IFEQ a; GETEX k:s; GETEX k:s PERSIST; \
     EXPIRE k:s 99 NX; COPY k:s k:n REPLACE; PFCOUNT k:p own; ZADD k:z XX 1 a; ZADD k:z NX 1 a; SETRANGE k:s 0 ''; \

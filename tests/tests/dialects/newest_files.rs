@@ -44,7 +44,7 @@ const FILES: &[(&str, Replies)] = &[
 ];
 
 fn path(name: &str) -> PathBuf {
-    corpus_folder().join(format!("../fuzz/seeds/rdb/{name}.rdb"))
+    corpus_folder().join(format!("../../fuzz/seeds/rdb/{name}.rdb"))
 }
 
 /// Returns a server that is not running, and has this dump.

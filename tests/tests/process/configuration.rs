@@ -22,7 +22,7 @@ fn debians_file() -> Option<&'static Path> {
 }
 
 /// The parameters of Redis 7.2 in the reply of CONFIG GET, one per line. An alias follows the name.
-const DIRECTIVES: &str = include_str!("../../facts/directives-7.2.txt");
+const DIRECTIVES: &str = include_str!("../../data/facts/directives-7.2.txt");
 
 type Parameters = BTreeMap<String, String>;
 

@@ -1,6 +1,6 @@
 //! Scripts and functions: Balas and stock Redis must return the same replies and errors, in RESP2 and RESP3.
 //!
-//! The files in `tests/scripts/` contain scripts, separated by `---`. Each is run by EVAL with two keys and two
+//! The files in `tests/data/scripts/` contain scripts, separated by `---`. Each is run by EVAL with two keys and two
 //! arguments. A line that begins with `!` is a command instead. Scripts whose results differ between Redis 7.0 and
 //! 7.2 are left out.
 
@@ -36,12 +36,12 @@ fn assert_same_results(scripts: &str) {
 
 #[test]
 fn the_lua_language_and_the_sandbox_work_as_in_stock() {
-    assert_same_results(include_str!("../../scripts/language.txt"));
+    assert_same_results(include_str!("../../data/scripts/language.txt"));
 }
 
 #[test]
 fn the_lua_libraries_work_as_in_stock() {
-    assert_same_results(include_str!("../../scripts/libraries.txt"));
+    assert_same_results(include_str!("../../data/scripts/libraries.txt"));
 }
 
 /// The results depend on how C converts numbers that are not integers or too large.
@@ -169,7 +169,7 @@ fn each_type_of_reply_reaches_a_script_as_in_stock() {
 
 #[test]
 fn functions_work_as_in_stock() {
-    assert_same_results(include_str!("../../scripts/functions.txt"));
+    assert_same_results(include_str!("../../data/scripts/functions.txt"));
 }
 
 /// With several IO threads, the server may have to abort a script and run it again with all other threads stopped.

@@ -6,7 +6,7 @@ use balas_tests::calls::{Stage, sections};
 use commands::{Argument, ArgumentKind, arguments_of};
 use std::collections::BTreeSet;
 
-/// Calls with the options that `tests/calls.txt` lacks, and that no stock server of the tests documents.
+/// Calls with the options that `tests/data/calls.txt` lacks, and that no stock server of the tests documents.
 const LONG_CALLS: &[&str] = &[
     "FT.CREATE all ON HASH PREFIX 2 a b FILTER @n>0 LANGUAGE german LANGUAGE_FIELD l SCORE 0.5 SCORE_FIELD s PAYLOAD_FIELD p \
      STOPWORDS 0 TEMPORARY 900 SKIPINITIALSCAN MAXTEXTFIELDS NOOFFSETS NOHL NOFREQS INDEXALL ENABLE SCHEMA \

@@ -17,7 +17,7 @@ X86_64, AARCH64 = (Path(os.environ["BALAS_UNPACKED"], name, "balas") for name in
 QEMU = "qemu-aarch64-static"
 DIRECTIVES = ["enable-debug-command yes", "repl-diskless-sync-delay 0", "list-max-listpack-size 4"]
 # The further commands hash, calculate with floats, or have code for one architecture.
-WRITES = (Path(__file__).parents[1] / "old_releases/writes.txt").read_bytes() + (
+WRITES = (Path(__file__).parents[2] / "old_releases/writes.txt").read_bytes() + (
     rb"""SET "\xff\x80" "\xfe"
 INCRBYFLOAT float 1.1e-7
 GEOADD places 13.361389 38.115556 Palermo

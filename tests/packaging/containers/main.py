@@ -20,7 +20,7 @@ PARTS: dict[str, Callable[[Engine], None]] = {"image": image.test, "cluster": cl
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="tests/containers/run", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/packaging/containers/run", description=__doc__)
     parser.add_argument("--binary", type=Path, help="put this program into the image, instead of compiling one")
     parser.add_argument("--base-image", help="the image to build on, instead of debian:bookworm-slim")
     parser.add_argument("--rust-image", help="the image to compile in, instead of rust:1-bookworm")
