@@ -14,15 +14,33 @@ concurrency:
 
 jobs:
   tests:
+    name: ${{ matrix.stage }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        # Together, these jobs do what .ci/run does.
+        stage: [quick, lints, processes, crates, compare, packaging]
     steps:
       - name: Free disk space for the build
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: .ci/in-container .ci/run
+      - name: Cache dependencies, stock servers and tools
+        uses: actions/cache@v4
+        with:
+          path: target
+          key: ${{ matrix.stage }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/Dockerfile', 'tests/setup.sh') }}
+      - if: matrix.stage == 'quick'
+        run: .ci/in-container tests/run
+      - if: matrix.stage != 'quick'
+        run: .ci/in-container tests/run --all ${{ matrix.stage }}
+      - name: Keep Balas' own crates, which each checkout rebuilds, out of the cache
+        run: |
+          sudo chown -R "$(id -u)" target
+          rm -rf target/{doc,packaged,site} target/{ci,quick,release}/{,deps/}{balas,libbalas,main-}*
 
   macos:
     runs-on: macos-15
