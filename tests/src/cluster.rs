@@ -10,6 +10,9 @@ use std::time::Duration;
 /// The number of slots of a cluster.
 const SLOTS: usize = 16384;
 
+/// A node timeout longer than any test waits, so that a slow machine cannot cause a failover.
+pub const NO_TIMEOUT: [&str; 2] = ["cluster-node-timeout 120000", "cluster-ping-interval 200"];
+
 impl Server {
     pub fn id(&self) -> String {
         self.ask(&["CLUSTER", "MYID"])

@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::panic::{catch_unwind, resume_unwind};
+use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -15,8 +15,8 @@ pub(crate) const LIST_VARIABLE: &str = "BALAS_TEST_MISSING";
 /// The panic payload that ends a skipped test.
 struct Skipped;
 
-/// Runs a test that may call [`skip`].
-pub(crate) fn run(test: fn()) {
+/// Runs a test, or one of its threads, that may call [`skip`].
+pub fn run(test: impl FnOnce() + UnwindSafe) {
     if let Err(payload) = catch_unwind(test)
         && !payload.is::<Skipped>()
     {
@@ -61,7 +61,7 @@ pub fn needs_linux(part: &str) {
     }
 }
 
-/// Ends the running test, because it needs something that is missing. Requires: this is the test's own thread.
+/// Ends the running test, because it needs something that is missing. Requires: the caller is inside [`run`].
 #[track_caller]
 pub fn skip(needed: &str) -> ! {
     leave_out(needed);

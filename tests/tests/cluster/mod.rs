@@ -1,6 +1,7 @@
 //! Clusters of several processes.
 
 mod commands;
+mod end_to_end;
 mod full_cache;
 mod leases;
 mod links;

@@ -1,6 +1,6 @@
 //! Cluster nodes that crash, restart, lose their files or move. The simulator of the bus has many more variants.
 
-use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::cluster::{Cluster, NO_TIMEOUT, start_migration};
 use balas_tests::load::{Acknowledged, Load, Router};
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -8,8 +8,6 @@ use std::fs;
 use std::io::{ErrorKind, Read};
 use std::net::TcpListener;
 
-/// No test waits for so long. So whatever happens does so before the node timeout.
-const NO_TIMEOUT: [&str; 2] = ["cluster-node-timeout 120000", "cluster-ping-interval 200"];
 /// The slot of the hash tag `{b}`, which belongs to the first of three masters.
 const SLOT: u16 = 3300;
 

@@ -1,6 +1,6 @@
 //! Clusters of Balas nodes: redirects, moving slots, coverage and failovers.
 
-use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::cluster::{Cluster, NO_TIMEOUT, start_migration};
 use balas_tests::dataset::{assert_same, assert_same_after_migrate, cluster_dataset, dataset, fill};
 use balas_tests::load::{Acknowledged, Load, Router};
 use balas_tests::replication::assert_resumes_with_expired_key;
@@ -32,7 +32,7 @@ fn slot_of(key: &str) -> u16 {
 fn a_cluster_client_reads_all_keys_from_masters_and_replicas() {
     use redis::Commands;
     use redis::cluster::ClusterClient;
-    let cluster = Cluster::of_six(&[]);
+    let cluster = Cluster::of_six(&NO_TIMEOUT);
     let urls = || cluster.nodes.iter().map(|node| format!("redis://{}/", node.address()));
     let client = ClusterClient::new(urls()).expect("valid addresses");
     let mut connection = client.get_connection().expect("a cluster");
@@ -87,7 +87,7 @@ fn after_a_change_of_its_port_a_node_stays_in_the_cluster() {
 
 #[test]
 fn commands_on_the_wrong_node_are_answered_with_moved() {
-    let cluster = Cluster::of_six(&[]);
+    let cluster = Cluster::of_six(&NO_TIMEOUT);
     let [here, there, replica] = [&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[3]];
     let (mine, theirs) = (key_of(&cluster, 0, "a"), key_of(&cluster, 1, "b"));
     let moved = |key: &str, to: &Server| format!("-MOVED {} {}", slot_of(key), to.address());
@@ -146,7 +146,7 @@ fn commands_on_the_wrong_node_are_answered_with_moved() {
 
 #[test]
 fn while_a_slot_is_migrated_commands_on_moved_keys_are_answered_with_ask() {
-    let cluster = Cluster::of_six(&[]);
+    let cluster = Cluster::of_six(&NO_TIMEOUT);
     let [from, to] = [&cluster.nodes[0], &cluster.nodes[1]];
     let key = key_of(&cluster, 0, "x");
     let tag = &key[1..];
@@ -282,7 +282,7 @@ fn move_slot(slot: u16, from: &Server, to: &Server) {
 
 #[test]
 fn blocked_clients_are_unblocked_when_the_slot_of_their_key_has_moved() {
-    let cluster = Cluster::of_six(&[]);
+    let cluster = Cluster::of_six(&NO_TIMEOUT);
     let key = key_of(&cluster, 0, "queue");
     let kept = key_of_other_slot(&cluster, "kept", &key);
     let (from, to) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -310,7 +310,7 @@ fn blocked_clients_are_unblocked_when_the_slot_of_their_key_has_moved() {
 #[test]
 fn scripts_can_access_only_the_keys_of_a_migrating_slot_that_have_not_moved() {
     const NOT_HERE: &str = "-ERR Script attempted to access a non local key in a cluster node";
-    let cluster = Cluster::of_six(&[]);
+    let cluster = Cluster::of_six(&NO_TIMEOUT);
     let (from, to) = (&cluster.nodes[0], &cluster.nodes[1]);
     let key = key_of(&cluster, 0, "moving");
     let (absent, slot) = (format!("absent:{key}"), slot_of(&key).to_string());
@@ -535,7 +535,7 @@ fn a_manual_failover_succeeds_while_clients_use_wait() {
 
 #[test]
 fn clients_are_notified_of_deleted_keys_when_a_node_loses_their_slot() {
-    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    let cluster = Cluster::start(&[Kind::Balas; 2], &NO_TIMEOUT);
     cluster.form(2);
     let (old, new) = (&cluster.nodes[0], &cluster.nodes[1]);
     let key = key_of(&cluster, 0, "cached");

@@ -126,3 +126,27 @@ fn a_large_value_is_admitted_only_if_keys_can_be_evicted_for_it() {
     server.ok(&["CONFIG", "SET", "import-mode", "no"]);
     assert_eq!(server.ask_line(reserve), "OK");
 }
+
+#[test]
+fn lru_evicts_idle_keys_and_keeps_recently_read_ones() {
+    let server = Server::start_with_test_clock(&["maxmemory-policy allkeys-lru", "maxmemory-samples 64"]);
+    let mut client = server.client();
+    let value = "x".repeat(10_000);
+    for n in 0..1000 {
+        client.ok(&["SET", &format!("old:{n}"), &value]);
+    }
+    server.advance_time(Duration::from_secs(3600));
+    let recent = Vec::from_iter((0..100).map(|n| format!("old:{n}")));
+    for key in &recent {
+        assert_eq!(client.ask(&["GET", key]), value);
+    }
+    client.ok(&["CONFIG", "SET", "maxmemory", &server.info("used_memory")]);
+    for n in 0..300 {
+        client.ok(&["SET", &format!("new:{n}"), &value]);
+    }
+    wait_until("room is made for the new keys", SOON, || server.info_number("evicted_keys") >= 250);
+    for key in &recent {
+        assert_eq!(client.ask(&["EXISTS", key]), "1", "{key}");
+    }
+    assert_eq!(client.call(&["KEYS", "new:*"]).items().len(), 300);
+}
