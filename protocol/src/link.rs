@@ -12,6 +12,12 @@
 
 use std::net::SocketAddr;
 
+/// Returns how long a master keeps its role after a clean shutdown: the configured timeout, minus the time for an election.
+pub fn grace_period_ms(timeout_ms: i64) -> i64 {
+    const ELECTION_MS: i64 = 600;
+    (timeout_ms - ELECTION_MS).max(timeout_ms / 2)
+}
+
 /// A digest of the two addresses and ports of a connection, as one end sees them. It is never 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Endpoints(u64);

@@ -254,7 +254,7 @@ impl Machine {
         if self.nodes[idx].is_failed() && is_member != Some(false) {
             return Some((idx, Cause::Failed));
         }
-        if is_member.is_some() || self.replication.awaits_restart {
+        if is_member.is_some() {
             return None;
         }
         // The writes that this node would accept alone are lost if it fails, too. With `appendfsync always`, that is worse
@@ -268,7 +268,8 @@ impl Machine {
             return None;
         }
         let at_ms = self.master_ended_while_in_sync(cx, idx)?;
-        self.can_be_elected_early(idx).then_some((idx, Cause::Ended { at_ms }))
+        (self.can_be_elected_early(idx) && !self.awaits_restart(cx, idx, at_ms))
+            .then_some((idx, Cause::Ended { at_ms }))
     }
 
     /// Whether this replica may replace its master without an operator's command.

@@ -107,8 +107,8 @@ pub struct ReplicationFacts {
     pub provenance: Provenance,
     /// On a replica: when its link broke, writes had arrived that it has not applied.
     pub has_unapplied_writes: bool,
-    /// On a replica: its master was stopped in order a moment ago, and may be back soon.
-    pub awaits_restart: bool,
+    /// On a replica: its link last ended with a clean shutdown of its master.
+    pub master_has_shut_down: bool,
     /// On a replica: it is receiving or running a write of its master.
     pub is_applying: bool,
     /// On a replica: it keeps its data, because it is newer than that of its master.

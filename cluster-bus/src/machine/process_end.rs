@@ -10,6 +10,7 @@
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine, MasterLink, ReplicationFacts, notice};
 use crate::wire::{Heartbeat, ShortMessage};
+use protocol::link::grace_period_ms;
 
 /// The time in which the close of a link reaches both ends, and in which the last messages of a process arrive.
 const CLOSE_SPREADS_MS: i64 = 250;
@@ -152,6 +153,15 @@ impl Machine {
         if self.sync.last_tick_ms.replace(cx.now_ms).is_some_and(|last_ms| cx.now_ms - last_ms > STALL_MS) {
             self.sync.resumed_ms = Some(cx.now_ms);
         }
+    }
+
+    /// Whether this replica's master shut down cleanly at `ended_ms`, and is in its grace period or has started again. Once it
+    /// has started, only the node timeout replaces it, as in Redis.
+    pub(super) fn awaits_restart(&self, cx: &Cx<'_>, master: NodeIdx, ended_ms: i64) -> bool {
+        let node = &self.nodes[master];
+        let has_started = node.is_loading() || node.data_received_ms > ended_ms + CLOSE_SPREADS_MS;
+        self.replication.master_has_shut_down
+            && (has_started || cx.now_ms - ended_ms < grace_period_ms(self.config.node_timeout_ms))
     }
 
     /// Returns when the process of this replica's master ended, if this replica has all of its writes as far as anybody

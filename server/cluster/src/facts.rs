@@ -27,7 +27,7 @@ impl Cluster {
             syncs_each_write: self.config.settings_shared().syncs_each_write(),
             provenance: standing.provenance,
             has_unapplied_writes: !standing.was_in_sync,
-            awaits_restart: standing.awaits_restart,
+            master_has_shut_down: standing.master_has_shut_down,
             is_stopped_cache: replication.is_stopped_cache(),
             is_applying: replication.is_applying(),
             master_lost_data: standing.master_lost_data,

@@ -6,7 +6,7 @@ use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
 use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
 use os::{clock, log};
-use sentinel::{Address, PLANNED_STOP_MS};
+use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -71,8 +71,8 @@ pub(crate) struct Target {
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
     pub was_in_sync: bool,
-    /// When the master has ended in order, by [`clock::steady_ms`].
-    master_stopped_ms: Option<i64>,
+    /// [`Standing::master_has_shut_down`].
+    master_has_shut_down: bool,
     /// This node was a master, and has accepted no other since.
     pub was_master: bool,
     /// [`Record::peers`].
@@ -186,8 +186,8 @@ pub struct Standing {
     pub provenance: Provenance,
     /// The link is up, or everything that had arrived was applied when it broke.
     pub was_in_sync: bool,
-    /// The master was stopped in order a moment ago, so it is not replaced early yet.
-    pub awaits_restart: bool,
+    /// The link last ended with a clean shutdown of the master.
+    pub master_has_shut_down: bool,
     /// This node could not apply a write or a snapshot of its master, so it must not be elected.
     pub has_failed: bool,
     /// See [`Replication::master_lost_data`].
@@ -213,9 +213,7 @@ impl Replication {
                 (None, _) => Provenance::Copy,
             },
             was_in_sync: self.is_link_up() || target.was_in_sync,
-            awaits_restart: target
-                .master_stopped_ms
-                .is_some_and(|at_ms| clock::steady_ms() - at_ms < PLANNED_STOP_MS),
+            master_has_shut_down: target.master_has_shut_down,
             has_failed: target.failure.is_some(),
             master_lost_data: matches!(target.consent, Consent::Refused { .. }),
         }
@@ -441,7 +439,7 @@ impl Replication {
             return;
         }
         let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input() == STOP_MARK;
-        target.master_stopped_ms = is_stopped.then(clock::steady_ms);
+        target.master_has_shut_down = is_stopped;
         let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session().multi().is_none();
         target.was_in_sync = is_all_applied && target.failure.is_none();
         self.link.store(0, Ordering::Relaxed);

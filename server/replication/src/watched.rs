@@ -226,9 +226,11 @@ impl Watched<'_> {
             watch_state.may_lack_data && !is_loading && !replication.lineage().has_keys;
         watch_state.offset = self.replication.data.log().end();
         let standing = replication.standing();
-        if replication.is_link_down() && standing.was_in_sync && !standing.awaits_restart {
-            watch_state.stream_ended_ms =
-                Some(clock::steady_ms() - self.replication.link_down_since_ms.load(Relaxed));
+        if replication.is_link_down() && standing.was_in_sync {
+            let down_ms = clock::steady_ms() - replication.link_down_since_ms.load(Relaxed);
+            let awaits_restart =
+                standing.master_has_shut_down && self.watch.lock().is_in_grace_period(down_ms);
+            watch_state.stream_ended_ms = (!awaits_restart).then_some(down_ms);
         }
         watch_state
     }

@@ -35,4 +35,4 @@ pub use notice::{Notice, RoleState, Verdict, WatchState};
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Conf, Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelId};
 pub use timing::Timing;
-pub use watch::{PLANNED_START_MS, PLANNED_STOP_MS, RestartRules, StartRole, Watch};
+pub use watch::{PLANNED_START_MS, RestartRules, StartRole, Watch};

@@ -16,14 +16,11 @@
 use crate::address::Address;
 use crate::notice::{Fields, Notice, RoleState, Verdict, WatchState};
 use crate::settings::SentinelId;
-use protocol::link::{Endpoints, LinkEnd, is_evidence};
+use protocol::link::{Endpoints, LinkEnd, grace_period_ms, is_evidence};
 use protocol::restart_wait::RestartWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A master that was stopped in order is not replaced early for this time, in a cluster too. So a restart, and the stop of
-/// a whole deployment, change no role, and a failover still takes less than five seconds.
-pub const PLANNED_STOP_MS: i64 = 3500;
 /// A node that has started waits this long for an absent node that may have replaced it, in a cluster too.
 pub const PLANNED_START_MS: i64 = 60_000;
 /// How long writes are held at first, and after each notice that does not confirm the role. Sentinels connect once a second.
@@ -469,6 +466,11 @@ impl Watch {
         let wait =
             if self.awaited_replicas(now_ms) > 0 { RestartWait::Successor } else { RestartWait::Sentinels };
         (now_ms < self.holds_until_ms()).then_some(wait)
+    }
+
+    /// Returns whether a master that shut down cleanly `down_ms` ago still keeps its role.
+    pub fn is_in_grace_period(&self, down_ms: i64) -> bool {
+        self.rules.is_none_or(|rules| down_ms < grace_period_ms(rules.down_after_ms))
     }
 
     /// Returns whether this replica has waited in vain for the replacement of a master that has lost its data.

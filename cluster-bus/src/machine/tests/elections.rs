@@ -366,3 +366,37 @@ fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
     cluster.tick(2);
     assert!(cluster.machines[0].is_in_manual_failover());
 }
+
+/// Node 0 shuts down cleanly, in a cluster with a node timeout of 15 s.
+fn with_stopped_master() -> Cluster {
+    let mut cluster = with_replica();
+    cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
+    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.machines[3].replication.master_has_shut_down = true;
+    cluster
+}
+
+#[test]
+fn a_master_that_shuts_down_is_replaced_just_before_the_timeout() {
+    let mut cluster = with_stopped_master();
+    cluster.tick(143);
+    assert!(!cluster.machines[3].is_master());
+    cluster.tick(3);
+    assert!(cluster.machines[3].is_master());
+}
+
+#[test]
+fn a_master_that_loads_after_a_shutdown_is_replaced_only_a_timeout_after_the_load_fails() {
+    let mut cluster = with_stopped_master();
+    cluster.tick(10);
+    let conf = cluster.machines[0].nodes_conf();
+    cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.machines[0].replication.is_starting = true;
+    cluster.absent.clear();
+    cluster.tick(300);
+    cluster.remove(0, |link| Event::LinkClosed { link });
+    cluster.tick(143);
+    assert!(!cluster.machines[3].is_master());
+    cluster.tick(30);
+    assert!(cluster.machines[3].is_master());
+}

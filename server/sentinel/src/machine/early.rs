@@ -15,8 +15,8 @@ use super::instance::{Master, Replica};
 use crate::address::Address;
 use crate::info::Role;
 use crate::notice::Verdict;
-use crate::watch::{FOLLOWS_MS, PLANNED_STOP_MS};
-use protocol::link::Endpoints;
+use crate::watch::FOLLOWS_MS;
+use protocol::link::{Endpoints, grace_period_ms};
 
 /// The winner of an early election promotes a replica within this time after it has asked for votes, or not at all.
 pub(super) const ELECTION_MS: i64 = 1000;
@@ -25,7 +25,7 @@ pub(super) const VOTE_BINDS_MS: i64 = 2 * ELECTION_MS;
 /// A master that is back within this time keeps its role.
 const RESTART_MS: i64 = 200;
 /// After a master has closed its connection, its replicas are asked for INFO at each tick for this time.
-const ALERT_MS: i64 = PLANNED_STOP_MS + 2 * ELECTION_MS;
+const ALERT_MS: i64 = 5500;
 /// A replica that has lost its master earlier than this Sentinel, by more than this, was not in sync.
 const SAME_MOMENT_MS: i64 = 500;
 /// One that has lost it later by more than this has followed a living master, which may accept writes again.
@@ -74,10 +74,15 @@ impl Master {
         }
     }
 
-    /// Returns whether the master has ended or started a moment ago, so that the INFO of its replicas changes quickly.
+    /// Returns whether the master has just ended, started or used up its grace period, so that the INFO of its replicas changes
+    /// quickly.
     pub(super) fn is_alert(&self, now_ms: i64) -> bool {
-        let is_recent = |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| now_ms - at_ms < ALERT_MS);
-        is_recent(self.server.link.lost_ms) || is_recent(self.server.new_run_ms)
+        let is_recent =
+            |at_ms: Option<i64>| at_ms.is_some_and(|at_ms| (0..ALERT_MS).contains(&(now_ms - at_ms)));
+        let (link, grace_ms) = (&self.server.link, grace_period_ms(self.profile.options.down_after_ms));
+        is_recent(link.lost_ms)
+            || is_recent(self.server.new_run_ms)
+            || is_recent(link.ended_ms().map(|at_ms| at_ms.saturating_add(grace_ms)))
     }
 
     /// Decides whether the master must be replaced early.

@@ -2,7 +2,7 @@
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, PLANNED_START_MS, PLANNED_STOP_MS, RestartRules, StartRole, Watch, WatchState};
+use crate::{Address, PLANNED_START_MS, RestartRules, StartRole, Watch, WatchState};
 use protocol::lineage::{Lineage, Term};
 
 /// The connection of a replica to its master.
@@ -172,7 +172,7 @@ impl Server {
         watch_state.is_planned_start = self.was_stopped && now_ms - self.started_ms < PLANNED_START_MS;
         watch_state.offset = writes.offset(self.data);
         if let Link::Down { since_ms, was_in_sync: true } = self.link
-            && self.master_stopped_ms.is_none_or(|at_ms| now_ms - at_ms >= PLANNED_STOP_MS)
+            && self.master_stopped_ms.is_none_or(|at_ms| !self.watch.is_in_grace_period(now_ms - at_ms))
         {
             watch_state.stream_ended_ms = Some(now_ms - since_ms);
         }
