@@ -5,6 +5,7 @@ use super::{Cx, LinkId, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use crate::id::{Address, NodeId, ShardId};
 use crate::wire::{Extension, Gossip, Header, Heartbeat};
+use protocol::slot_set::bitmap_len;
 
 impl Machine {
     #[expect(clippy::too_many_arguments, reason = "the parts of one message")]
@@ -50,7 +51,7 @@ impl Machine {
         if self.is_from_before_election(sender, header) {
             self.remind_of_election(cx, sender, header);
         } else {
-            self.process_role(sender, header);
+            self.process_role(cx, sender, header);
             self.process_shard(sender, extensions);
             self.process_slots(cx, sender, header);
             self.process_open_slots(link, sender, extensions);
@@ -216,8 +217,18 @@ impl Machine {
         }
     }
 
-    fn process_role(&mut self, sender: NodeIdx, header: &Header<'_>) {
-        let Some(master) = header.master else { return self.set_node_as_master(sender) };
+    fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+        let Some(master) = header.master else {
+            // A promoted replica would claim its master's slots. A Balas replica that is reset takes a new shard ID.
+            let was_reset = header.balas.is_none()
+                && self.nodes[sender].master.is_some_and(|master| self.nodes[master].is_voter())
+                && bitmap_len(header.slots) == 0;
+            self.set_node_as_master(sender);
+            if was_reset {
+                self.nodes[sender].succession = NodeId::random(cx.rng);
+            }
+            return;
+        };
         let master = self.nodes.find(&master);
         // After a failover, the message of the old master can arrive first. Its slots must not be without an owner.
         let is_successor = |idx: &NodeIdx| *idx != self.me && self.nodes[*idx].master == Some(sender);

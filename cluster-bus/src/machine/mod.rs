@@ -54,6 +54,7 @@ mod restore;
 mod role;
 mod rollback;
 mod send;
+mod shard_id;
 mod slot_table;
 mod slots;
 mod state;
@@ -122,6 +123,8 @@ pub struct Machine {
     in_sync: InSync,
     /// The master of this replica is of the same shard as the last one.
     follows_successor: bool,
+    /// Since when the master of another shard has had this master's shard ID, by the steady clock.
+    shard_shared_since_ms: Option<i64>,
     replication: ReplicationFacts,
     /// The master and its address in the last [`Action::ReplicateFrom`].
     replicates_from: Option<(NodeId, NodeIp, u16)>,
@@ -246,6 +249,9 @@ impl Machine {
         }
         self.announce_pfail(cx);
         self.follow_master(cx);
+        if self.todo.routing {
+            self.leave_shared_shard(cx);
+        }
         self.advance_in_sync(cx);
         self.advance_transfers(cx);
         self.advance_lost_slots(cx);

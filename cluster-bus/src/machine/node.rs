@@ -63,6 +63,8 @@ impl Abilities {
 pub(crate) struct Node {
     pub id: NodeId,
     pub shard: ShardId,
+    /// A local label for masters that have replaced one another. A node inherits it from the master that it replicates or replaces.
+    pub succession: NodeId,
     pub flags: NodeFlags,
     pub created_ms: i64,
     pub config_epoch: Epoch,
@@ -130,6 +132,7 @@ impl Node {
         Node {
             id,
             shard,
+            succession: id,
             flags,
             created_ms: now_ms,
             config_epoch: Epoch(0),

@@ -227,16 +227,4 @@ impl Machine {
             self.todo.open_slots = true;
         }
     }
-
-    /// Returns the master of the shard of a node: the node itself, unless it has been replaced.
-    pub(super) fn successor(&self, idx: NodeIdx) -> NodeIdx {
-        let node = &self.nodes[idx];
-        if node.is_voter() {
-            return idx;
-        }
-        let masters = self.nodes.iter().filter(|(_, other)| other.is_master() && other.shard == node.shard);
-        masters
-            .max_by_key(|(_, other)| (other.is_voter(), other.config_epoch))
-            .map_or(idx, |(master, _)| master)
-    }
 }

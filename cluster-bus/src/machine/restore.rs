@@ -56,6 +56,7 @@ impl Machine {
         machine.restore_obligations(cx, conf);
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
+        machine.restore_successions(&conf.transfers);
         machine.restore_transfers(cx, &conf.transfers);
         machine.state.was_restored = true;
         machine.state.is_restarted_master = machine.me().is_voter();
@@ -92,6 +93,7 @@ impl Machine {
             sync: Default::default(),
             in_sync: Default::default(),
             follows_successor: false,
+            shard_shared_since_ms: None,
             replication: ReplicationFacts::default(),
             replicates_from: None,
             blacklist: BTreeMap::new(),

@@ -14,6 +14,7 @@ impl Machine {
         }
         if let Some(master) = self.nodes[idx].master {
             self.remove_replica(master, idx);
+            self.nodes[idx].succession = self.nodes[master].succession;
             if idx != self.me {
                 self.nodes[idx].flags.insert(NodeFlags::MIGRATE_TO);
             }
@@ -125,6 +126,7 @@ impl Machine {
         let (node, master) = (&self.nodes[sender], &self.nodes[old]);
         let is_successor = node.is_master()
             && node.shard == master.shard
+            && node.succession == master.succession
             && node.config_epoch > master.config_epoch
             && (node.slots.is_empty()
                 || node.abilities.knows_transfers && (old == self.me || master.abilities.knows_transfers));
@@ -167,6 +169,7 @@ impl Machine {
     }
 
     pub(super) fn add_replica(&mut self, master: NodeIdx, replica: NodeIdx) {
+        self.nodes[replica].succession = self.nodes[master].succession;
         if !self.nodes[master].replicas.contains(&replica) {
             // Sorted by ID, so that clients get the same order from all nodes.
             let at = self.nodes[master]

@@ -131,6 +131,9 @@ impl Machine {
                 lost_by_me.extend(Some(slot).filter(|_| !is_offered));
             }
             taken_from_shard += usize::from(owner.is_some() && owner == shard_master && !is_outdated);
+            if let Some(owner) = owner.filter(|owner| self.nodes[*owner].shard == self.nodes[claimer].shard) {
+                self.nodes[claimer].succession = self.nodes[owner].succession;
+            }
             self.unassign(slot);
             self.assign(slot, claimer);
             self.todo.save_and_update();

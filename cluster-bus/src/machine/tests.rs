@@ -4,6 +4,7 @@ mod lost_slots;
 mod lost_winner;
 mod preferences;
 mod replica_migration;
+mod shard_id;
 mod transfers;
 
 use super::*;

@@ -26,6 +26,7 @@ impl Machine {
             self.keep_idle_link(cx, idx);
         }
         self.advance_votes(cx);
+        self.leave_shared_shard(cx);
         self.tick_in_sync(cx);
         self.renew_lease(cx);
         self.check_lease(cx);

@@ -244,7 +244,7 @@ impl Machine {
         let mut shards: BTreeMap<NodeIdx, ShardView> = BTreeMap::new();
         for (idx, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake() && node.master.is_none())
         {
-            let head = self.successor(idx);
+            let head = self.master_by_shard_id(idx, |_| true);
             let (id, slots) = (self.nodes[head].shard, self.nodes[head].slots.ranges());
             let nodes = &mut shards.entry(head).or_insert(ShardView { id, slots, nodes: Vec::new() }).nodes;
             let at = if head == idx { 0 } else { nodes.len() };

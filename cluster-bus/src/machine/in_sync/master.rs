@@ -8,7 +8,7 @@
 use super::LATE_MS;
 use super::member::{Predecessor, SILENCE_MS};
 use crate::flags::NodeFlags;
-use crate::id::{NodeId, ShardId};
+use crate::id::NodeId;
 use crate::in_sync::{InSyncSet, Stamp};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
@@ -64,8 +64,6 @@ pub(super) struct MasterState {
     suspect: Option<(Predecessor, i64)>,
     began_unix_ms: i64,
     calm_since_ms: i64,
-    /// When it first heard of a successor.
-    superseded_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -311,7 +309,6 @@ impl Machine {
             self.begin_as_master(cx);
         }
         if self.in_sync.has_started && !self.is_in_doubt() {
-            self.leave_shared_shard(cx);
             self.propose_if_due(cx);
         }
         self.send_proposal(cx);
@@ -360,25 +357,7 @@ impl Machine {
             suspect: predecessor.map(|old| (old, cx.steady_ms + 2 * self.patience_ms())),
             began_unix_ms: cx.now_ms,
             calm_since_ms: cx.steady_ms,
-            superseded_ms: None,
         });
-    }
-
-    /// Takes a new shard ID if a successor has left this master some slots. A shard has one set.
-    ///
-    /// The successor may have given those slots away. So the voters must first show with a new lease that they still see some.
-    fn leave_shared_shard(&mut self, cx: &mut Cx<'_>) {
-        let me = self.me();
-        let is_successor = |(_, node): (NodeIdx, &Node)| {
-            node.config_epoch > me.config_epoch && node.shard == me.shard && node.is_voter()
-        };
-        let is_shared = me.is_voter() && self.nodes.iter().any(is_successor);
-        let Some(master) = &mut self.in_sync.as_master else { return };
-        let since_ms = master.superseded_ms.unwrap_or(cx.steady_ms);
-        master.superseded_ms = is_shared.then_some(since_ms);
-        if is_shared && self.is_supported_after(since_ms) {
-            self.set_shard(self.me, ShardId::random(cx.rng));
-        }
     }
 
     fn propose_if_due(&mut self, cx: &mut Cx<'_>) {
