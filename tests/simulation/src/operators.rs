@@ -5,12 +5,13 @@
 //! 1. A restarted master is overruled only by a node with writes that it has lost, and a shard that never had a key yields to a dump.
 //! 2. A node that starts as a master keeps the files that it has loaded, and the advice in its log brings them back.
 //! 3. No write waits silently, and no shard waits for data that cannot exist.
-//! 4. The operator can make the data of any node win, in any state.
+//! 4. The operator can make the data of any node win, in any state, and the latest choice holds.
 
 mod files;
+mod recoveries;
 mod shard;
 
-use crate::plan::operators::{Action, Step};
+use crate::plan::operators::{Action, Load, Step};
 use crate::plan::{Cause, Fault, Plan};
 use crate::report::{self, note, violation};
 use crate::servers::{Servers, fail, wait_at_most, wait_for};
@@ -22,8 +23,8 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// A master that is stopped in order for this time keeps its role.
-const GRACE_MS: u64 = 3000;
+/// A master that is stopped in order keeps its role if it starts at least this long before the timeout.
+const GRACE_MARGIN_MS: u64 = 1000;
 const BACKUP_MARK: &str = "this-backup-is-right";
 
 pub(crate) fn run(plan: &Plan, servers: &Servers) {
@@ -62,14 +63,19 @@ impl Operator<'_, '_> {
         match *action {
             Action::Write => self.write(),
             Action::FailOver => self.shard.fail_over(),
-            Action::Import { ms, empties_directory, stops_replicas, has_offset } => {
-                self.import(ms, empties_directory, stops_replicas, has_offset);
+            Action::Import { ms, empties_directory, stops_replicas, has_offset, load } => {
+                self.import(ms, empties_directory, stops_replicas, has_offset, load);
             }
             Action::Empty { node, cause, ms } => self.empty(self.shard.node(node), cause, ms),
             Action::RollBack { nodes, fails_over, flushes, order } => {
                 self.roll_back(nodes, fails_over, flushes, order)
             }
             Action::Clone { node } => self.clone_directory(self.shard.node(node)),
+            Action::AbandonRestore { node, ms } => self.abandon_restore(self.shard.node(node), ms),
+            Action::RecoverTwice { node, cause, writes } => self.recover_twice(node, cause, writes),
+            Action::MoveSlot { node, cause, fails_over } => {
+                self.move_slot_without(self.shard.node(node), cause, fails_over)
+            }
             Action::Retire => self.retire(),
             Action::RestartAll { cause, new_server_files, new_sentinel_files, order } => {
                 self.restart_all(cause, [new_server_files, new_sentinel_files], order);
@@ -89,13 +95,17 @@ impl Operator<'_, '_> {
         self.folder(node).with_extension("snapshot")
     }
 
-    /// Starts a node, and notes what it loads as a master. A cache does not load each file.
-    fn start(&mut self, node: usize, has_new_dump: bool) {
+    fn start(&mut self, node: usize) {
+        self.note_loaded(node, false);
+        self.shard.start(node);
+    }
+
+    /// Notes what a node is about to load as a master. A cache does not load each file.
+    fn note_loaded(&mut self, node: usize, has_new_dump: bool) {
         self.loaded.remove(&node);
         if self.shard.starts_as_master(node) && (self.shard.persists() || has_new_dump) {
             self.loaded.insert(node, files::keys_in(&self.folder(node)));
         }
-        self.shard.start(node);
     }
 
     /// Checks that the nodes that have started as masters, and are replicas now, still have their files.
@@ -136,7 +146,14 @@ impl Operator<'_, '_> {
         keys
     }
 
-    fn import(&mut self, ms: u64, empties_directory: bool, stops_replicas: bool, has_offset: bool) {
+    fn import(
+        &mut self,
+        ms: u64,
+        empties_directory: bool,
+        stops_replicas: bool,
+        has_offset: bool,
+        load: Load,
+    ) {
         let (master, before) = self.shard.heal("the shard is not ready");
         let replicas = Vec::from_iter(
             self.shard.running_nodes().into_iter().filter(|node| stops_replicas && *node != master),
@@ -145,13 +162,18 @@ impl Operator<'_, '_> {
         if empties_directory {
             files::empty(&self.folder(master), &["nodes."]);
         }
+        if load.fails_first {
+            self.fail_to_load(master);
+        }
         let dump = self.insert_dump(master, has_offset);
         sleep(Duration::from_millis(ms));
-        self.start(master, true);
-        replicas.into_iter().for_each(|node| self.start(node, false));
+        self.note_loaded(master, true);
+        self.shard.start_slowly(master, Duration::from_millis(load.ms / dump.len() as u64));
+        replicas.into_iter().for_each(|node| self.start(node));
         let (_, found) = self.shard.heal("the shard does not serve after an import");
         // A synchronous shard keeps acknowledged writes, and so does a replica that has taken over.
-        let stays_master = ms <= GRACE_MS && self.shard.setting("replication-mode") != "sync";
+        let stays_master = Duration::from_millis(ms + GRACE_MARGIN_MS) <= self.shard.timeout()
+            && self.shard.setting("replication-mode") != "sync";
         let allowed: &[&Keys] =
             if self.is_blank || stays_master { &[&dump] } else { &[&dump, &before, &Keys::new()] };
         expect_keys(&found, allowed, "after an import");
@@ -163,7 +185,7 @@ impl Operator<'_, '_> {
         self.shard.stop(node, cause);
         files::empty(&self.folder(node), &["nodes."]);
         sleep(Duration::from_millis(ms));
-        self.start(node, false);
+        self.start(node);
         let (_, found) = self.shard.heal("the shard does not serve after a directory was emptied");
         expect_keys(&found, &[&before], "after a directory was emptied");
     }
@@ -197,7 +219,7 @@ impl Operator<'_, '_> {
         let mut rng = Rng::with_seed(order);
         rng.shuffle(&mut nodes);
         for &node in &nodes {
-            self.start(node, false);
+            self.start(node);
             sleep(Duration::from_millis(rng.choice([0, 0, 300, 1000]).expect("choices")));
         }
         let (_, found) = self.shard.heal("the shard does not serve after a rollback");
@@ -307,7 +329,7 @@ impl Operator<'_, '_> {
         self.shard.stop(master, Cause::Shutdown);
         let successor = wait_for("no replica takes over", || self.shard.check_health());
         self.shard.stop(successor, cause);
-        self.start(successor, false);
+        self.start(successor);
         if !self.shard.persists() {
             let limit = self.shard.timeout() + Duration::from_secs(10);
             wait_at_most(limit, "a cache waits for a node that has no data", || self.shard.check_health());
@@ -333,7 +355,7 @@ impl Operator<'_, '_> {
                     if !self.shard.is_running(self.shard.node(node))
                         && self.shard.starts_left() > reserve =>
                 {
-                    self.start(self.shard.node(node), false);
+                    self.start(self.shard.node(node));
                 }
                 Step::RollBack(node) | Step::Empty(node) | Step::Import(node) => {
                     let node = self.shard.node(node);
@@ -372,14 +394,13 @@ impl Operator<'_, '_> {
         }
         let winner = self.shard.node(winner);
         if !self.shard.is_running(winner) {
-            self.start(winner, false);
+            self.start(winner);
         }
         self.recover(winner, &unrelated);
     }
 
-    /// Checks that a master which does not serve says why. Then makes the data of a node win, and starts the absent nodes.
-    /// The `unrelated` nodes have lost the shard's history, or their list of its servers.
-    fn recover(&mut self, winner: usize, unrelated: &[usize]) {
+    /// Checks that a master which does not serve says why. Then makes the data of a node win, and returns its keys.
+    fn choose(&self, winner: usize) -> Keys {
         sleep(Duration::from_secs(6));
         for node in self.shard.running_nodes() {
             wait_at_most(Duration::from_secs(6), "a master refuses writes without naming the cause", || {
@@ -408,29 +429,37 @@ impl Operator<'_, '_> {
             }
         });
         self.shard.recover(winner);
-        let expect_winner = |shard: &Shard, when: &str| {
-            let (master, found) = shard.heal(&format!("the shard does not serve {when}"));
-            expect_keys(&found, &[&keys], when);
-            if master != winner {
-                violation(&format!("{when}, server {master} is the master instead of server {winner}"));
-            }
-        };
         wait_at_most(Duration::from_secs(8), "the chosen node does not serve", || {
             self.shard.servers.call(winner, &PROBE)
         });
-        expect_winner(&self.shard, "after the recovery");
+        self.expect_winner(winner, &keys, "after the recovery");
+        keys
+    }
+
+    fn expect_winner(&self, winner: usize, keys: &Keys, when: &str) {
+        let (master, found) = self.shard.heal(&format!("the shard does not serve {when}"));
+        expect_keys(&found, &[keys], when);
+        if master != winner {
+            violation(&format!("{when}, server {master} is the master instead of server {winner}"));
+        }
+    }
+
+    /// Makes the data of a node win, and starts the absent nodes. The `unrelated` nodes have lost the shard's history, or their
+    /// list of its servers.
+    fn recover(&mut self, winner: usize, unrelated: &[usize]) {
+        let keys = self.choose(winner);
         for node in self.shard.nodes.clone() {
             if !self.shard.is_running(node) {
                 // If neither the Sentinels nor a common history link it to the winner, it cannot be told from a server of another
                 // group. The manual asks for REPLICAOF.
                 let is_stranger = wait_for("a Sentinel does not answer", || self.shard.is_unknown(node))
                     && [node, winner].iter().any(|one| unrelated.contains(one));
-                self.start(node, false);
+                self.start(node);
                 if is_stranger {
                     self.shard.repoint(node, winner);
                 }
             }
         }
-        expect_winner(&self.shard, "after the return of the absent nodes");
+        self.expect_winner(winner, &keys, "after the return of the absent nodes");
     }
 }

@@ -69,10 +69,11 @@ impl Servers {
     }
 
     /// Starts a server or a Sentinel with a configuration file, which it can rewrite.
-    pub(crate) fn start_with_file(&self, node: usize, file: &Path, is_sentinel: bool) {
+    pub(crate) fn start_with_file(&self, node: usize, file: &Path, is_sentinel: bool, more_args: &[String]) {
         let first =
             [file.display().to_string()].into_iter().chain(is_sentinel.then(|| "--sentinel".to_owned()));
-        self.host(node).start(&Vec::from_iter(first.chain(self.servers[node].args.iter().cloned())));
+        self.host(node)
+            .start(&Vec::from_iter(first.chain(self.servers[node].args.iter().chain(more_args).cloned())));
     }
 
     pub(crate) fn folder(&self, node: usize) -> &Path {

@@ -66,6 +66,13 @@ pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
     fs::write(path, bytes).expect("own files");
 }
 
+/// Cuts off a file from [`write_dump`] inside its last key.
+pub(super) fn truncate_dump(folder: &Path) {
+    let path = folder.join("dump.rdb");
+    let bytes = fs::read(&path).expect("own files");
+    fs::write(path, &bytes[..bytes.len() - 14]).expect("own files");
+}
+
 /// Returns the keys that a server would load from a directory.
 pub(super) fn keys_in(folder: &Path) -> Keys {
     let mut paths = entries(&folder.join(AOF));

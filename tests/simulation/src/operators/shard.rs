@@ -1,6 +1,7 @@
 //! One shard with its voters, in a cluster or under Sentinel: starting and stopping its processes, and what they show.
 
 use super::files::{self, CONFIGURATION, Keys};
+use crate::kernel::{Filter, ProcessState};
 use crate::plan::operators::{MAX_STARTS, voters};
 use crate::plan::{Cause, Kind, Plan};
 use crate::report::{self, lock, note, violation};
@@ -162,16 +163,66 @@ impl<'s, 'e> Shard<'s, 'e> {
     }
 
     pub(super) fn start(&mut self, node: usize) {
+        self.start_slowly(node, Duration::ZERO);
+    }
+
+    /// Starts a process that needs `key_delay` to load each key of an RDB file.
+    pub(super) fn start_slowly(&mut self, node: usize, key_delay: Duration) {
+        if !self.try_start(node, key_delay) {
+            violation(&format!("server {node} has ended: {:?}", self.servers.host(node).state()));
+        }
+    }
+
+    /// Starts a process, and waits until it has loaded its data. Returns false if it exits instead.
+    pub(super) fn try_start(&mut self, node: usize, key_delay: Duration) -> bool {
         let is_sentinel = !self.is_cluster() && self.voters.contains(&node);
         note(&format!("server {node} starts"));
-        self.servers.start_with_file(node, &self.servers.folder(node).join(CONFIGURATION), is_sentinel);
+        let delay = ["--key-load-delay".to_owned(), key_delay.as_micros().to_string()];
+        self.servers.start_with_file(
+            node,
+            &self.servers.folder(node).join(CONFIGURATION),
+            is_sentinel,
+            &delay,
+        );
         self.starts += 1;
         let (servers, running, start) = (self.servers, self.running, self.starts);
+        let has_loaded =
+            wait_for(&format!("server {node} does not reply to PING"), || match servers.host(node).state() {
+                ProcessState::Running => servers.call(node, &["PING"]).map(|_| true),
+                _ => Ok(false),
+            });
+        if !has_loaded {
+            return false;
+        }
+        if !key_delay.is_zero() {
+            wait_for("a server does not obey", || {
+                servers.call(node, &["CONFIG", "SET", "key-load-delay", "0"])
+            });
+        }
         lock(running).insert(node, start);
-        servers.connect_when_ready(node);
         if !self.voters.contains(&node) {
             self.scope
                 .spawn(move || expect_replies(servers, node, || lock(running).get(&node) == Some(&start)));
+        }
+        true
+    }
+
+    /// Partitions a running node from all other processes, or reconnects it. In between, it counts as not running.
+    pub(super) fn set_partitioned(&self, node: usize, is_partitioned: bool) {
+        note(&format!("server {node} is partitioned: {is_partitioned}"));
+        let others = self.all().into_iter().filter(|other| *other != node);
+        for (from, to) in others.flat_map(|other| [(node, other), (other, node)]) {
+            let (host, ip) = (self.servers.host(to), *self.servers.address(from).ip());
+            if is_partitioned {
+                host.add_filter(ip, Filter::Drop)
+            } else {
+                host.remove_filter(ip, Filter::Drop)
+            }
+        }
+        if is_partitioned {
+            lock(self.running).remove(&node);
+        } else {
+            lock(self.running).insert(node, self.starts);
         }
     }
 

@@ -18,6 +18,25 @@ pub(crate) enum Action {
         empties_directory: bool,
         stops_replicas: bool,
         has_offset: bool,
+        load: Load,
+    },
+    /// A node fails to load a file with the restore marker. After `ms`, the operator deletes the file and starts the node.
+    AbandonRestore {
+        node: usize,
+        ms: u64,
+    },
+    /// All nodes crash. The operator recovers from `node`, which then ends with `cause` or is partitioned, and then from the
+    /// next node. `writes` says after which of the two recoveries clients write.
+    RecoverTwice {
+        node: usize,
+        cause: Option<Cause>,
+        writes: [bool; 2],
+    },
+    /// While a node of a cluster is down, a slot leaves its shard and its key is deleted. Later, the slot returns.
+    MoveSlot {
+        node: usize,
+        cause: Cause,
+        fails_over: bool,
     },
     Empty {
         node: usize,
@@ -55,6 +74,14 @@ pub(crate) enum Action {
         steps: Vec<Step>,
         winner: usize,
     },
+}
+
+/// How a node loads an imported file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub ms: u64,
+    /// The first copy of the file is truncated.
+    pub fails_first: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +127,7 @@ pub(crate) fn plan(seed: u64) -> Plan {
         servers[nodes..nodes + voters(kind)].fill(Settings::new());
     }
     let mut actions = if rng.u32(0..4) == 0 { vec![import(rng)] } else { vec![Action::Write] };
-    actions.extend((0..rng.usize(1..4)).map(|_| action(rng)));
+    actions.extend((0..rng.usize(1..4)).map(|_| action(rng, kind)));
     let last = match rng.u32(0..6) {
         0 => Action::LoseSuccessor { cause: cause(rng) },
         _ => Action::Wreck {
@@ -135,9 +162,13 @@ pub(crate) fn plan(seed: u64) -> Plan {
 fn starts_of(action: &Action, nodes: usize, all: usize) -> usize {
     match action {
         Action::Write | Action::FailOver | Action::Retire => 0,
-        Action::Empty { .. } | Action::Clone { .. } | Action::BringBack => 1,
-        Action::Import { stops_replicas: false, .. } => 1,
-        Action::Import { .. } | Action::RollBack { .. } => nodes,
+        Action::Empty { .. } | Action::Clone { .. } | Action::BringBack | Action::MoveSlot { .. } => 1,
+        Action::Import { stops_replicas, load, .. } => {
+            usize::from(load.fails_first) + if *stops_replicas { nodes } else { 1 }
+        }
+        Action::RollBack { .. } => nodes,
+        Action::AbandonRestore { .. } => 3,
+        Action::RecoverTwice { .. } => nodes + 1,
         Action::LoseSuccessor { .. } => 2,
         Action::RestartAll { .. } => all,
         Action::Wreck { steps, .. } => {
@@ -157,16 +188,17 @@ fn cause(rng: &mut Rng) -> Cause {
 
 fn import(rng: &mut Rng) -> Action {
     Action::Import {
-        ms: pick(rng, &[50, 2000, 3600, 4500, 8000, 20_000]),
+        ms: pick(rng, &[50, 2000, 3600, 4500, 8000, 13_800, 20_000]),
         empties_directory: rng.bool(),
         stops_replicas: rng.u32(0..4) == 0,
         has_offset: rng.bool(),
+        load: Load { ms: pick(rng, &[0, 0, 6000, 20_000]), fails_first: rng.u32(0..4) == 0 },
     }
 }
 
-fn action(rng: &mut Rng) -> Action {
+fn action(rng: &mut Rng, kind: Kind) -> Action {
     let (node, order) = (rng.usize(0..6), rng.u64(..));
-    match rng.u32(0..14) {
+    match rng.u32(0..20) {
         0 => Action::Write,
         1 => Action::FailOver,
         2 | 3 => import(rng),
@@ -178,6 +210,15 @@ fn action(rng: &mut Rng) -> Action {
         8 => Action::Clone { node },
         9 => Action::Retire,
         10 => Action::BringBack,
+        11 => Action::AbandonRestore { node, ms: pick(rng, &[50, 4500, 20_000]) },
+        12..=14 => Action::RecoverTwice {
+            node,
+            cause: pick(rng, &[None, Some(Cause::Shutdown), Some(Cause::Crash)]),
+            writes: [rng.bool(), rng.bool()],
+        },
+        15 | 16 if kind == Kind::Cluster => {
+            Action::MoveSlot { node, cause: cause(rng), fails_over: rng.bool() }
+        }
         _ => Action::RestartAll {
             cause: cause(rng),
             new_server_files: rng.bool(),
