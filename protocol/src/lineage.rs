@@ -123,7 +123,7 @@ impl Lineage {
     /// nothing, because an operator may have put it there.
     pub fn outranks(&self, master: &Lineage, was_linked: bool) -> bool {
         if self.start == Start::Restored {
-            return master.start != Start::Restored;
+            return true;
         }
         if master.is_blank && !was_linked {
             return self.has_keys;
@@ -287,7 +287,7 @@ mod tests {
             ("own 1 a:5,b:6,c:9", "unknown 1 a:5,b:6?,d:6?", true, true),
             ("own 1 a:9", "replaced 1 a:5,b:5", false, false),
             ("restored 1 a:5", "own 1 a:9,b:20", true, true),
-            ("restored 1 a:5", "restored 1 a:5,b:5", false, false),
+            ("restored 1 a:5", "restored 1 a:5,b:5", true, true),
         ] {
             let found =
                 [true, false].map(|was_linked| lineage(replica).outranks(&lineage(master), was_linked));

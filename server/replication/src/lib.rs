@@ -25,6 +25,7 @@ mod payload;
 mod record;
 mod record_file;
 mod recorder;
+mod recovery;
 mod stream;
 mod watched;
 mod replica;

@@ -6,7 +6,8 @@
 //!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    a `-` stands for no ID or no offset
 //! ```
 //!
-//! A master whose shard persists nothing adds the word `balas-no-files`. OFFSET is where the master has left the term REPLID. LOSS is for replicas that do not read the lineage. Of other servers,
+//! A master whose shard persists nothing adds the word `balas-no-files`, and one that was [recovered](crate::recovery) says when.
+//! OFFSET is where the master has left the term REPLID. LOSS is for replicas that do not read the lineage. Of other servers,
 //! INFO shows a part of the lineage. If the link may not use INFO, only a snapshot without keys shows a loss.
 //!
 //! A replica that [outranks](Lineage::outranks) its master refuses it, and waits to be promoted.
@@ -75,7 +76,7 @@ impl Replication {
             found.filter(|at| at + 1 < count).map_or("-".to_owned(), |at| lineage.terms[at].end.to_string());
         let is_cache = !self.settings().persists() && !self.recorder.knows_persistent_peer();
         let cache = if is_cache { format!(" {PERSISTS_NOTHING}") } else { String::new() };
-        format!("{} {loss} {left_at} {lineage}{cache}", node_id.unwrap_or("-"))
+        format!("{} {loss} {left_at} {lineage}{cache}{}", node_id.unwrap_or("-"), self.recovery_age_text())
     }
 
     /// Whether this replica refuses its master, because it has newer data.
@@ -120,6 +121,7 @@ impl LinkAttempt<'_> {
         };
         self.check_node_id(Some(*node_id).filter(|id| *id != "-"))?;
         self.replication.recorder.note_peer(!reply.split(' ').any(|word| word == PERSISTS_NOTHING));
+        self.replication.yield_to_later_recovery(&reply);
         let left_at = left_at.parse().ok();
         left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
         match rest.first().and_then(|text| Lineage::parse(text)) {

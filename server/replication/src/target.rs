@@ -2,6 +2,7 @@
 
 use crate::record::{ADDRESSES_MAX, Record};
 use crate::recorder::LoadedFiles;
+use crate::recovery::Recoveries;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
 use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
@@ -65,6 +66,7 @@ pub(crate) struct Target {
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
     pub loaded: LoadedFiles,
+    pub recoveries: Recoveries,
     /// The files have been kept for the sync that is to come.
     pub has_kept_files: bool,
     /// The master has got another address since the link was made.
@@ -107,7 +109,13 @@ impl Target {
         let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
         let (former_peers, overruled) =
             if stays { (last.peers.clone(), last.overruled.clone()) } else { Default::default() };
-        Target { was_master: last.was_master, former_peers, overruled, ..Target::default() }
+        Target {
+            was_master: last.was_master,
+            former_peers,
+            overruled,
+            recoveries: Recoveries::at_startup(),
+            ..Target::default()
+        }
     }
 
     fn remember_master(&mut self) {
@@ -173,6 +181,7 @@ impl Target {
             linked_ms,
             has_kept_files,
             loaded: self.loaded,
+            recoveries: self.recoveries,
             ..Target::default()
         };
         *self = Target { generation, master, failure, failures, ..kept };
@@ -267,6 +276,7 @@ impl Replication {
         if has_written {
             self.data.history().settle();
         }
+        self.yield_to_later_epoch();
         let mut target = self.target.lock();
         target.loaded.have_new_writes |= has_written;
         // A replica of a cluster has no master at first, and only its record says whose data it has.
@@ -392,11 +402,12 @@ impl Replication {
     }
 
     /// An operator has said that the dataset of this master is right. No other node of its shard refuses it any more.
-    pub fn choose_dataset(&self, _: ExclusiveProof<'_>) {
+    pub fn choose_dataset(&self, proof: ExclusiveProof<'_>) {
         log::warning(
             "An operator has chosen the dataset of this node. It replaces the data on the other nodes in the shard",
         );
         self.data.history().mark_restored();
+        self.note_recovery(proof);
         self.recorder.note_chosen(self.data.changes());
         let (connected, target) = (self.replica_addresses(), &mut *self.target.lock());
         target.source = None;

@@ -121,10 +121,21 @@ impl History {
         self.is_provisional.store(false, Relaxed);
     }
 
-    /// Makes all terms count, and the dataset outrank all others until it [settles](History::settle).
+    /// Makes all terms count, and marks the dataset as an operator's choice until it [settles](History::settle).
     pub fn mark_restored(&self) {
         self.settle();
         self.past.lock().start = Start::Restored;
+    }
+
+    /// Turns a restored dataset into one that outranks no other, but whose files are still preserved. Returns whether it was
+    /// restored.
+    pub fn unmark_restored(&self) -> bool {
+        let mut past = self.past.lock();
+        let was_restored = past.start == Start::Restored;
+        if was_restored {
+            past.start = Start::Replaced;
+        }
+        was_restored
     }
 
     /// Makes the present term provisional, as if this master had just started. `has_keys` is that of now.

@@ -10,8 +10,8 @@ from faults.process_faults import End
 from faults.restart_catalog import draw_deployment, draw_sequence
 from faults.schedule import Schedule
 
-# A master that was shut down cleanly is replaced after this time, or after the timeout if that is shorter.
-GRACE_SECONDS = 3.5
+# A master that was shut down cleanly is replaced this long before the timeout.
+ELECTION_SECONDS = 0.6
 # Long enough to show a write that is held for too long.
 CLONE_SECONDS = 10
 CLONE_SHARE = 0.15
@@ -35,8 +35,8 @@ QUICK = [
 
 def _seconds(rng: Random, timeout: int) -> float:
     """Draws a stop that is shorter than the grace period and the timeout, between them, or longer than both."""
-    shorter, longer = sorted([GRACE_SECONDS, timeout])
-    ranges = [(0, 0.5), (0.5, shorter), (shorter, longer), (longer, longer + 5)]
+    grace = timeout - ELECTION_SECONDS
+    ranges = [(0, 0.5), (0.5, grace), (grace, timeout), (timeout, timeout + 5)]
     return round(rng.uniform(*rng.choice(ranges)), 2)
 
 

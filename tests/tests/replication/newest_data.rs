@@ -1,6 +1,8 @@
 //! Two faults in a row, and restores: the newest data survives, in a cluster and under Sentinel.
 
-use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
+use super::shard::{
+    NO_TIMEOUT_MS, SAVES, SHORT_TIMEOUT_MS, Shard, in_both, kept_keys, record, wait_until_writable,
+};
 use balas_tests::missing::takes_long;
 use balas_tests::server::Server;
 use balas_tests::wait::{SOON, wait_until};
@@ -9,10 +11,8 @@ use std::time::Duration;
 
 #[test]
 fn a_successor_that_restarts_empty_waits_for_its_predecessor() {
-    balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
-        shard.first.terminate();
-        wait_until("the replica takes over", SOON, || shard.second.is_master());
+        shard.save_and_crash_master();
         shard.second.kill();
         shard.second.restart();
         // This saves the empty dataset.
@@ -109,7 +109,7 @@ fn a_successor_whose_keys_were_deleted_does_not_get_the_old_ones_back() {
     takes_long();
     for saves in [true, false] {
         in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
-            shard.first.terminate();
+            shard.save_and_crash_master();
             wait_until_writable(&shard.second, "{b}new");
             if !saves {
                 shard.second.ok(&["CONFIG", "SET", "save", ""]);
@@ -159,7 +159,7 @@ fn a_master_does_not_take_its_role_back_from_a_successor_that_has_served_for_lon
 #[test]
 fn a_backup_on_a_replaced_master_is_kept_aside_unless_it_is_marked_as_right() {
     balas_tests::missing::needs_linux_build("fast failover");
-    in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
+    in_both(SHORT_TIMEOUT_MS, SAVES, |mut shard| {
         let (backup, dump) = (shard.first.folder.join("backup"), shard.first.folder.join("dump.rdb"));
         shard.first.ok(&["SAVE"]);
         fs::copy(&dump, &backup).expect("a dump");
@@ -236,13 +236,13 @@ fn with_appendfsync_always_a_single_replica_waits_for_its_master() {
 }
 
 #[test]
-fn a_master_that_is_stopped_in_order_is_replaced_later_than_one_that_crashes() {
+fn a_master_that_shuts_down_keeps_its_role_for_nearly_the_whole_timeout() {
     balas_tests::missing::needs_linux_build("fast failover");
-    in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
+    in_both(6000, SAVES, |mut shard| {
         let began = shard.second.info_number("uptime_in_seconds");
         shard.first.terminate();
         wait_until("the replica takes over", SOON, || shard.second.is_master());
-        assert!(shard.second.info_number("uptime_in_seconds") >= began + 3);
+        assert!(shard.second.info_number("uptime_in_seconds") >= began + 5);
     });
 }
 

@@ -9,6 +9,8 @@ use std::fs;
 pub(super) const SAVES: &str = "save 3600 1";
 /// No test waits for so long.
 pub(super) const NO_TIMEOUT_MS: u32 = 120_000;
+/// For tests that wait until a stopped master is replaced.
+pub(super) const SHORT_TIMEOUT_MS: u32 = 4000;
 
 /// A master with the key `{b}old` and its replica.
 pub(super) struct Shard {
@@ -54,6 +56,18 @@ impl Shard {
 
     pub(super) fn is_in_cluster(&self) -> bool {
         self.first.folder.join("nodes.conf").exists()
+    }
+
+    /// Saves the master's data, kills it, and waits for the fast failover.
+    pub(super) fn save_and_crash_master(&mut self) {
+        balas_tests::missing::needs_linux_build("fast failover");
+        wait_until("the master saves", SOON, || self.first.ask_line("SAVE") == "OK");
+        if self.is_in_cluster() {
+            self.first.kill_in_view_of(self.others.iter());
+        } else {
+            self.first.kill();
+        }
+        wait_until("the replica takes over", SOON, || self.second.is_master());
     }
 
     /// Waits until one node follows the other, and both have exactly these keys.

@@ -95,6 +95,9 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::SYNTAX);
     };
     let result = step(cx, cluster, |machine, bus| machine.failover(bus, mode));
+    if result.is_ok() && mode != FailoverMode::Graceful {
+        cx.server.replication.note_recovery(cx.proof());
+    }
     reply_ok(cx, result)
 }
 
