@@ -366,43 +366,6 @@ impl Machine {
         notice(cx, format!("Node hard reset, now I'm {id}"));
     }
 
-    /// Adapts the slots to the keys that were loaded at startup. If a slot with keys has no owner, this master becomes
-    /// the owner. If it belongs to another node, it gets the state importing, so that `redis-cli --cluster fix` finds
-    /// it.
-    pub fn account_for_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) {
-        if self.me().is_replica() {
-            return;
-        }
-        let start = cx.out.len();
-        for &slot in slots_with_keys {
-            match self.slots.owner(slot) {
-                _ if self.transfers.of_slot(slot).is_some() || self.lost.slots.contains(slot) => continue,
-                Some(owner) if owner == self.me || self.slots.importing.contains_key(&slot) => continue,
-                Some(owner) => {
-                    notice(
-                        cx,
-                        format!(
-                            "I have keys for slot {slot}, which another node owns. They are kept, and the \
-                             slot is marked as importing."
-                        ),
-                    );
-                    self.slots.importing.insert(slot, owner);
-                }
-                None if self.slots.importing.contains_key(&slot) => continue,
-                None => {
-                    notice(
-                        cx,
-                        format!("I have keys for unassigned slot {slot}. Taking responsibility for it."),
-                    );
-                    self.assign(slot, self.me);
-                }
-            }
-            self.todo.save_and_update();
-            self.todo.save_and_sync();
-        }
-        self.finish_call(cx, start);
-    }
-
     /// CLUSTER COUNT-FAILURE-REPORTS.
     pub fn count_failure_reports(&mut self, now_ms: i64, id: &[u8]) -> Result<usize, CommandError> {
         let idx = self.lookup(id).ok_or_else(|| CommandError::UnknownNode { id: lossy(id) })?;

@@ -18,10 +18,20 @@ const CLAIMS_MS: i64 = 2000;
 #[derive(Default)]
 pub(super) struct LostSlots {
     pub slots: SlotSet,
+    /// Slots with [foreign keys](super::foreign_keys) whose owners have not replied yet.
+    pub unconfirmed: SlotSet,
     /// When the last one was lost, by the steady clock.
     since_ms: i64,
     /// Since when a quorum has answered after that, and takes this node for a master.
     supported_ms: Option<i64>,
+}
+
+impl LostSlots {
+    /// Postpones all deletions until a quorum has confirmed this master's role again.
+    pub(super) fn restart_wait(&mut self, steady_ms: i64) {
+        self.since_ms = steady_ms;
+        self.supported_ms = None;
+    }
 }
 
 impl Machine {
@@ -35,7 +45,7 @@ impl Machine {
             return cx.out.push(Action::DeleteSlotKeys { slots, was_postponed: false });
         }
         self.lost.slots.extend(slots);
-        (self.lost.since_ms, self.lost.supported_ms) = (cx.steady_ms, None);
+        self.lost.restart_wait(cx.steady_ms);
         // Each node that knows another owner of the remaining slots answers with an UPDATE.
         self.broadcast_pong(cx, Audience::Everybody);
     }

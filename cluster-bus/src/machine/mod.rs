@@ -42,6 +42,7 @@ mod in_sync;
 mod lease;
 mod links;
 mod lost_slots;
+mod foreign_keys;
 mod manual;
 mod migration;
 mod node;

@@ -90,9 +90,12 @@ impl Machine {
 
     /// Returns the open slots for a heartbeat on `link`. They use only the link from the master to its replica, so that
     /// they arrive in order. A replica that has sent nothing yet gets them too, because a Balas one would forget them otherwise.
+    ///
+    /// Replies have the slots that are migrating to the peer's shard, so that it [keeps their keys](super::foreign_keys).
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
-        if !self.leads_to_follower(link, peer) || node.seen_alive && !node.abilities.is_balas {
+        let is_follower = self.leads_to_follower(link, peer);
+        if node.seen_alive && !node.abilities.is_balas {
             return Vec::new();
         }
         let mut groups: BTreeMap<(Direction, NodeId), Vec<Slot>> = BTreeMap::new();
@@ -100,7 +103,11 @@ impl Machine {
             [(Direction::Migrating, &self.slots.migrating), (Direction::Importing, &self.slots.importing)]
         {
             for (slot, other) in slots {
-                groups.entry((direction, self.nodes[*other].id)).or_default().push(*slot);
+                let other = &self.nodes[*other];
+                let is_target = direction == Direction::Migrating && other.shard == node.shard;
+                if is_follower || is_target && link.is_incoming() {
+                    groups.entry((direction, other.id)).or_default().push(*slot);
+                }
             }
         }
         groups
@@ -117,9 +124,12 @@ impl Machine {
         }
     }
 
-    /// Stores the open slots in a heartbeat, if it is from this replica's master.
+    /// Handles the open slots in a heartbeat. A replica stores those of its master.
     pub(super) fn process_open_slots(&mut self, link: LinkId, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        if !link.is_incoming() || self.me().master != Some(sender) || !self.nodes[sender].abilities.is_balas {
+        if !link.is_incoming() {
+            return self.confirm_foreign_slots(sender, extensions);
+        }
+        if self.me().master != Some(sender) || !self.nodes[sender].abilities.is_balas {
             return;
         }
         let before = std::mem::take(&mut self.master_open_slots);

@@ -619,18 +619,6 @@ fn a_promoted_replica_stays_a_master_when_an_older_message_arrives() {
 }
 
 #[test]
-fn slots_of_loaded_keys_are_claimed_or_importing() {
-    let mut cluster = Cluster::connected(2, 2);
-    let [free, mine, theirs] = [5, 0, 16383].map(|n| Slot::new(n).unwrap());
-    cluster.call(0, |m, cx| m.del_slots(cx, &[free])).unwrap();
-    cluster.call(0, |m, cx| m.account_for_keys(cx, &[mine, free, theirs]));
-    let routing = cluster.machines[0].routing();
-    assert!(routing.is_mine(free) && routing.is_mine(mine) && !routing.is_mine(theirs));
-    assert_eq!(routing.importing_from(theirs).unwrap().id, cluster.machines[1].my_id());
-    assert_eq!(routing.importing.len(), 1);
-}
-
-#[test]
 fn damaged_messages_do_not_panic() {
     let mut cluster = Cluster::connected(3, 3);
     let links: Vec<LinkId> = cluster.machines[0].links().into_iter().map(|l| l.link).collect();

@@ -145,7 +145,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         Apply::Action(action) => action,
         Apply::KeepFiles { slots, was_postponed } => {
             if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
-                cluster.replication.keep_files_of_lost_slots(proof, was_postponed);
+                cluster.keep_files(proof, was_postponed);
             }
             return;
         }
@@ -185,12 +185,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
                 _ => cluster.replication.resume_as_master(proof),
             }
             finish_valkey_imports(cluster);
-            let slots = cluster.abandon_imports();
-            if !slots.is_empty() {
-                // A former master that has not synced still has the files that it has loaded.
-                cluster.decisions.add(Apply::KeepFiles { slots: slots.clone(), was_postponed: true });
-                cluster.decisions.add(Apply::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
-            }
+            cluster.account_for_inherited_keys();
         }
         Action::FlushData => {
             cluster.data.empty(&proof.into());

@@ -14,6 +14,7 @@
 
 mod conf_file;
 mod facts;
+mod foreign_keys;
 mod endpoint;
 mod apply;
 mod identity;
@@ -93,6 +94,8 @@ pub struct Cluster {
     bus_port: u16,
     /// The files that the server has started with are still being loaded.
     is_starting: AtomicBool,
+    /// Keys of other masters were found at startup or promotion, and the files have not been preserved since.
+    must_keep_files: AtomicBool,
     has_transfers: AtomicBool,
     is_synchronous: AtomicBool,
 }
@@ -157,6 +160,7 @@ impl Cluster {
             held_messages: Mutex::default(),
             bus_port,
             is_starting: AtomicBool::new(true),
+            must_keep_files: AtomicBool::new(false),
         };
         cluster.data.keyspace().hide(cluster.routing().hidden.iter());
         cluster.refresh_routing(cluster.gate.enter_exclusive().proof());
@@ -262,45 +266,6 @@ impl Cluster {
             self.data.holds().note_slot_change();
         }
         self.routing.store(Arc::new(table));
-    }
-
-    /// After loading the dataset: takes over unassigned slots that contain keys, and imports those of other nodes.
-    pub fn account_for_keys(&self) {
-        if !self.data.is_replica() {
-            self.abandon_imports().into_iter().for_each(|slot| self.data.delete_slot(slot));
-        }
-        let mut held: Vec<_> =
-            protocol::Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0).collect();
-        self.with(|machine, cx| {
-            // The bus has been running during the load. Slots that were lost meanwhile are not open.
-            let lost = self.decisions.slots_to_delete();
-            held.retain(|slot| !lost.contains(slot));
-            machine.account_for_keys(cx, &held)
-        });
-    }
-
-    /// Ends the [atomic migrations](store) of a stock master that this node replaces. Returns the slots of
-    /// other masters whose keys are left from an atomic migration, and must be deleted.
-    fn abandon_imports(&self) -> Vec<protocol::Slot> {
-        let mut slots = self.view(|machine| {
-            let is_inherited =
-                |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
-            let mut slots = self.data.imports().take_slots(is_inherited);
-            // Discarded slots keep their keys after a restore, because the keys of a restored backup are the only copy.
-            slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
-            slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
-            slots
-        });
-        slots.retain(|slot| self.data.keys_in_slot(*slot) > 0);
-        if slots.is_empty() {
-            return Vec::new();
-        }
-        let routing = self.view(|machine| machine.routing());
-        slots.retain(|slot| !routing.is_mine(*slot));
-        if !slots.is_empty() {
-            log::notice(&format!("Deleting the keys of {} slots left over from a migration", slots.len()));
-        }
-        slots.into_iter().collect()
     }
 
     /// Lets this node take part as a master, because its data is loaded.

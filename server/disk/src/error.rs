@@ -35,6 +35,12 @@ pub enum LoadError {
     AofStart(io::Error),
     #[error("Can't restore the data files that were set aside: {0}")]
     OldFiles(io::Error),
+    #[error(
+        "Found {marker}, but {0}. Restoring this would empty the whole shard. Check the file, and the directives \
+         'dbfilename' and 'appendonly'. To empty the shard on purpose, use FLUSHALL.",
+        marker = crate::BACKUP_MARK
+    )]
+    EmptyRestore(&'static str),
     #[error("there is no append only file")]
     NoAof,
     #[error(transparent)]

@@ -12,7 +12,7 @@ mod old_files;
 pub use aof::{Aof, Rewrite, Seal, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
-pub use old_files::{BACKUP_MARK, Worth, bring_back_old_files, marked_old_files};
+pub use old_files::{BACKUP_MARK, Preserved, Worth, marked_old_files, require_data_files};
 pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, Encoding, Loaded, Purpose, Recipient, SlotSnapshots, SnapshotFormat, Staged,
@@ -24,7 +24,6 @@ use error::EntryError;
 use persistence::rdb::LoadedEntry;
 use scripting::Scripts;
 use session::{Shared, reader};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use store::Dataset;
 
@@ -36,8 +35,7 @@ pub struct Disk {
     aof: aof::Aof,
     snapshots: Arc<snapshot::Snapshots>,
     saves: Arc<saves::Saves>,
-    /// False once the directory is known to have no files that were set aside.
-    may_have_old_files: AtomicBool,
+    old_files: old_files::OldFiles,
     /// Only a check has one.
     pub key_filter: OnceLock<KeyFilter>,
 }
@@ -56,7 +54,6 @@ impl Disk {
         let snapshots =
             Arc::new(snapshot::Snapshots::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
-        let (may_have_old_files, key_filter) = (AtomicBool::new(true), OnceLock::new());
         Disk {
             data,
             config: shared.config.clone(),
@@ -64,8 +61,8 @@ impl Disk {
             aof,
             snapshots,
             saves,
-            may_have_old_files,
-            key_filter,
+            old_files: Default::default(),
+            key_filter: OnceLock::new(),
         }
     }
 }

@@ -3,11 +3,17 @@
 //! The newest set is the directory `replaced-data-PORT`. An older one has a number after that name. The files are hard
 //! links, so they need no space until the node replaces its own.
 
+mod marker;
+mod retention;
+
+pub use marker::{marked_old_files, require_data_files};
+
 use crate::{Disk, aof_names};
 use config::Settings;
 use os::{clock, log};
+use parking_lot::Mutex;
 use persistence::storage::sync_folder;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,8 +25,6 @@ use threads::ExclusiveProof;
 pub const BACKUP_MARK: &str = "this-backup-is-right";
 /// A set with a file of this name is [`Worth::Superseded`]. The file has the Unix time at which it was set aside.
 const SUPERSEDED_MARK: &str = "superseded";
-const SETS_MAX: usize = 3;
-const SUPERSEDED_SECONDS: i64 = 7 * 24 * 3600;
 const SAVE_POLL: Duration = Duration::from_millis(10);
 
 /// What a set of files is worth. The least valuable set is removed first.
@@ -40,7 +44,50 @@ struct OldSet {
     path: PathBuf,
 }
 
+impl OldSet {
+    /// Returns the metadata of the data files.
+    fn metadata(&self) -> impl Iterator<Item = Metadata> {
+        let names = files_of_set(&self.path).unwrap_or_default();
+        names.into_iter().filter_map(|name| fs::symlink_metadata(self.path.join(name)).ok())
+    }
+}
+
+/// The totals of the preserved sets, for INFO.
+#[derive(Clone, Copy, Default)]
+pub struct Preserved {
+    pub sets: u64,
+    pub unique_sets: u64,
+    pub bytes: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct OldFiles {
+    /// Held while sets are created, renamed or deleted, because a new set takes the name of the previous one.
+    changing: Mutex<()>,
+    totals: Mutex<Preserved>,
+}
+
 impl Disk {
+    /// Returns the totals as of the last [`Disk::expire_old_files`] or change. Does not wait for the disk.
+    pub fn preserved(&self) -> Preserved {
+        *self.old_files.totals.lock()
+    }
+
+    /// Calls `change` while no other thread changes the sets, and updates their totals.
+    fn change_sets<R>(&self, change: impl FnOnce(&Settings) -> R) -> R {
+        let settings = self.config.settings_shared();
+        let _changing = self.old_files.changing.lock();
+        let result = change(&settings);
+        let sets = old_sets(&settings);
+        let totals = Preserved {
+            sets: sets.len() as u64,
+            unique_sets: sets.iter().filter(|set| set.worth == Worth::Unique).count() as u64,
+            bytes: sets.iter().flat_map(OldSet::metadata).map(|file| file.len()).sum(),
+        };
+        *self.old_files.totals.lock() = totals;
+        result
+    }
+
     /// Saves the dataset if it has changes that only the next save point would save.
     pub fn save_before_keeping(&self) {
         let settings = self.config.settings_shared();
@@ -60,94 +107,33 @@ impl Disk {
 
     /// Sets the data files aside. Returns their directory, or `None` if there are no files.
     pub fn keep_old_files(&self, proof: ExclusiveProof<'_>, worth: Worth) -> io::Result<Option<PathBuf>> {
-        let settings = self.config.settings_shared();
-        self.aof.freeze_files(proof, || set_aside(&settings, worth))
+        // Repeated restarts from the same files must not push other sets over the limit.
+        let keep = |settings: &Settings| match set_with_current_files(settings, worth)? {
+            Some(path) => Ok(Some(path)),
+            None => set_aside(settings, worth),
+        };
+        self.aof.freeze_files(proof, || self.change_sets(keep))
     }
 
     /// Removes the RDB file if it is the one that was set aside, as after a diskless sync. Its data is given up, and `cp` onto it
     /// would overwrite the set too.
     pub fn remove_dump_if_kept(&self) {
         let settings = self.config.settings_shared();
-        let id = |path: &Path| fs::symlink_metadata(path).ok().map(|file| (file.dev(), file.ino()));
         let (own, kept) =
             (settings.dir.join(&settings.dbfilename), newest(&settings).join(&settings.dbfilename));
-        if id(&own).is_some() && id(&own) == id(&kept) {
+        if is_same_file(&own, &kept) {
             // If it stays, the next save replaces it.
             let _ = fs::remove_file(own);
         }
     }
-
-    /// Removes a set that is too old or one too many. Also removes one if the disk has no room for the next save or rewrite,
-    /// because writes would fail.
-    pub fn expire_old_files(&self) {
-        let settings = self.config.settings_shared();
-        if !newest(&settings).exists() && !self.may_have_old_files.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut sets = old_sets(&settings);
-        self.may_have_old_files.store(!sets.is_empty(), Ordering::Relaxed);
-        let count = sets.len();
-        sets.retain(|set| !set.path.join(BACKUP_MARK).exists());
-        let age_seconds = |set: &OldSet| {
-            let since = fs::read_to_string(set.path.join(SUPERSEDED_MARK)).unwrap_or_default();
-            since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
-        };
-        let (set, why) = if let Some(set) = sets.iter().find(|set| age_seconds(set) > SUPERSEDED_SECONDS) {
-            (Some(set), "it is more than a week old")
-        } else if count > SETS_MAX {
-            (sets.iter().find(|set| set.path != newest(&settings)), "there are newer ones")
-        } else {
-            (sets.first().filter(|_| self.lacks_room(&settings)), "the disk is nearly full")
-        };
-        if let Some(OldSet { path, .. }) = set.filter(|set| remove(&set.path).is_ok()) {
-            log::warning(&format!("{} was removed, because {why}", path.display()));
-        }
-    }
-
-    /// An AOF grows to twice the size of its base before it is rewritten.
-    fn lacks_room(&self, settings: &Settings) -> bool {
-        let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return false };
-        let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
-        let aof_bytes = self.aof.base_bytes.load(Ordering::Relaxed).saturating_mul(2);
-        u128::from(disk.blocks_available()) * u128::from(disk.fragment_size())
-            < u128::from(aof_bytes.max(dump_bytes + dump_bytes / 4))
-    }
 }
 
-/// Returns the set in which an operator has created [`BACKUP_MARK`].
-pub fn marked_old_files(settings: &Settings) -> io::Result<Option<PathBuf>> {
-    let sets = old_sets(settings).into_iter().map(|set| set.path);
-    let mut marked = sets.filter(|path| path.join(BACKUP_MARK).exists());
-    match (marked.next(), marked.next()) {
-        (Some(one), Some(other)) => {
-            let (one, other) = (one.display(), other.display());
-            Err(io::Error::other(format!("both {one} and {other} have {BACKUP_MARK}. Remove one of them")))
-        }
-        (set, _) => Ok(set),
-    }
-}
-
-/// Makes the [marked](marked_old_files) set the data files, and sets the present ones aside.
-/// The mark moves last, so the next start repeats an attempt that was interrupted.
-///
-/// Requires: no file is loaded yet.
-pub fn bring_back_old_files(settings: &Settings) -> io::Result<()> {
-    let Some(set) = marked_old_files(settings)? else { return Ok(()) };
-    log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
-    if let Some(path) = set_aside(settings, Worth::Unique)? {
-        log::warning(&format!("The files that they replace are kept in {}", path.display()));
-    }
-    data_files(settings, &settings.dir)?
-        .iter()
-        .try_for_each(|name| fs::remove_file(settings.dir.join(name)))?;
-    // The set may have another name by now.
-    if let Some(set) = marked_old_files(settings)? {
-        link_all(&data_files(settings, &set)?, &set, &settings.dir)?;
-        fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
-        sync_folder(&settings.dir)?;
-        remove(&set)?;
-    }
-    Ok(())
+/// Returns the newest set if it has links to all current data files, and at least this worth.
+fn set_with_current_files(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
+    let names = data_files(settings, &settings.dir)?;
+    let set = newest(settings);
+    let has_all = names.iter().all(|name| is_same_file(&settings.dir.join(name), &set.join(name)));
+    Ok((has_all && !names.is_empty() && worth_of(&set) >= worth).then_some(set))
 }
 
 fn set_aside(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
@@ -155,20 +141,27 @@ fn set_aside(settings: &Settings, worth: Worth) -> io::Result<Option<PathBuf>> {
     if names.is_empty() {
         return Ok(None);
     }
-    let (newest, temporary) = (newest(settings), newest(settings).with_extension("tmp"));
+    let (newest, temporary) = (newest(settings), temporary(settings));
     remove(&temporary)?;
     link_all(&names, &settings.dir, &temporary).inspect_err(|_| drop(remove(&temporary)))?;
     if worth == Worth::Superseded {
         fs::write(temporary.join(SUPERSEDED_MARK), format!("{}\n", clock::now_ms() / 1000))?;
     }
+    number_newest(settings)?;
+    fs::rename(&temporary, &newest)?;
+    sync_folder(&settings.dir).map(|()| Some(newest))
+}
+
+/// Gives the newest set a number, which frees its name.
+fn number_newest(settings: &Settings) -> io::Result<()> {
+    let newest = newest(settings);
     if newest.exists() {
         let last = old_sets(settings).iter().filter(|set| set.path != newest).map(|set| set.number).max();
         let older = newest.with_extension(last.map_or(1, |number| number.saturating_add(1)).to_string());
         fs::rename(&newest, &older)?;
         log::notice(&format!("The files in {} were moved to {}", newest.display(), older.display()));
     }
-    fs::rename(&temporary, &newest)?;
-    sync_folder(&settings.dir).map(|()| Some(newest))
+    Ok(())
 }
 
 /// Returns the paths of the RDB file and of the files of the AOF, relative to `folder`.
@@ -196,6 +189,39 @@ fn data_files(settings: &Settings, folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(names)
 }
 
+/// Returns the relative paths of all files in a set except its markers, whichever settings they were written with.
+fn files_of_set(set: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(set)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if entry.path().is_dir() {
+            for file in fs::read_dir(entry.path())? {
+                names.push(Path::new(&name).join(file?.file_name()));
+            }
+        } else if name != BACKUP_MARK && name != SUPERSEDED_MARK {
+            names.push(name.into());
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// The device and inode numbers.
+type FileId = (u64, u64);
+
+fn file_id(file: &Metadata) -> FileId {
+    (file.dev(), file.ino())
+}
+
+fn id_of(path: &Path) -> Option<FileId> {
+    fs::symlink_metadata(path).ok().as_ref().map(file_id)
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    id_of(one).is_some_and(|id| id_of(other) == Some(id))
+}
+
 /// Copies the files if the file system has no hard links.
 fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
     for name in names {
@@ -218,8 +244,7 @@ fn old_sets(settings: &Settings) -> Vec<OldSet> {
             None => u64::MAX,
             Some(number) => number.to_str()?.parse().ok()?,
         };
-        let worth = if path.join(SUPERSEDED_MARK).exists() { Worth::Superseded } else { Worth::Unique };
-        Some(OldSet { worth, number, path })
+        Some(OldSet { worth: worth_of(&path), number, path })
     };
     let entries = fs::read_dir(&settings.dir).into_iter().flatten().flatten();
     let mut sets = Vec::from_iter(entries.filter_map(|entry| of_path(entry.path())));
@@ -227,9 +252,25 @@ fn old_sets(settings: &Settings) -> Vec<OldSet> {
     sets
 }
 
+fn worth_of(set: &Path) -> Worth {
+    if set.join(SUPERSEDED_MARK).exists() { Worth::Superseded } else { Worth::Unique }
+}
+
 /// The name contains the port, because servers can share a directory.
 fn newest(settings: &Settings) -> PathBuf {
     settings.dir.join(format!("replaced-data-{}", settings.own_port()))
+}
+
+/// The name of a set while it is created or deleted, so that a crash leaves no partial set.
+fn temporary(settings: &Settings) -> PathBuf {
+    newest(settings).with_extension("tmp")
+}
+
+fn remove_set(settings: &Settings, set: &Path) -> io::Result<()> {
+    let temporary = temporary(settings);
+    remove(&temporary)?;
+    // Renaming can fail on a full disk.
+    remove(if fs::rename(set, &temporary).is_ok() { &temporary } else { set })
 }
 
 fn remove(folder: &Path) -> io::Result<()> {

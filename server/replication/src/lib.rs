@@ -22,6 +22,7 @@ mod balancer;
 mod in_sync;
 mod log_entries;
 mod payload;
+mod dump_id;
 mod record;
 mod record_file;
 mod recorder;

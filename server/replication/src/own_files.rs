@@ -5,6 +5,7 @@
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, fault};
+use crate::recorder::LoadedFiles;
 use crate::target::Consent;
 use config::strerror;
 use disk::{BACKUP_MARK, Worth};
@@ -13,48 +14,106 @@ use protocol::lineage::{Lineage, Relation, Start};
 use std::io::{self, ErrorKind};
 use threads::ExclusiveProof;
 
+/// The facts that decide whether a node preserves its files before a sync.
+#[derive(Clone, Copy)]
+struct BeforeSync {
+    loaded: LoadedFiles,
+    start: Start,
+    master: MasterData,
+    is_master_blank: bool,
+    /// This node is in a cluster, or monitored by Sentinels.
+    is_member: bool,
+    /// This node has keys of the master's shard. A cluster replica that changes shards leaves its keys with its former master.
+    has_keys_of_shard: bool,
+}
+
+/// How the master's dataset relates to this node's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MasterData {
+    /// The master reports no lineage.
+    Unknown,
+    HasAllWrites,
+    LacksWrites,
+}
+
+/// Why a node preserves its files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reason {
+    ReplacedFiles,
+    /// The files may be an import. A crash before the record was updated looks the same.
+    UnrecordedData,
+    UniqueWrites,
+    Superseded,
+}
+
+impl BeforeSync {
+    fn reason_to_keep(self) -> Option<Reason> {
+        let is_continued = self.master == MasterData::HasAllWrites;
+        if is_continued && self.loaded.have_new_writes {
+            // A master that has this node's own writes has also accepted the data that it had loaded.
+            None
+        } else if matches!(self.start, Start::Replaced | Start::Restored) {
+            Some(Reason::ReplacedFiles)
+        } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
+            Some(Reason::UnrecordedData)
+        } else if self.loaded.as_master {
+            Some(if is_continued { Reason::Superseded } else { Reason::UniqueWrites })
+        } else {
+            (self.is_member && self.has_keys_of_shard && self.master == MasterData::LacksWrites)
+                .then_some(Reason::UniqueWrites)
+        }
+    }
+}
+
+impl Reason {
+    fn text(self, master: &str) -> String {
+        match self {
+            Reason::ReplacedFiles => format!(
+                "The data files of this node were replaced, but {master} is the master, and its dataset replaces them."
+            ),
+            Reason::UnrecordedData => {
+                format!(
+                    "This node cannot tell whether its master {master} has the data that it loaded at startup."
+                )
+            }
+            Reason::UniqueWrites => {
+                format!("This node is discarding writes that its master {master} does not have.")
+            }
+            Reason::Superseded => {
+                format!("The master {master} has a newer version of the dataset that this node has loaded.")
+            }
+        }
+    }
+}
+
 impl LinkAttempt<'_> {
     /// Sets the files aside if the sync that follows would discard them. `master` has no terms if it is unknown.
     pub(crate) fn keep_files(&self, master: &Lineage, is_full_sync: bool) -> io::Result<()> {
-        let (replication, own) = (self.replication, self.replication.lineage());
-        let target = self.lock_target()?;
-        let (loaded, has_history, has_consent) =
-            (target.loaded, target.has_history(), target.consent == Consent::Given);
-        let has_kept_files = target.has_kept_files;
-        drop(target);
-        let is_known = !master.terms.is_empty();
-        let is_continued =
-            !is_full_sync || is_known && matches!(own.compare(master), Relation::Equal | Relation::Behind);
+        let replication = self.replication;
+        let own = replication.lineage();
         let is_member = replication.keeps_record() || replication.recorder.last.rules.is_some();
-        let is_backup = matches!(own.start, Start::Replaced | Start::Restored)
-            || loaded.are_foreign && (is_member || master.is_blank);
-        // A master that has this node's own writes has also accepted the data that it had loaded.
-        let has_loaded = (loaded.as_master || is_backup) && !(is_continued && loaded.have_new_writes);
-        // A replica of a cluster that moves to another shard leaves its data with its former master.
-        let is_of_shard = has_history || self.master.node_id.is_none();
-        let gives_up_writes = is_member && is_of_shard && is_known && !is_continued && own.has_keys;
-        if has_kept_files || !has_loaded && !gives_up_writes {
-            return Ok(());
-        }
-        if !is_continued {
+        let target = self.lock_target()?;
+        let facts = BeforeSync {
+            loaded: target.loaded,
+            start: own.start,
+            master: match own.compare(master) {
+                _ if !is_full_sync => MasterData::HasAllWrites,
+                _ if master.terms.is_empty() => MasterData::Unknown,
+                Relation::Equal | Relation::Behind => MasterData::HasAllWrites,
+                _ => MasterData::LacksWrites,
+            },
+            is_master_blank: master.is_blank,
+            is_member,
+            has_keys_of_shard: own.has_keys && (target.has_history() || self.master.node_id.is_none()),
+        };
+        let Some(reason) = facts.reason_to_keep().filter(|_| !target.has_kept_files) else { return Ok(()) };
+        let has_consent = target.consent == Consent::Given;
+        drop(target);
+        if facts.master != MasterData::HasAllWrites {
             replication.disk.save_before_keeping();
         }
-        let name = format!("{}:{}", self.master.host, self.master.port);
-        let (worth, why) = if is_backup {
-            (
-                Worth::Unique,
-                format!(
-                    "The data files of this node were replaced, but {name} is the master, and its dataset replaces them."
-                ),
-            )
-        } else if is_continued {
-            (
-                Worth::Superseded,
-                format!("The master {name} has a newer version of the dataset that this node has loaded."),
-            )
-        } else {
-            (Worth::Unique, format!("This node is discarding writes that its master {name} does not have."))
-        };
+        let worth = if reason == Reason::Superseded { Worth::Superseded } else { Worth::Unique };
+        let why = reason.text(&format!("{}:{}", self.master.host, self.master.port));
         let exclusive = self.enter_exclusive()?;
         match replication.set_files_aside(exclusive.proof(), worth, &why) {
             // No sync can change the files in a read-only directory.
@@ -79,12 +138,17 @@ impl Replication {
     /// Sets the files of this master aside before it deletes the keys of slots that it has lost. That needs files which it
     /// loaded as a master, and either no write since or a postponed deletion.
     pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
-        if (was_postponed || !self.has_written()) && std::mem::take(&mut self.target.lock().loaded.as_master)
-        {
-            let why = "This node has keys of slots that belong to other masters, and deletes them.";
-            // The error is logged. The keys must go anyway, because the slots could return.
-            let _ = self.set_files_aside(proof, Worth::Unique, why);
+        if (was_postponed || !self.has_written()) && self.target.lock().loaded.as_master {
+            self.keep_files_with_foreign_keys(proof);
         }
+    }
+
+    /// Sets the files of this master aside before it deletes keys in the slots of other masters.
+    pub fn keep_files_with_foreign_keys(&self, proof: ExclusiveProof<'_>) {
+        self.target.lock().loaded.as_master = false;
+        let why = "This node has keys of slots that belong to other masters, and deletes them.";
+        // The error is logged. The keys must go anyway, because the slots could return.
+        let _ = self.set_files_aside(proof, Worth::Unique, why);
     }
 
     /// Sets the files aside, and logs how to bring them back.
@@ -100,6 +164,47 @@ impl Replication {
             Ok(None) => format!("{why} It has no data files to keep."),
             Err(error) => format!("{why} Its old files can't be kept: {}", strerror(error)),
         });
+        // The `record` thread deletes the sets that exceed the limits.
+        self.recorder.ring();
         kept.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Reason::*;
+    use super::*;
+
+    #[test]
+    fn files_are_kept_if_they_were_loaded_as_a_master_or_have_unique_data() {
+        // The results are for a master that has all writes, lacks some, or does not tell.
+        for (facts, expected) in [
+            ("keys", [None; 3]),
+            ("member", [None; 3]),
+            ("member keys", [None, Some(UniqueWrites), None]),
+            ("as-master", [Some(Superseded), Some(UniqueWrites), Some(UniqueWrites)]),
+            ("as-master written", [None, Some(UniqueWrites), Some(UniqueWrites)]),
+            ("replaced", [Some(ReplacedFiles); 3]),
+            ("replaced written", [None, Some(ReplacedFiles), Some(ReplacedFiles)]),
+            ("foreign", [None; 3]),
+            ("foreign blank", [Some(UnrecordedData); 3]),
+            ("foreign member as-master", [Some(UnrecordedData); 3]),
+        ] {
+            let has = |fact| facts.contains(fact);
+            let before = |master| BeforeSync {
+                loaded: LoadedFiles {
+                    as_master: has("as-master"),
+                    are_foreign: has("foreign"),
+                    have_new_writes: has("written"),
+                },
+                start: if has("replaced") { Start::Replaced } else { Start::Own },
+                master,
+                is_master_blank: has("blank"),
+                is_member: has("member"),
+                has_keys_of_shard: has("keys"),
+            };
+            let masters = [MasterData::HasAllWrites, MasterData::LacksWrites, MasterData::Unknown];
+            assert_eq!(masters.map(|master| before(master).reason_to_keep()), expected, "{facts}");
+        }
     }
 }

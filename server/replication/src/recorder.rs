@@ -1,17 +1,16 @@
 //! Applies the [record](super::record) of the last process at the start, and keeps that of this one up to date.
 
 use crate::Replication;
+use crate::dump_id::DumpId;
 use crate::record::{ADDRESSES_MAX, End, Record};
 use crate::record_file::RecordFile;
-use config::{Config, Settings, strerror};
-use disk::BACKUP_MARK;
+use config::{Config, Settings};
 use os::{clock, log, random};
 use parking_lot::Mutex;
 use protocol::lineage::{Lineage, Start, Term};
 use sentinel::{Address, PLANNED_START_MS, RestartRules};
 use session::HoldOwner;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -81,10 +80,14 @@ impl Recorder {
         let settings = config.settings_shared();
         let (file, mut last) =
             if config.is_sentinel { Default::default() } else { RecordFile::open(&settings) };
+        if settings.cluster_enabled && !settings.dir.join(&settings.cluster_config_file).exists() {
+            // This node gets a new ID, so the record has another node's history.
+            last = Record { sync_file: last.sync_file, ..Record::default() };
+        }
         last.has_other_dump = last
             .dump_digest
             .as_ref()
-            .is_some_and(|known| digest_of_dump(&settings).is_some_and(|now| now != *known));
+            .is_some_and(|known| DumpId::Content.read(&settings).is_some_and(|now| now != *known));
         let notes = Mutex::new(Notes {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),
@@ -146,11 +149,11 @@ impl Recorder {
 
     /// A full sync has replaced the RDB file.
     pub(crate) fn note_sync_file(&self, settings: &Settings) {
-        self.notes.lock().sync_file = stamp_of_dump(settings).filter(|_| !settings.persists());
+        self.notes.lock().sync_file = DumpId::Modified.read(settings).filter(|_| !settings.persists());
     }
 
     fn has_sync_file(&self, settings: &Settings) -> bool {
-        self.last.sync_file.is_some() && self.last.sync_file == stamp_of_dump(settings)
+        self.last.sync_file.is_some() && self.last.sync_file == DumpId::Modified.read(settings)
     }
 
     /// Whether the files that this process has loaded had all writes of the last one.
@@ -186,7 +189,6 @@ impl Replication {
         (!self.is_replica() || last.was_master)
             && !settings.persists()
             && self.recorder.has_sync_file(&settings)
-            && !settings.dir.join(BACKUP_MARK).exists()
     }
 
     /// Whether this node's shard has never had any data, and the RDB file has some. Requires: only the AOF is loaded.
@@ -199,10 +201,10 @@ impl Replication {
         self.recorder.last.is_cache && self.recorder.last.end != End::Open
     }
 
-    /// Gives the dataset its lineage.
+    /// Gives the dataset its lineage. `is_marked`: the files had the restore marker.
     ///
     /// Requires: the dataset is loaded, and no command has used it.
-    pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files) {
+    pub fn note_start(&self, proof: ExclusiveProof<'_>, files: &Files, is_marked: bool) {
         let (last, settings) = (&self.recorder.last, self.settings());
         let has_data = self.has_data();
         let mut restart = last.restart(files, has_data);
@@ -210,7 +212,7 @@ impl Replication {
         let is_own = restart.lineage.start == Start::Own && !last.was_aof_changed(files);
         let is_intact = last.is_intact && restart.is_complete && is_own;
         self.begin_role(proof, self.is_replica());
-        if take_backup_mark(&settings.dir) {
+        if is_marked {
             (restart.lineage.start, restart.is_provisional) = (Start::Restored, false);
         } else if self.is_replica() && restart.lineage.start != Start::Restored {
             restart.lineage.start = Start::Own;
@@ -322,7 +324,7 @@ impl Replication {
     }
 
     /// Whether there are keys, search indexes or functions.
-    pub(crate) fn has_data(&self) -> bool {
+    pub fn has_data(&self) -> bool {
         !self.data.keyspace().is_empty()
             || self.data.indexes().is_any()
             || self.disk.scripts().libraries.current().function_count() > 0
@@ -572,44 +574,8 @@ impl Replication {
             record.files_at = self.data.position(proof).map(|position| position.point());
         }
         if !settings.appendonly && record.files_at.as_ref().is_some_and(|point| point.end == 0) {
-            record.dump_digest = digest_of_dump(&settings);
+            record.dump_digest = DumpId::Content.read(&settings);
         }
         file.store(&settings, Some(record));
     }
-}
-
-/// Returns the size of the RDB file and a checksum of its end, which includes the file's own CRC. Unlike [`stamp_of_dump`], it
-/// stays the same if the file is copied.
-fn digest_of_dump(settings: &Settings) -> Option<String> {
-    const TAIL_BYTES: u64 = 4096;
-    let file = std::fs::File::open(settings.dir.join(&settings.dbfilename)).ok()?;
-    let len = file.metadata().ok()?.len();
-    let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
-    file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
-    // In file order, the result would be 0 for every small file, because it ends with its own CRC.
-    tail.reverse();
-    Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
-}
-
-/// Returns a text that changes whenever the RDB file is saved or replaced.
-fn stamp_of_dump(settings: &Settings) -> Option<String> {
-    let file = std::fs::metadata(&settings.dbfilename).ok()?;
-    Some(format!("{}:{}.{}", file.len(), file.mtime(), file.mtime_nsec()))
-}
-
-/// Removes [`BACKUP_MARK`], and returns whether it was there. A mark that stays does not count, because it would undo the
-/// writes of a successor after each restart.
-fn take_backup_mark(dir: &Path) -> bool {
-    let mark = dir.join(BACKUP_MARK);
-    if !mark.exists() {
-        return false;
-    }
-    let result = std::fs::remove_file(mark);
-    log::warning(&match &result {
-        Ok(()) => {
-            format!("Found {BACKUP_MARK}: this dataset replaces the data on the other nodes in the shard")
-        }
-        Err(error) => format!("{BACKUP_MARK} is ignored, because it can't be removed: {}", strerror(error)),
-    });
-    result.is_ok()
 }

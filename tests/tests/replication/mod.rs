@@ -2,10 +2,12 @@
 
 mod acknowledgements;
 mod change_of_master;
+mod foreign_keys;
 mod full_sync;
 mod messages;
 mod newest_data;
 mod operators;
+mod preserved_files;
 mod safety;
 mod shard;
 mod stalls;

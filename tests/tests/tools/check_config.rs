@@ -201,10 +201,5 @@ fn a_cluster_node_names_the_keys_that_it_cannot_serve() {
     assert_output(check(node, "check-config redis.conf --load-data"), 0, "2 keys from dump.rdb");
     node.restart();
     assert!(node.log().contains(warning));
-    wait_until("the node serves", SOON, || node.ask_line("CLUSTER INFO").contains("cluster_state:ok"));
-    let fixed = run(&cluster.nodes[0], &format!("cluster fix {} --yes", cluster.nodes[0].address()));
-    assert_eq!(fixed.0, Some(0), "{}", fixed.1);
-    for key in ["a", "b"] {
-        assert_eq!(cluster.nodes[cluster.owner_of(key)].ask(&["GET", key]), "1");
-    }
+    wait_until("the foreign key is deleted", SOON, || node.ask_line("DBSIZE") == "1");
 }

@@ -109,3 +109,33 @@ fn a_master_that_keeps_its_role_deletes_the_keys_of_a_lost_slot() {
         assert_eq!(cluster.deleted(), SlotSet::from_iter([MOVED]), "imports: {imports}");
     }
 }
+
+#[test]
+fn loaded_keys_are_deleted_only_if_another_master_claims_their_slot_and_is_not_migrating_it_here() {
+    let mut cluster = Cluster::connected(3, 3);
+    let slots = [5, 0, 16381, 16382, 16383].map(|n| Slot::new(n).unwrap());
+    let [free, mine, unclaimed, migrating, stale] = slots;
+    let target = cluster.id(0);
+    cluster.call(0, |m, cx| m.del_slots(cx, &[free])).unwrap();
+    cluster.call(2, |m, cx| m.del_slots(cx, &[unclaimed])).unwrap();
+    cluster.call(2, |m, cx| m.set_slot_migrating(cx, migrating, target.as_bytes())).unwrap();
+    cluster.call(0, |m, cx| m.account_for_keys(cx, &slots));
+    cluster.tick(30);
+    let routing = cluster.machines[0].routing();
+    assert!(routing.is_mine(free) && routing.is_mine(mine));
+    assert_eq!(Vec::from_iter(routing.importing.iter().map(|(slot, _)| *slot)), [migrating]);
+    assert_eq!(cluster.deleted(), SlotSet::from_iter([stale]));
+}
+
+#[test]
+fn inherited_keys_stay_while_the_owner_of_their_slot_is_absent() {
+    let mut cluster = Cluster::connected(3, 3);
+    let slot = Slot::new(16383).unwrap();
+    cluster.remove(2, |link| Event::LinkClosed { link });
+    cluster.call(0, |m, cx| m.account_for_inherited_keys(cx, &[slot]));
+    cluster.tick(30);
+    assert_eq!(cluster.deleted(), SlotSet::default());
+    cluster.absent.clear();
+    cluster.tick(200);
+    assert_eq!(cluster.deleted(), SlotSet::from_iter([slot]));
+}

@@ -12,6 +12,7 @@ figures! {
         let (saves, aof, progress) = (server.disk.saves(), server.disk.aof(), &server.disk.snapshots().progress);
         let (snapshot, restore) = (progress.now(), server.data.restore().state());
         let ((rdb_seconds, rdb_copied_bytes), (aof_seconds, aof_copied_bytes)) = (progress.last(false), progress.last(true));
+        let preserved = server.disk.preserved();
     } {
         /// Whether commands fail because the dataset is being loaded.
         loading: bool = source.loading == Loading::Alone => gauge("redis_loading_dump_file");
@@ -85,6 +86,12 @@ figures! {
         /// Whether a restore is running, was interrupted, or is waiting for the disk.
         restore_in_progress: bool = restore != RestoreState::None => gauge("balas_restore_in_progress");
         restore_state: &'static str = restore.name();
+        /// Sets of preserved data files, in `replaced-data-*` directories.
+        preserved_sets: u64 = preserved.sets => gauge("balas_preserved_sets");
+        /// Preserved sets that may contain the only copy of some data.
+        preserved_unique_sets: u64 = preserved.unique_sets => gauge("balas_preserved_unique_sets");
+        /// The total size of the preserved files.
+        preserved_bytes: u64 = preserved.bytes => gauge("balas_preserved_bytes");
         #[serde(flatten)]
         append_only_file: Option<Aof> = aof_enabled.then(|| Aof::read(source));
         #[serde(flatten)]

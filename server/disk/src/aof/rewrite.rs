@@ -85,11 +85,17 @@ impl Aof {
             ),
             Err(error) => {
                 self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
+                self.make_room_after(&error);
                 let error = strerror(&error);
                 log::event!(Warning, "rewrite_failed", "Background AOF rewrite terminated with error: {error}", %error);
             }
         }
         self.rewrite.end(number);
+    }
+
+    /// Tries to make room for a rewrite, if a full disk has caused `error`.
+    pub(super) fn make_room_after(&self, error: &io::Error) {
+        self.snapshots.make_room_after(error, SnapshotFormat::aof_base(&self.config.settings_shared()));
     }
 
     /// Whether another snapshot must end before a rewrite can start.

@@ -532,6 +532,7 @@ impl Aof {
     fn failed(&self, what: &str, error: &io::Error) {
         if self.saves.aof_failed(error) {
             log::warning(&format!("{what}: {}", strerror(error)));
+            self.make_room_after(error);
             // Clients that only read do not wait for the disk any more.
             self.mailboxes.post_all(|| Mail::LogMoved);
         }

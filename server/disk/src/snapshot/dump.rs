@@ -73,7 +73,7 @@ impl Snapshots {
         );
         match &result {
             Ok(()) => self.note_saved(changes),
-            Err(error) => log_failure(error),
+            Err(error) => self.note_failure(error),
         }
         result
     }
@@ -156,7 +156,7 @@ impl Snapshots {
                 let is_given_up = error.kind() == io::ErrorKind::OutOfMemory;
                 self.saves.has_dump_failed.fetch_or(!is_given_up, Ordering::Relaxed);
                 self.saves.last_bgsave_ok.store(false, Ordering::Relaxed);
-                log_failure(error);
+                self.note_failure(error);
             }
         }
     }
@@ -172,11 +172,12 @@ impl Snapshots {
         saves.note_own_dump(&self.config.settings_shared(), self.data.history());
         log::event!(Notice, "save_succeeded", "DB saved on disk");
     }
-}
 
-fn log_failure(error: &io::Error) {
-    let error = strerror(error);
-    log::event!(Warning, "save_failed", "Error saving DB on disk: {error}", %error);
+    fn note_failure(&self, error: &io::Error) {
+        self.make_room_after(error, DUMP);
+        let error = strerror(error);
+        log::event!(Warning, "save_failed", "Error saving DB on disk: {error}", %error);
+    }
 }
 
 /// Writes the RDB file under a temporary name, and makes it the file `dbfilename`. Calls `claim` before the file is

@@ -108,6 +108,10 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
     let settings = server.settings();
     resources::check(&settings, server.sentinel.is_some())?;
     let marked = disk::marked_old_files(&settings).map_err(LoadError::OldFiles)?;
+    let has_marker = server.sentinel.is_none() && Path::new(disk::BACKUP_MARK).exists();
+    if has_marker && marked.is_none() {
+        disk::require_data_files(&settings)?;
+    }
     say!("The configuration is valid.");
     if server.sentinel.is_some() {
         return Ok(());
@@ -125,7 +129,11 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
         std::env::set_current_dir(set)?;
     }
     let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
-    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, marked.is_some())?;
+    let is_restore = has_marker || marked.is_some();
+    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore)?;
+    if is_restore && freed_keys == 0 {
+        load::require_restored_data(&server)?;
+    }
     let source = match files {
         Files::Missing => {
             say!("There is no data to load in {}. Balas would start empty.", settings.dir.display());

@@ -1,6 +1,5 @@
 //! Loads the dataset before the server accepts commands.
 
-use cluster::Routing;
 use commands::Loader;
 use config::Settings;
 use disk::LoadError;
@@ -18,13 +17,18 @@ use threads::SoleAccess;
 pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     let settings = server.settings();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    disk::bring_back_old_files(&settings).map_err(LoadError::OldFiles)?;
-    if settings.appendonly {
-        make_aof_folder(&settings)?;
-    }
-    let files = load_files(server, &sole, Disk::new("."), false)?;
+    let (files, is_marked) = server.disk.load_with_marker(|is_marked| {
+        if settings.appendonly {
+            make_aof_folder(&settings)?;
+        }
+        let files = load_files(server, &sole, Disk::new("."), is_marked)?;
+        if is_marked {
+            require_restored_data(server)?;
+        }
+        Ok((files, is_marked))
+    })?;
     let exclusive = server.gate.enter_exclusive();
-    server.replication.note_start(exclusive.proof(), &files);
+    server.replication.note_start(exclusive.proof(), &files, is_marked);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.data.loading().end_alone(exclusive.proof(), sole);
     server.cluster.iter().for_each(|cluster| cluster.note_loaded());
@@ -61,23 +65,22 @@ pub(super) fn load_files(
     server.data.finish_compressing_loaded(server.data.keyspace());
     if let Some(cluster) = &server.cluster {
         cluster.account_for_keys();
-        warn_of_foreign_keys(server, &cluster.view(|machine| machine.routing()));
     }
     Ok(files)
 }
 
-/// Warns if a master has loaded keys that clients cannot reach, because other masters own their slots.
-fn warn_of_foreign_keys(server: &Server, routing: &Routing) {
-    let is_foreign = |&slot: &Slot| !routing.is_mine(slot) && routing.importing_from(slot).is_some();
-    let counts = Slot::all().filter(is_foreign).map(|slot| server.data.keys_in_slot(slot));
-    let (slots, keys) =
-        counts.filter(|&keys| keys > 0).fold((0, 0), |(slots, sum), keys| (slots + 1, sum + keys));
-    if keys > 0 && routing.myself().is_master {
-        os::log::warning(&format!(
-            "WARNING: {keys} of the loaded keys are in {slots} slots that other masters own. They are kept, but clients \
-             are sent to those masters. Unless a migration is running, run 'balas cluster fix' to move the keys there."
-        ));
+/// Fails if the loaded dataset would leave this node's shard empty.
+pub(super) fn require_restored_data(server: &Server) -> Result<(), LoadError> {
+    if !server.replication.has_data() {
+        return Err(LoadError::EmptyRestore("the loaded files contain no data"));
     }
+    let Some(routing) = server.cluster.as_ref().map(|cluster| cluster.routing()) else { return Ok(()) };
+    let mut own_slots =
+        Slot::all().filter(|&slot| routing.is_in_my_shard(slot) || routing.owner(slot).is_none());
+    if !server.data.keyspace().is_empty() && own_slots.all(|slot| server.data.keys_in_slot(slot) == 0) {
+        return Err(LoadError::EmptyRestore("all loaded keys belong to other shards"));
+    }
+    Ok(())
 }
 
 /// Whether the files of the dataset are so small that clients wait until they are loaded. Redis answers LOADING only

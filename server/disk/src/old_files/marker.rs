@@ -1,0 +1,159 @@
+//! The restore marker: an operator's choice of the data files in `dir`, or of a preserved set.
+//!
+//! **Invariant:** a marker is removed before its files are loaded, so it applies to one start. A marked set is restored
+//! whole, and is deleted only after it has loaded.
+
+use super::{
+    BACKUP_MARK, FileId, Worth, data_files, files_of_set, id_of, link_all, number_newest, old_sets,
+    remove_set, set_aside,
+};
+use crate::{Disk, LoadError};
+use config::{Settings, strerror};
+use os::log;
+use persistence::storage::sync_folder;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The directories of a revert. Their names change if the load preserves another set.
+struct Revert {
+    chosen: Option<FileId>,
+    /// The set with the files that the node had before.
+    replaced: Option<FileId>,
+}
+
+impl Disk {
+    /// Applies the restore marker, if there is one, and calls `load` with whether there was. If `load` fails after a
+    /// revert, the previous data files are put back.
+    ///
+    /// Requires: no file is loaded yet.
+    pub fn load_with_marker<T>(
+        &self,
+        load: impl FnOnce(bool) -> Result<T, LoadError>,
+    ) -> Result<T, LoadError> {
+        let settings = self.config.settings_shared();
+        let revert = self.change_sets(begin_revert).map_err(LoadError::OldFiles)?;
+        let result = if take_marker(&settings.dir) {
+            require_data_files(&settings).and_then(|()| load(true)).inspect_err(|_| {
+                log::warning(&format!(
+                    "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
+                ));
+            })
+        } else {
+            load(false)
+        };
+        if let Some(revert) = revert
+            && let Err(error) = self.change_sets(|settings| end_revert(settings, &revert, result.is_ok()))
+        {
+            log::warning(&format!("Can't clean up after the revert: {}", strerror(&error)));
+        }
+        result
+    }
+}
+
+/// Fails if `dir` has no file for a restore. Loading would create an empty AOF, which would hide a dump that is added later.
+pub fn require_data_files(settings: &Settings) -> Result<(), LoadError> {
+    if data_files(settings, &settings.dir)?.is_empty() {
+        return Err(LoadError::EmptyRestore("there is no data file"));
+    }
+    Ok(())
+}
+
+/// Returns the set in which an operator has created [`BACKUP_MARK`]. Fails unless these settings restore all its files.
+pub fn marked_old_files(settings: &Settings) -> io::Result<Option<PathBuf>> {
+    let sets = old_sets(settings).into_iter().map(|set| set.path);
+    let mut marked = sets.filter(|path| path.join(BACKUP_MARK).exists());
+    let Some(set) = marked.next() else { return Ok(None) };
+    let restored = data_files(settings, &set)?;
+    let problem = if let Some(other) = marked.next() {
+        format!("both {} and {} have {BACKUP_MARK}. Remove one of them", set.display(), other.display())
+    } else if let Some(name) = files_of_set(&set)?.iter().find(|name| !restored.contains(name)) {
+        format!(
+            "{} would not be loaded. Start with {}, or move that file elsewhere. To cancel the revert, remove {}",
+            set.join(name).display(),
+            directive_for(settings, name),
+            set.join(BACKUP_MARK).display()
+        )
+    } else if restored.is_empty() {
+        format!("{} has no data files. Remove its {BACKUP_MARK}", set.display())
+    } else {
+        return Ok(Some(set));
+    };
+    Err(io::Error::other(problem))
+}
+
+/// Names the directive that the settings lack to load this file of a set.
+fn directive_for(settings: &Settings, name: &Path) -> String {
+    match name.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        None if name != Path::new(&settings.appendfilename) => format!("'dbfilename {}'", name.display()),
+        _ if !settings.appendonly => "'appendonly yes'".to_owned(),
+        Some(dir) if dir != Path::new(&settings.appenddirname) => {
+            format!("'appenddirname {}'", dir.display())
+        }
+        _ => "the 'appendfilename' that it was written with".to_owned(),
+    }
+}
+
+/// Preserves the data files, and replaces them with those of the marked set. The marker moves to `dir` last, so the next
+/// start repeats an interrupted replacement.
+fn begin_revert(settings: &Settings) -> io::Result<Option<Revert>> {
+    let Some(set) = marked_old_files(settings)? else { return Ok(None) };
+    log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", set.display()));
+    let chosen = id_of(&set);
+    // If the load preserves files, it must not reuse the chosen set, which is deleted afterward.
+    number_newest(settings)?;
+    let replaced = set_aside(settings, Worth::Unique)?;
+    if let Some(path) = &replaced {
+        log::warning(&format!("The files that they replace are kept in {}", path.display()));
+    }
+    let set = find_set(settings, chosen).ok_or(io::ErrorKind::NotFound)?;
+    remove_data_files(settings)?;
+    link_all(&files_of_set(&set)?, &set, &settings.dir)?;
+    fs::rename(set.join(BACKUP_MARK), settings.dir.join(BACKUP_MARK))?;
+    sync_folder(&set)?;
+    Ok(Some(Revert { chosen, replaced: replaced.as_deref().and_then(id_of) }))
+}
+
+/// Deletes the set whose files the node continues with: the chosen one if it has loaded, otherwise the replaced one.
+fn end_revert(settings: &Settings, revert: &Revert, is_loaded: bool) -> io::Result<()> {
+    let Some(chosen) = find_set(settings, revert.chosen) else { return Ok(()) };
+    if is_loaded {
+        return remove_set(settings, &chosen);
+    }
+    remove_data_files(settings)?;
+    if let Some(replaced) = find_set(settings, revert.replaced) {
+        link_all(&files_of_set(&replaced)?, &replaced, &settings.dir)?;
+        remove_set(settings, &replaced)?;
+    }
+    log::warning(&format!(
+        "The revert was undone. The files that failed to load are in {}",
+        chosen.display()
+    ));
+    Ok(())
+}
+
+fn find_set(settings: &Settings, id: Option<FileId>) -> Option<PathBuf> {
+    let id = id?;
+    old_sets(settings).into_iter().map(|set| set.path).find(|path| id_of(path) == Some(id))
+}
+
+fn remove_data_files(settings: &Settings) -> io::Result<()> {
+    data_files(settings, &settings.dir)?.iter().try_for_each(|name| fs::remove_file(settings.dir.join(name)))
+}
+
+/// Removes [`BACKUP_MARK`], and returns whether it was there. A marker that stays does not count, because it would undo the
+/// writes of a successor after each restart.
+fn take_marker(dir: &Path) -> bool {
+    let marker = dir.join(BACKUP_MARK);
+    if !marker.exists() {
+        return false;
+    }
+    let result = fs::remove_file(marker).and_then(|()| sync_folder(dir));
+    log::warning(&match &result {
+        Ok(()) => format!(
+            "Found {BACKUP_MARK}: this dataset replaces the data on the other nodes in the shard, if it loads"
+        ),
+        Err(error) => format!("{BACKUP_MARK} is ignored, because it can't be removed: {}", strerror(error)),
+    });
+    result.is_ok()
+}

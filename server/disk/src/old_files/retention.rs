@@ -1,0 +1,140 @@
+//! When preserved sets are deleted.
+//!
+//! **Invariant:** a [unique](Worth::Unique) set is deleted only if there are too many, or if a write has run out of disk
+//! space and the deletion makes room for a snapshot. An estimate can delete only a superseded set.
+
+use super::{BACKUP_MARK, OldSet, SUPERSEDED_MARK, Worth, file_id, old_sets, remove, remove_set, temporary};
+use crate::Disk;
+use crate::snapshot::{SnapshotFormat, Snapshots};
+use config::Settings;
+use os::{clock, log};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
+use std::sync::atomic::Ordering;
+
+const UNIQUE_SETS_MAX: usize = 3;
+const SUPERSEDED_SECONDS: i64 = 7 * 24 * 3600;
+
+impl Disk {
+    /// Deletes the sets that exceed the limits.
+    pub fn expire_old_files(&self) {
+        if self.preserved().sets == 0 && !temporary(&self.config.settings_shared()).exists() {
+            return;
+        }
+        self.change_sets(|settings| {
+            // A crash may have interrupted the creation or deletion of a set.
+            let _ = remove(&temporary(settings));
+            let (mut superseded, unique): (Vec<_>, Vec<_>) =
+                unmarked_sets(settings).into_iter().partition(|set| set.worth == Worth::Superseded);
+            for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
+                delete(settings, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
+            }
+            let Some(newest) = superseded.pop() else { return };
+            for set in &superseded {
+                delete(settings, set, "there is a newer superseded set");
+            }
+            if age_seconds(&newest) > SUPERSEDED_SECONDS {
+                delete(settings, &newest, "it is more than a week old");
+            } else if self.is_nearly_full(settings) && freed_bytes([&newest]) > 0 {
+                delete(settings, &newest, "the disk is nearly full");
+            }
+        });
+    }
+
+    /// Whether the next save or rewrite may not fit. An AOF grows to twice the size of its base before it is rewritten.
+    fn is_nearly_full(&self, settings: &Settings) -> bool {
+        let dump_bytes = fs::metadata(&settings.dbfilename).map_or(0, |file| file.len());
+        let aof_bytes = self.aof.base_bytes.load(Ordering::Relaxed).saturating_mul(2);
+        missing_bytes(settings, aof_bytes.max(dump_bytes + dump_bytes / 4)) > 0
+    }
+
+    /// Deletes sets if that makes room for a snapshot in this format. Runs on the `snapshot` thread.
+    fn make_room(&self, format: &SnapshotFormat) {
+        let is_complete = || !self.data.is_incomplete();
+        if !is_complete() || freed_bytes(&unmarked_sets(&self.config.settings_shared())) == 0 {
+            return;
+        }
+        // The dataset may have grown since the last save, so the snapshot is measured.
+        let measured = self.snapshots.take(format, is_complete, |()| Ok(ByteCounter(0)), |_| Ok(()));
+        let Ok(ByteCounter(needed_bytes)) = measured else { return };
+        self.change_sets(|settings| {
+            for set in sets_to_free(unmarked_sets(settings), missing_bytes(settings, needed_bytes)) {
+                delete(settings, &set, "the disk is full, and saving the dataset needs its space");
+            }
+        });
+    }
+}
+
+impl Snapshots {
+    /// Tries to make room for a snapshot in this format, if a full disk has caused `error`.
+    pub(crate) fn make_room_after(&self, error: &io::Error, format: SnapshotFormat) {
+        if error.kind() == ErrorKind::StorageFull {
+            self.submit(move |disk| disk.make_room(&format));
+        }
+    }
+}
+
+struct ByteCounter(u64);
+
+impl Write for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Returns the sets that no operator has marked for a revert, the least valuable first.
+fn unmarked_sets(settings: &Settings) -> Vec<OldSet> {
+    old_sets(settings).into_iter().filter(|set| !set.path.join(BACKUP_MARK).exists()).collect()
+}
+
+/// Returns the sets whose deletion frees `bytes`, or none if that is impossible. Requires: the least valuable is first.
+fn sets_to_free(mut sets: Vec<OldSet>, bytes: u64) -> Vec<OldSet> {
+    if freed_bytes(&sets) < bytes {
+        return Vec::new();
+    }
+    for index in (0..sets.len()).rev() {
+        if freed_bytes(sets[..index].iter().chain(&sets[index + 1..])) >= bytes {
+            sets.remove(index);
+        }
+    }
+    sets
+}
+
+/// Returns the size of the files that have no hard links outside these sets.
+fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldSet>) -> u64 {
+    let mut links = BTreeMap::new();
+    let mut bytes = 0;
+    for file in sets.into_iter().flat_map(OldSet::metadata) {
+        let count = links.entry(file_id(&file)).or_insert(0);
+        *count += 1;
+        if *count == file.nlink() {
+            bytes += file.len();
+        }
+    }
+    bytes
+}
+
+/// Returns by how much `needed_bytes` exceeds the free disk space, or 0 if that is unknown.
+fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
+    let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return 0 };
+    let free_bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+    needed_bytes.saturating_sub(free_bytes.try_into().unwrap_or(u64::MAX))
+}
+
+fn age_seconds(superseded: &OldSet) -> i64 {
+    let since = fs::read_to_string(superseded.path.join(SUPERSEDED_MARK)).unwrap_or_default();
+    since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
+}
+
+fn delete(settings: &Settings, set: &OldSet, reason: &str) {
+    if remove_set(settings, &set.path).is_ok() {
+        log::warning(&format!("{} was removed, because {reason}", set.path.display()));
+    }
+}

@@ -1,0 +1,35 @@
+//! Recognizes the RDB file that the [record](super::record) refers to.
+
+use config::Settings;
+use std::fs::File;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+const TAIL_BYTES: u64 = 4096;
+
+/// What identifies an RDB file, besides its size.
+#[derive(Clone, Copy)]
+pub(crate) enum DumpId {
+    /// A checksum of its end, which includes the file's own CRC. A copy counts as the same file.
+    Content,
+    /// Its modification time. An operator can make it count as another file with `touch`.
+    Modified,
+}
+
+impl DumpId {
+    /// Returns the ID of the current RDB file, as the record stores it.
+    pub(crate) fn read(self, settings: &Settings) -> Option<String> {
+        let file = File::open(settings.dir.join(&settings.dbfilename)).ok()?;
+        let metadata = file.metadata().ok()?;
+        let len = metadata.len();
+        match self {
+            DumpId::Modified => Some(format!("{len}:{}.{}", metadata.mtime(), metadata.mtime_nsec())),
+            DumpId::Content => {
+                let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
+                file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
+                // In file order, the result would be 0 for every small file, because it ends with its own CRC.
+                tail.reverse();
+                Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
+            }
+        }
+    }
+}

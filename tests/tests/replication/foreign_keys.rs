@@ -1,0 +1,58 @@
+//! A cluster node starts or is promoted with keys in the slots of other masters.
+
+use super::preserved_files::assert_refuses_to_start;
+use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, kept_keys};
+use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::output::text;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::fs;
+use std::process::Command;
+
+/// Gives a stopped node an RDB file with these keys.
+fn insert_dump(node: &Server, keys: &[&str]) {
+    let source = Server::start(Kind::Balas, &[]);
+    keys.iter().for_each(|key| source.ok(&["SET", key, "1"]));
+    source.ok(&["SAVE"]);
+    fs::rename(source.folder.join("dump.rdb"), node.folder.join("dump.rdb")).unwrap();
+}
+
+#[test]
+fn a_master_preserves_its_files_once_and_deletes_the_keys_of_other_masters() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 3], &[]);
+    cluster.form(3);
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    insert_dump(node, &["a", "c"]);
+    fs::write(node.folder.join("this-backup-is-right"), "").unwrap();
+    assert_refuses_to_start(node, "appendonly no", "all loaded keys belong to other shards");
+
+    insert_dump(node, &["a", "b", "c"]);
+    for _ in 0..2 {
+        node.restart();
+        wait_until("only its own key is left", SOON, || node.ask_line("DBSIZE") == "1");
+        assert!(!node.ask_line("CLUSTER NODES").contains("-<-"));
+        assert_eq!(node.info("preserved_sets"), "1");
+    }
+    assert_eq!(kept_keys(node, SAVES), ["a", "b", "c"]);
+    let check = Command::new(Kind::Balas.program()).args(["cluster", "check", &node.address()]).output();
+    let (_, output) = text(check.unwrap());
+    assert!(output.contains("1 set of preserved files"), "{output}");
+}
+
+#[test]
+fn a_promoted_replica_deletes_stale_keys_but_continues_an_import_that_it_had_missed() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+    shard.second.kill();
+    // This is the slot of `c`.
+    start_migration(7365, &shard.others[0], &shard.first);
+    shard.first.kill();
+    insert_dump(&shard.second, &["a", "b", "c"]);
+    shard.second.restart();
+    shard.second.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    wait_until("both owners have replied", SOON, || {
+        shard.second.ask_line("DBSIZE") == "2" && shard.second.ask_line("CLUSTER NODES").contains("[7365-<-")
+    });
+    assert_eq!(shard.second.ask_line("CLUSTER COUNTKEYSINSLOT 7365"), "1");
+    assert_eq!(kept_keys(&shard.second, SAVES), ["a", "b", "c"]);
+}

@@ -1,0 +1,167 @@
+//! The restore marker, and the sets of data files that a node preserves.
+
+use super::shard::{SAVES, kept_keys};
+use balas_tests::folder::TempFolder;
+use balas_tests::operate::preload;
+use balas_tests::output::{assert_output, text};
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+const MARKER: &str = "this-backup-is-right";
+
+/// A library for LD_PRELOAD: the disk has no free space, and writes to regular files fail while the file `full` exists.
+const FULL_DISK: &str = r#"
+    #define _GNU_SOURCE
+    #include <dlfcn.h>
+    #include <errno.h>
+    #include <sys/stat.h>
+    #include <sys/statvfs.h>
+    #include <unistd.h>
+    int statvfs(const char *path, struct statvfs *disk) {
+        *disk = (struct statvfs){.f_frsize = 4096};
+        return 0;
+    }
+    ssize_t write(int file, const void *bytes, size_t len) {
+        ssize_t (*real)(int, const void *, size_t) = dlsym(RTLD_NEXT, "write");
+        struct stat status;
+        if (file <= 2 || fstat(file, &status) || !S_ISREG(status.st_mode) || access("full", F_OK)) return real(file, bytes, len);
+        errno = ENOSPC;
+        return -1;
+    }
+"#;
+
+fn set_path(node: &Server, suffix: &str) -> PathBuf {
+    node.folder.join(format!("replaced-data-{}{suffix}", node.port))
+}
+
+/// Creates a set with a file of this size. It is superseded if it has an age.
+fn create_set(node: &Server, number: u32, bytes: usize, age_days: Option<u64>) -> PathBuf {
+    let set = set_path(node, &format!(".{number}"));
+    fs::create_dir(&set).unwrap();
+    fs::write(set.join("dump.rdb"), vec![0; bytes]).unwrap();
+    if let Some(days) = age_days {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        fs::write(set.join("superseded"), (now - days * 24 * 3600).to_string()).unwrap();
+    }
+    set
+}
+
+/// Returns a stopped node with the key `new`. Its marked set has the key `old` in database 1.
+fn node_with_marked_set(directives: &[&str]) -> Server {
+    let mut node = Server::start(Kind::Balas, directives);
+    let master = Server::start(Kind::Balas, &["repl-diskless-sync-delay 0"]);
+    master.ok(&["SET", "new", "1"]);
+    node.ok(&["SET", "old", "1"]);
+    node.ask_line("COPY old old DB 1");
+    node.restart();
+    node.ok(&["REPLICAOF", "127.0.0.1", &master.port.to_string()]);
+    node.wait_until_in_sync(&master);
+    wait_until("the AOF is written", SOON, || {
+        node.info("aof_rewrite_scheduled") == "0" && node.info("aof_rewrite_in_progress") == "0"
+    });
+    assert_eq!(node.info("preserved_unique_sets"), "1");
+    node.terminate();
+    fs::write(set_path(&node, "").join(MARKER), "").unwrap();
+    node
+}
+
+/// Checks that both `check-config` and the server fail with this error.
+#[track_caller]
+pub(super) fn assert_refuses_to_start(node: &mut Server, directive: &str, error: &str) {
+    let args = format!("check-config redis.conf --load-data --{directive}");
+    let check = Command::new(Kind::Balas.program()).args(args.split(' ')).current_dir(&node.folder).output();
+    assert_output(text(check.unwrap()), 1, error);
+    node.launch_with(&[directive]);
+    assert_eq!(node.wait_for_exit(), Some(1));
+    assert!(node.log().contains(error), "{}", node.log());
+}
+
+#[test]
+fn the_marker_needs_data_and_applies_to_one_start() {
+    let mut node = Server::new(Kind::Balas, &[]);
+    for (dump, directive, error) in [
+        (None, "appendonly no", "there is no data file"),
+        (None, "appendonly yes", "there is no data file"),
+        (Some(&b"REDIS0011\xff\0\0\0\0\0\0\0\0"[..]), "appendonly no", "contain no data"),
+        (Some(b"REDIS0011\0\x01k"), "appendonly no", "Fatal error loading the DB"),
+    ] {
+        if let Some(bytes) = dump {
+            fs::write(node.folder.join("dump.rdb"), bytes).unwrap();
+        }
+        fs::write(node.folder.join(MARKER), "").unwrap();
+        assert_refuses_to_start(&mut node, directive, error);
+        assert!(!node.folder.join(MARKER).exists() && !node.folder.join("appendonlydir").exists());
+    }
+}
+
+#[test]
+fn a_revert_refuses_settings_that_would_leave_out_a_file() {
+    let mut node = node_with_marked_set(&[SAVES, "appendonly yes"]);
+    for (directive, advice) in [
+        ("appendonly no", "'appendonly yes'"),
+        ("dbfilename other", "'dbfilename dump.rdb'"),
+        ("appenddirname other", "'appenddirname appendonlydir'"),
+        ("appendfilename other", "'appendfilename'"),
+    ] {
+        assert_refuses_to_start(&mut node, directive, advice);
+    }
+    node.restart();
+    assert_eq!(node.call(&["KEYS", "*"]).texts(), ["old"]);
+    assert_eq!(node.info("preserved_sets"), "1");
+    assert_eq!(kept_keys(&node, "appendonly yes"), ["new"]);
+}
+
+#[test]
+fn a_revert_that_fails_to_load_is_undone_and_keeps_the_set() {
+    let mut node = node_with_marked_set(&[SAVES]);
+    assert_refuses_to_start(&mut node, "databases 1", "more than 1 databases");
+    node.restart();
+    assert_eq!(node.call(&["KEYS", "*"]).texts(), ["new"]);
+    fs::write(set_path(&node, ".1").join(MARKER), "").unwrap();
+    node.restart();
+    assert_eq!(node.call(&["KEYS", "*"]).texts(), ["old"]);
+}
+
+#[test]
+fn a_node_keeps_three_unique_sets_and_one_superseded_set_for_a_week() {
+    for (age_days, totals) in [(6, ["4", "3", "400"]), (8, ["3", "3", "300"])] {
+        let mut node = Server::new(Kind::Balas, &[]);
+        let sets =
+            [1, 2, 3, 4, 5, 6].map(|number| create_set(&node, number, 100, (number > 4).then_some(age_days)));
+        node.restart();
+        wait_until("the other sets are deleted", SOON, || {
+            ["preserved_sets", "preserved_unique_sets", "preserved_bytes"].map(|name| node.info(name))
+                == totals
+        });
+        assert_eq!(sets.map(|set| set.exists()), [false, true, true, true, false, age_days < 7]);
+    }
+}
+
+#[test]
+fn a_unique_set_is_deleted_only_if_a_save_has_failed_and_fits_without_it() {
+    let library = TempFolder::new();
+    let mut node = Server::start_after(&preload(&library, FULL_DISK), Kind::Balas, &["rdbcompression no"]);
+    node.ok(&["SET", "small", &"x".repeat(10_000)]);
+    node.ok(&["SAVE"]);
+    node.kill();
+    let sets = [(1, 100, None), (2, 20_000, None), (3, 20_000, None), (4, 100, Some(0))]
+        .map(|(number, bytes, age_days)| create_set(&node, number, bytes, age_days));
+    node.restart();
+    wait_until("the superseded set is deleted", SOON, || node.info("preserved_sets") == "3");
+    let sets_after_failed_save = || {
+        fs::write(node.folder.join("full"), "").unwrap();
+        assert!(node.call(&["SAVE"]).is_error());
+        fs::remove_file(node.folder.join("full")).unwrap();
+        // This save runs after the decision, on the same thread.
+        node.call(&["BGSAVE"]);
+        wait_until("the save has ended", SOON, || node.info("rdb_bgsave_in_progress") == "0");
+        sets.each_ref().map(|set| set.exists())
+    };
+    node.ok(&["SET", "large", &"x".repeat(50_000)]);
+    assert_eq!(sets_after_failed_save(), [true, true, true, false]);
+    node.call(&["DEL", "large"]);
+    assert_eq!(sets_after_failed_save(), [true, false, true, false]);
+}
