@@ -93,19 +93,13 @@ impl Machine {
 
     /// Whether a quorum has taken this node for a master with slots after this time. Redis masters do not tell.
     pub(super) fn is_supported_after(&self, since_ms: i64) -> bool {
-        let supports = |(idx, node): &(NodeIdx, &Node)| {
-            node.is_voter()
-                && (*idx == self.me
-                    || !node.abilities.grants_leases
-                    || node.lease.granted_ms > Some(since_ms))
-        };
-        !self.needs_lease() || self.nodes.iter().filter(supports).count() > self.count_masters().0 / 2
+        !self.needs_lease() || self.has_grants_after(since_ms, |node| !node.abilities.grants_leases)
     }
 
-    /// Like [`Machine::is_supported_after`], but only grants count.
-    pub(super) fn has_grants_after(&self, since_ms: i64) -> bool {
+    /// Whether a quorum has granted this master a lease that it requested after this time. Exempt voters count without a grant.
+    pub(super) fn has_grants_after(&self, since_ms: i64, is_exempt: impl Fn(&Node) -> bool) -> bool {
         let has_granted = |(idx, node): &(NodeIdx, &Node)| {
-            node.is_voter() && (*idx == self.me || node.lease.granted_ms > Some(since_ms))
+            node.is_voter() && (*idx == self.me || is_exempt(node) || node.lease.granted_ms > Some(since_ms))
         };
         self.me().is_voter() && self.nodes.iter().filter(has_granted).count() > self.count_masters().0 / 2
     }

@@ -91,7 +91,7 @@ impl Machine {
         let is_supported =
             self.hears_voters_after(cx.now_ms - (cx.steady_ms - lost_ms)) && self.is_supported_after(lost_ms);
         self.lost.supported_ms = self.lost.supported_ms.or(Some(cx.steady_ms)).filter(|_| is_supported);
-        self.has_grants_after(lost_ms)
+        self.has_grants_after(lost_ms, |_| false)
             || self.lost.supported_ms.is_some_and(|at_ms| cx.steady_ms - at_ms >= CLAIMS_MS)
     }
 }
