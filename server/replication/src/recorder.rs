@@ -230,6 +230,7 @@ impl Replication {
         let empty_at = last.empty_at.clone().filter(|point| restart.lineage.terms.last() == Some(point));
         let may_lack_data = restart.is_provisional && !restart.is_complete;
         self.data.begin_lineage(proof, restart.lineage, restart.is_provisional);
+        self.note_marker(is_marked);
         if let Files::Dump { .. } = files {
             self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }

@@ -8,6 +8,7 @@ mod messages;
 mod newest_data;
 mod operators;
 mod preserved_files;
+mod recoveries;
 mod safety;
 mod shard;
 mod stalls;

@@ -1,6 +1,8 @@
 //! An operator imports a dump, rolls directories back, clones them, and chooses whose data wins. `tests/simulation` has more variants.
 
-use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
+use super::shard::{
+    NO_TIMEOUT_MS, SAVES, SHORT_TIMEOUT_MS, Shard, in_both, kept_keys, record, wait_until_writable,
+};
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::{Group, launch};
@@ -67,7 +69,7 @@ fn a_shard_that_never_had_a_key_takes_a_dump_even_after_a_failover() {
     std::thread::scope(|scope| {
         for start in [Shard::blank_in_cluster, Shard::blank_under_sentinel] {
             scope.spawn(move || {
-                let mut shard = start(NO_TIMEOUT_MS, "appendonly yes");
+                let mut shard = start(SHORT_TIMEOUT_MS, "appendonly yes");
                 shard.second.wait_until_in_sync(&shard.first);
                 shard.first.terminate();
                 wait_until("the empty replica takes over", SOON, || shard.second.is_master());
@@ -113,7 +115,7 @@ fn a_dump_with_only_functions_is_an_import() {
 #[test]
 fn a_second_import_does_not_overwrite_the_first_after_a_diskless_sync() {
     balas_tests::missing::needs_linux_build("fast failover");
-    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "save 3600 1\nrepl-diskless-load swapdb");
+    let mut shard = Shard::in_cluster(SHORT_TIMEOUT_MS, "save 3600 1\nrepl-diskless-load swapdb");
     shard.first.terminate();
     wait_until("the replica takes over", SOON, || shard.second.is_master());
     insert_dump(&shard.first, "{b}imported");
@@ -188,7 +190,7 @@ fn a_clone_does_not_take_the_place_of_a_node_that_answers() {
 fn a_waiting_master_names_the_cause_and_check_prints_the_command_that_ends_the_wait() {
     balas_tests::missing::needs_linux_build("fast failover");
     in_both(NO_TIMEOUT_MS, SAVES, |mut shard| {
-        shard.first.terminate();
+        shard.save_and_crash_master();
         wait_until_writable(&shard.second, "{b}lost");
         shard.second.kill();
         shard.second.restart();
@@ -264,7 +266,6 @@ fn recover_holds_when_masters_return_that_have_seen_later_failovers() {
     // The other slots have no master.
     assert_output(balas(&format!("{recover} --yes")), 1, "is the master, with 1 key");
 
-    // Until its first write, the chosen data wins as a restore, whatever the epochs are. A write needs the other masters.
     shard.others.iter_mut().for_each(Server::restart);
     wait_until_writable(&shard.first, "{b}old");
     assert_successor_yields(&mut shard);
@@ -290,7 +291,6 @@ fn recover_holds_when_sentinels_return_that_have_seen_later_failovers() {
     let recover = format!("{} --data-from {}", shard.tool("recover"), shard.first.address());
     assert_output(balas(&format!("{recover} --yes")), 0, "is the master, with 1 key");
 
-    // Until its first write, the chosen data wins as a restore, whatever the epochs are.
     wait_until_writable(&shard.first, "{b}old");
     shard.others[1..].iter_mut().for_each(start);
     wait_until("the Sentinels agree", SOON, || {
