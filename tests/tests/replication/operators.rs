@@ -1,6 +1,7 @@
 //! An operator imports a dump, rolls directories back, clones them, and chooses whose data wins. `tests/simulation` has more variants.
 
 use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, in_both, kept_keys, record, wait_until_writable};
+use balas_tests::cluster::Cluster;
 use balas_tests::folder::TempFolder;
 use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::{Group, launch};
@@ -182,6 +183,25 @@ fn a_clone_does_not_take_the_place_of_a_node_that_answers() {
         assert_eq!(other.ask_line("GET {b}old"), format!("-MOVED 3300 {}", shard.first.address()));
     }
     shard.first.ok(&["SET", "{b}old", "2"]);
+    assert_only_problem(&clone, "a copy of the nodes.conf");
+}
+
+#[track_caller]
+fn assert_only_problem(node: &Server, problem: &str) {
+    let output = balas(&format!("cluster check {}", node.address()));
+    assert_eq!(output.1.matches("PROBLEM").count(), 1, "{}", output.1);
+    assert_output(output, 1, problem);
+}
+
+#[test]
+fn check_on_a_removed_master_does_not_blame_the_cluster() {
+    let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
+    cluster.form(2);
+    let removed = &cluster.nodes[1];
+    cluster.nodes[0].ok(&["CLUSTER", "FORGET", &removed.id()]);
+    assert_only_problem(removed, "the other nodes do not know");
+    removed.ok(&["CLUSTER", "RESET"]);
+    assert_only_problem(removed, "was removed from its cluster");
 }
 
 #[test]
@@ -301,21 +321,16 @@ fn recover_holds_when_sentinels_return_that_have_seen_later_failovers() {
 }
 
 #[test]
-fn a_node_keeps_three_sets_of_files_and_prefers_those_that_no_other_node_has() {
-    balas_tests::missing::needs_linux_build("fast failover");
-    let mut shard = Shard::under_sentinel(NO_TIMEOUT_MS, SAVES);
-    let name = |suffix: &str| shard.first.folder.join(format!("replaced-data-{}{suffix}", shard.first.port));
-    let sets = [".1", ".2", ".3", ".4", ""].map(name);
-    sets[..4].iter().for_each(|set| fs::create_dir(set).unwrap());
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    fs::write(sets[2].join("superseded"), now.to_string()).unwrap();
-    fs::write(sets[3].join("superseded"), (now - 8 * 24 * 3600).to_string()).unwrap();
-    wait_until("the master has recorded its replica", SOON, || record(&shard.first).contains("replicas=1"));
-    shard.first.terminate();
-    wait_until("the replica takes over", SOON, || shard.second.is_master());
-    shard.first.restart();
-    shard.assert_keys(&["{b}old"]);
-    wait_until("two sets are removed", SOON, || {
-        sets.each_ref().map(|set| set.exists()) == [true, true, false, false, true]
-    });
+fn a_cluster_node_without_nodes_conf_does_not_inherit_the_history_in_its_directory() {
+    let mut node = Server::start(Kind::Balas, &["cluster-enabled yes", "appendonly yes"]);
+    node.call(&["FUNCTION", "LOAD", "#!lua name=old\nredis.register_function('f', function() end)"]);
+    node.terminate();
+    assert!(!record(&node).contains("blank"));
+    fs::remove_file(node.folder.join("nodes.conf")).unwrap();
+    fs::remove_dir_all(node.folder.join("appendonlydir")).unwrap();
+    node.restart();
+    node.terminate();
+    insert_dump(&node, "imported");
+    node.restart();
+    assert_eq!(node.ask_line("DBSIZE"), "1");
 }

@@ -100,6 +100,9 @@ impl Survey {
     ///
     /// Requires: the scope is `Cluster`.
     pub fn problems(&self) -> Vec<Problem> {
+        if let Some(problem) = super::rules::outsider::problem(self) {
+            return vec![problem];
+        }
         let mut problems =
             health::overview(&self.layout, &self.targets, None, self.clock.elapsed_ms()).problems;
         let answering = self.view().members().filter(|node| answer(&self.targets, &node.address).is_ok());

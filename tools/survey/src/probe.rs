@@ -11,6 +11,7 @@ use super::sentinel::{Abilities, SentinelAnswer};
 use crate::clock::Stopwatch;
 use crate::migration::Entry;
 use crate::setup::Setup;
+use crate::table::{bytes, plural};
 use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,7 +75,7 @@ pub struct Sample {
     pub needs: Needs,
     /// Why a node has sent only CLUSTER NODES for [`Scope::Cluster`].
     pub error: Option<ClientError>,
-    /// Why figures or nodes are missing.
+    /// Remarks about the node, such as why metrics or nodes are missing.
     pub notes: Vec<String>,
     pub commands: Option<Result<BTreeMap<String, CommandUse>, Refusal>>,
     pub parts: Parts,
@@ -145,6 +146,7 @@ impl Probe {
             && !sample.info.text("run_id").is_empty()
         {
             self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
+            sample.notes.extend(preserved_files_note(&sample.info));
         }
         // Only later polls and operations need the connection. A busy node does not accept a new login.
         let is_needed = matches!(query.scope, Scope::Live | Scope::Slots);
@@ -426,4 +428,15 @@ fn fingerprint(sample: &Sample) -> String {
     let own = ["run_id", "role", "master_host", "master_port"].map(|name| sample.info.text(name));
     let cluster = sample.cluster.iter().flat_map(|cluster| CLUSTER.map(|name| cluster.text(name)));
     own.into_iter().chain(cluster).collect::<Vec<_>>().join(" ")
+}
+
+/// Describes the sets of data files that a node has preserved, if it has any.
+fn preserved_files_note(info: &Info) -> Option<String> {
+    let sets = plural(info.number("preserved_sets").filter(|sets| *sets > 0)?, "set");
+    let size = bytes(info.number("preserved_bytes")?);
+    let detail = match info.number("preserved_unique_sets")? {
+        0 => "superseded by newer data".to_owned(),
+        unique => format!("of which {unique} may have the only copy of some data"),
+    };
+    Some(format!("{sets} of preserved files in replaced-data-* ({size}), {detail}"))
 }

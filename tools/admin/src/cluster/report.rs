@@ -33,6 +33,7 @@ struct NodeReport {
     keys: Option<u64>,
     hits: Option<u64>,
     misses: Option<u64>,
+    preserved_sets: Option<u64>,
     /// Null for a master, and for a replica without a link to its master.
     lag_bytes: Option<u64>,
     /// Null if the node and its shard are asynchronous.
@@ -74,6 +75,7 @@ impl NodeReport {
             reachable: info.is_some(),
             used_memory_bytes: number("used_memory"),
             keys: info.map(client::Info::keys),
+            preserved_sets: number("preserved_sets"),
             hits: number("keyspace_hits"),
             misses: number("keyspace_misses"),
             lag_bytes: lag_bytes(),

@@ -8,6 +8,7 @@ pub mod in_sync;
 mod redirects;
 pub mod cluster;
 mod outages;
+pub(super) mod outsider;
 pub mod restarts;
 pub mod node;
 pub(super) mod setup;

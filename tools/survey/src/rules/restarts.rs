@@ -27,12 +27,7 @@ pub(super) fn problems(
         let text = match RestartWait::parse(info.text(RestartWait::FIELD)) {
             // The rules for nodes that are down explain this.
             Some(RestartWait::Masters) => return None,
-            Some(wait @ RestartWait::DuplicateId) => {
-                format!(
-                    "{address} {}. Start it without nodes.conf, or stop the original and restart it",
-                    wait.cause()
-                )
-            }
+            Some(RestartWait::DuplicateId) => duplicate_id(address),
             Some(wait) => format!(
                 "writes are rejected on {address}: it {}. To serve with its data now, run: {command}",
                 wait.cause()
@@ -50,6 +45,12 @@ pub(super) fn problems(
         )
     };
     nodes.iter().filter_map(problem).collect()
+}
+
+/// Describes a node that has the ID of another one.
+pub(super) fn duplicate_id(address: &Address) -> String {
+    let cause = RestartWait::DuplicateId.cause();
+    format!("{address} {cause}. Start it without nodes.conf, or stop the original and restart it")
 }
 
 /// Returns why a replica neither gets the data of its master nor takes over.

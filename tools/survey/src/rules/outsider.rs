@@ -1,0 +1,36 @@
+//! A first node that is not a member of the cluster. Its view would blame the other nodes, so this replaces all other problems.
+
+use crate::Survey;
+use crate::overview::{Problem, Severity, Verdict};
+use client::topology::{Node, View};
+use protocol::restart_wait::RestartWait;
+
+pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
+    let view = survey.view();
+    let myself = view.myself()?;
+    let address = &myself.address;
+    let wait = survey.info(myself).and_then(|info| RestartWait::parse(info.text(RestartWait::FIELD)));
+    let others = view.members().filter(|node| node.id != myself.id);
+    let views = Vec::from_iter(others.filter_map(|node| Some((node, view_of_member(survey, node)?))));
+    let text = if wait == Some(RestartWait::DuplicateId) {
+        super::restarts::duplicate_id(address)
+    } else if view.nodes.len() == 1 && view.covered() == 0 {
+        format!(
+            "{address} is new, or was removed from its cluster: it knows no other nodes, and slots 0-16383 have no owner"
+        )
+    } else if views.iter().all(|(_, other)| other.by_id(&myself.id).is_none()) {
+        format!(
+            "the other nodes do not know {address}: it was removed, or has not joined yet. To check the cluster, ask {}",
+            views.first()?.0.address
+        )
+    } else {
+        return None;
+    };
+    Some(Severity::Critical.problem(text).on(vec![address.to_string()]).with(Verdict::Unsettled))
+}
+
+/// Returns the view of a node, unless it was reset or replaced itself.
+fn view_of_member<'a>(survey: &'a Survey, node: &Node) -> Option<&'a View> {
+    let view = survey.view_at(&node.address).ok()?;
+    (view.myself()?.id == node.id && view.covered() > 0).then_some(view)
+}
