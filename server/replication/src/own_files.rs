@@ -30,7 +30,7 @@ struct BeforeSync {
 /// How the master's dataset relates to this node's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MasterData {
-    /// The master reports no lineage.
+    /// The master reports no lineage, or this node has none to compare.
     Unknown,
     HasAllWrites,
     LacksWrites,
@@ -91,6 +91,7 @@ impl LinkAttempt<'_> {
     pub(crate) fn keep_files(&self, master: &Lineage, is_full_sync: bool) -> io::Result<()> {
         let replication = self.replication;
         let own = replication.lineage();
+        let has_common_term = own.terms.iter().any(|term| master.find(&term.replid).is_some());
         let is_member = replication.keeps_record() || replication.recorder.last.rules.is_some();
         let target = self.lock_target()?;
         let facts = BeforeSync {
@@ -99,7 +100,9 @@ impl LinkAttempt<'_> {
             master: match own.compare(master) {
                 _ if !is_full_sync => MasterData::HasAllWrites,
                 _ if master.terms.is_empty() => MasterData::Unknown,
-                Relation::Equal | Relation::Behind => MasterData::HasAllWrites,
+                Relation::Equal | Relation::Behind if has_common_term => MasterData::HasAllWrites,
+                // Files without a replication ID are behind every dataset, even an unrelated one.
+                Relation::Equal | Relation::Behind => MasterData::Unknown,
                 _ => MasterData::LacksWrites,
             },
             is_master_blank: master.is_blank,
