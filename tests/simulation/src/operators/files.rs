@@ -56,6 +56,8 @@ pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
     for (name, value) in [("repl-stream-db", "0"), ("repl-id", &replid), ("repl-offset", "900")] {
         bytes.extend([vec![0xfa], text(name), text(value)].concat().into_iter().filter(|_| has_offset));
     }
+    // As in Redis, a server answers during the load only if the file exceeds `loading-process-events-interval-bytes`.
+    bytes.extend([vec![0xfa], text("padding"), text(&"-".repeat(60))].concat().repeat(16));
     bytes.extend([0xfe, 0]);
     keys.iter().for_each(|key| bytes.extend([vec![0], text(key), text("1")].concat()));
     // A checksum of 0 is not checked.

@@ -177,12 +177,16 @@ impl<'s, 'e> Shard<'s, 'e> {
     pub(super) fn try_start(&mut self, node: usize, key_delay: Duration) -> bool {
         let is_sentinel = !self.is_cluster() && self.voters.contains(&node);
         note(&format!("server {node} starts"));
-        let delay = ["--key-load-delay".to_owned(), key_delay.as_micros().to_string()];
+        let micros = key_delay.as_micros().to_string();
+        let slow = ["--key-load-delay", &micros, "--loading-process-events-interval-bytes", "1024"]
+            .map(str::to_owned);
+        // A delay of 0 overrides one that CONFIG REWRITE has saved.
+        let more_args: &[String] = if key_delay.is_zero() { &slow[..2] } else { &slow };
         self.servers.start_with_file(
             node,
             &self.servers.folder(node).join(CONFIGURATION),
             is_sentinel,
-            &delay,
+            more_args,
         );
         self.starts += 1;
         let (servers, running, start) = (self.servers, self.running, self.starts);
