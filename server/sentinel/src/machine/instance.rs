@@ -299,10 +299,12 @@ impl Master {
             && self.server.info_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < 2 * cx.timing.info_ms)
     }
 
-    /// Returns whether an operator has named this master a moment ago.
+    /// Returns whether an operator has named this master a moment ago, and no election has begun since.
     pub(super) fn is_appointed(&self, now_ms: i64) -> bool {
         const APPOINTED_MS: i64 = 10_000;
-        self.failover.is_none() && self.appointed_ms.is_some_and(|at_ms| now_ms - at_ms < APPOINTED_MS)
+        self.failover.is_none()
+            && self.vote.epoch <= self.config_epoch
+            && self.appointed_ms.is_some_and(|at_ms| now_ms - at_ms < APPOINTED_MS)
     }
 
     /// Makes the next tick send hello messages to all instances.

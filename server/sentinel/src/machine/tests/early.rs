@@ -264,3 +264,17 @@ fn an_early_failover_waits_for_its_replica_only_for_down_after_milliseconds() {
         bench.events
     );
 }
+
+#[test]
+fn an_appointment_does_not_undo_a_later_election() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.call(|machine, cx| {
+        let name = machine.masters.keys().next().unwrap().clone();
+        machine.appoint(cx, &name, &address(MASTER)).unwrap();
+        let epoch = machine.config_epoch(&name).unwrap() + 1;
+        machine.is_master_down_by_addr(cx, &address(MASTER), epoch, Some("aaaa"))
+    });
+    bench.infos.insert(NEW_REPLICA.to_owned(), "role:master\n".to_owned());
+    bench.pass(1500);
+    assert!(!bench.events.iter().any(|event| event.starts_with("+convert-to-slave")));
+}
