@@ -95,7 +95,7 @@ impl Replication {
     }
 
     /// Returns up to where a replica that has confirmed `offset` has all writes. Its answer to GETACK excludes that GETACK.
-    pub(crate) fn confirmed_by(&self, offset: u64) -> u64 {
+    pub fn confirmed_by(&self, offset: u64) -> u64 {
         let asked = self.in_sync.asked_offset.load(Relaxed);
         debug_assert!(
             asked <= self.data.log().end(),

@@ -207,7 +207,11 @@ impl Attempt<'_> {
 
     /// Returns how many bytes of the log a replica has not acknowledged.
     fn lag(&self, replica: &Replica) -> u64 {
-        self.server.data.log().end().saturating_sub(replica.acked_offset)
+        self.server
+            .data
+            .log()
+            .end()
+            .saturating_sub(self.server.replication.confirmed_by(replica.acked_offset))
     }
 
     /// Logs which replicas have not received everything.
