@@ -14,9 +14,9 @@
 
 mod conf_file;
 mod facts;
-mod foreign_keys;
 mod endpoint;
 mod apply;
+mod foreign_keys;
 mod identity;
 mod in_sync;
 mod link_states;

@@ -36,9 +36,8 @@ pub enum LoadError {
     #[error("Can't restore the data files that were set aside: {0}")]
     OldFiles(io::Error),
     #[error(
-        "Found {marker}, but {0}. Restoring this would empty the whole shard. Check the file, and the directives \
-         'dbfilename' and 'appendonly'. To empty the shard on purpose, use FLUSHALL.",
-        marker = crate::BACKUP_MARK
+        "Found this-backup-is-right, but {0}. Restoring this would empty the whole shard. Check the file, and the \
+         directives 'dbfilename' and 'appendonly'. To empty the shard on purpose, use FLUSHALL."
     )]
     EmptyRestore(&'static str),
     #[error("there is no append only file")]
