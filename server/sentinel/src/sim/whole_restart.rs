@@ -4,8 +4,9 @@ use super::check::{Checker, Violation};
 use super::scenario::settle;
 use super::server::Folder;
 use super::world::{Host, World};
+use protocol::link::grace_period_ms;
 
-/// Redis replaces no master with this timeout, and so loses no write.
+/// Longer than all gaps between the stops or the starts together.
 const DOWN_AFTER_MS: i64 = 60_000;
 /// The group is in order within this time after the last start.
 const HEALS_MS: i64 = 15_000;
@@ -20,7 +21,17 @@ pub fn restart_whole_group(seed: u64, verbose: bool) -> Result<bool, Violation> 
     world.clients.fixed = Some(world.address(0));
     world.pass(15_000)?;
     settle(&mut world)?;
-    in_any_order(&mut world, World::stop)?;
+    let is_master_first = world.rng.usize(..4) == 0;
+    if is_master_first {
+        // The others stop before, during or after the election.
+        world.stop(0);
+        world.pass(grace_period_ms(DOWN_AFTER_MS))?;
+    }
+    in_any_order(&mut world, |world, host| {
+        if host != 0 || !is_master_first {
+            world.stop(host);
+        }
+    })?;
     let has_failed_over = world.servers().skip(1).any(|host| world.server(host).master.is_none());
     if world.rng.bool() {
         for host in world.servers() {
