@@ -9,7 +9,11 @@ const NEVER_DOWN: &str = "down-after-milliseconds 3600000";
 
 /// Starts a master with a key, a replica and three Sentinels.
 fn group(directives: &[&str]) -> Group {
-    let group = Group::start_with(&[Kind::Balas; 2], directives, &[Kind::Balas; 3], &[NEVER_DOWN]);
+    group_with_timeout(directives, NEVER_DOWN)
+}
+
+fn group_with_timeout(directives: &[&str], timeout: &str) -> Group {
+    let group = Group::start_with(&[Kind::Balas; 2], directives, &[Kind::Balas; 3], &[timeout]);
     group.wait_for_early_failover();
     let mut client = group.servers[0].client();
     client.ok(&["SET", "key", "value"]);
@@ -36,9 +40,12 @@ fn a_replaced_master_that_returns_accepts_no_write() {
 fn a_planned_restart_loses_no_write() {
     balas_tests::missing::needs_linux_build("fast failover");
     std::thread::scope(|scope| {
-        for how in ["shutdown-on-sigterm default", "shutdown-on-sigterm failover"] {
+        for (how, timeout) in [
+            ("shutdown-on-sigterm default", "down-after-milliseconds 4000"),
+            ("shutdown-on-sigterm failover", NEVER_DOWN),
+        ] {
             scope.spawn(move || {
-                let mut group = group(&[how]);
+                let mut group = group_with_timeout(&[how], timeout);
                 let (old, mut client) = (group.servers[0].port, group.servers[0].client());
                 client.call(&["INCR", "n"]);
                 group.servers[0].signal("TERM");
