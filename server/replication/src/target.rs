@@ -2,11 +2,12 @@
 
 use crate::record::{ADDRESSES_MAX, Record};
 use crate::recorder::LoadedFiles;
+use crate::recovery::Recoveries;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
 use cluster_bus::{Failover, Failovers, MasterLink, Provenance};
 use os::{clock, log};
-use sentinel::{Address, PLANNED_STOP_MS};
+use sentinel::Address;
 use session::{Conn, ExclusiveAccess};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -65,14 +66,15 @@ pub(crate) struct Target {
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
     pub loaded: LoadedFiles,
+    pub recoveries: Recoveries,
     /// The files have been kept for the sync that is to come.
     pub has_kept_files: bool,
     /// The master has got another address since the link was made.
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
     pub was_in_sync: bool,
-    /// When the master has ended in order, by [`clock::steady_ms`].
-    master_stopped_ms: Option<i64>,
+    /// [`Standing::master_has_shut_down`].
+    master_has_shut_down: bool,
     /// This node was a master, and has accepted no other since.
     pub was_master: bool,
     /// [`Record::peers`].
@@ -107,7 +109,13 @@ impl Target {
         let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
         let (former_peers, overruled) =
             if stays { (last.peers.clone(), last.overruled.clone()) } else { Default::default() };
-        Target { was_master: last.was_master, former_peers, overruled, ..Target::default() }
+        Target {
+            was_master: last.was_master,
+            former_peers,
+            overruled,
+            recoveries: Recoveries::at_startup(),
+            ..Target::default()
+        }
     }
 
     fn remember_master(&mut self) {
@@ -173,6 +181,7 @@ impl Target {
             linked_ms,
             has_kept_files,
             loaded: self.loaded,
+            recoveries: self.recoveries,
             ..Target::default()
         };
         *self = Target { generation, master, failure, failures, ..kept };
@@ -186,8 +195,8 @@ pub struct Standing {
     pub provenance: Provenance,
     /// The link is up, or everything that had arrived was applied when it broke.
     pub was_in_sync: bool,
-    /// The master was stopped in order a moment ago, so it is not replaced early yet.
-    pub awaits_restart: bool,
+    /// The link last ended with a clean shutdown of the master.
+    pub master_has_shut_down: bool,
     /// This node could not apply a write or a snapshot of its master, so it must not be elected.
     pub has_failed: bool,
     /// See [`Replication::master_lost_data`].
@@ -213,9 +222,7 @@ impl Replication {
                 (None, _) => Provenance::Copy,
             },
             was_in_sync: self.is_link_up() || target.was_in_sync,
-            awaits_restart: target
-                .master_stopped_ms
-                .is_some_and(|at_ms| clock::steady_ms() - at_ms < PLANNED_STOP_MS),
+            master_has_shut_down: target.master_has_shut_down,
             has_failed: target.failure.is_some(),
             master_lost_data: matches!(target.consent, Consent::Refused { .. }),
         }
@@ -269,6 +276,7 @@ impl Replication {
         if has_written {
             self.data.history().settle();
         }
+        self.yield_to_later_epoch();
         let mut target = self.target.lock();
         target.loaded.have_new_writes |= has_written;
         // A replica of a cluster has no master at first, and only its record says whose data it has.
@@ -394,11 +402,12 @@ impl Replication {
     }
 
     /// An operator has said that the dataset of this master is right. No other node of its shard refuses it any more.
-    pub fn choose_dataset(&self, _: ExclusiveProof<'_>) {
+    pub fn choose_dataset(&self, proof: ExclusiveProof<'_>) {
         log::warning(
             "An operator has chosen the dataset of this node. It replaces the data on the other nodes in the shard",
         );
         self.data.history().mark_restored();
+        self.note_recovery(proof);
         self.recorder.note_chosen(self.data.changes());
         let (connected, target) = (self.replica_addresses(), &mut *self.target.lock());
         target.source = None;
@@ -441,7 +450,7 @@ impl Replication {
             return;
         }
         let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input() == STOP_MARK;
-        target.master_stopped_ms = is_stopped.then(clock::steady_ms);
+        target.master_has_shut_down = is_stopped;
         let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session().multi().is_none();
         target.was_in_sync = is_all_applied && target.failure.is_none();
         self.link.store(0, Ordering::Relaxed);

@@ -2,10 +2,13 @@
 
 mod acknowledgements;
 mod change_of_master;
+mod foreign_keys;
 mod full_sync;
 mod messages;
 mod newest_data;
 mod operators;
+mod preserved_files;
+mod recoveries;
 mod safety;
 mod shard;
 mod stalls;

@@ -56,6 +56,8 @@ pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
     for (name, value) in [("repl-stream-db", "0"), ("repl-id", &replid), ("repl-offset", "900")] {
         bytes.extend([vec![0xfa], text(name), text(value)].concat().into_iter().filter(|_| has_offset));
     }
+    // As in Redis, a server answers during the load only if the file exceeds `loading-process-events-interval-bytes`.
+    bytes.extend([vec![0xfa], text("padding"), text(&"-".repeat(60))].concat().repeat(16));
     bytes.extend([0xfe, 0]);
     keys.iter().for_each(|key| bytes.extend([vec![0], text(key), text("1")].concat()));
     // A checksum of 0 is not checked.
@@ -64,6 +66,13 @@ pub(super) fn write_dump(folder: &Path, keys: &Keys, has_offset: bool) {
     // A new file, because the old one may have other names.
     let _ = fs::remove_file(&path);
     fs::write(path, bytes).expect("own files");
+}
+
+/// Cuts off a file from [`write_dump`] inside its last key.
+pub(super) fn truncate_dump(folder: &Path) {
+    let path = folder.join("dump.rdb");
+    let bytes = fs::read(&path).expect("own files");
+    fs::write(path, &bytes[..bytes.len() - 14]).expect("own files");
 }
 
 /// Returns the keys that a server would load from a directory.
