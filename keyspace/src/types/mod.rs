@@ -5,6 +5,7 @@
 pub mod bloom;
 pub(crate) mod bytes;
 mod chunk;
+pub mod content;
 pub(crate) mod deadlines;
 mod declare;
 pub mod flat;

@@ -6,9 +6,9 @@ use crate::live::Dump;
 use crate::summary::{Details, Kind, Summary};
 use json::{Number, View};
 use keyspace::listpack::Element;
-use keyspace::types::list::End;
+use keyspace::types::content::Content;
+use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
-use keyspace::types::{Timed, hyperloglog};
 use keyspace::{Object, Type};
 use persistence::rdb::{Body, Part, Payload, RawForm, RawKey, RdbError, Value};
 use std::io::Read;
@@ -58,7 +58,7 @@ struct Digest {
     tuple: Tuple,
     content: u128,
     elements: u64,
-    /// For a string that comes in pieces.
+    /// For a string or Bloom filter that comes in pieces.
     text: Option<Box<XxHash3_128>>,
     details: Details,
 }
@@ -89,59 +89,40 @@ impl Digest {
     }
 
     fn add_elements(&mut self, value: &Value) {
-        let Digest { tuple, content, elements, details, .. } = self;
-        let object = match value {
+        match value {
             Value::Int(number) => {
-                return *content = of_string(itoa::Buffer::new().format(*number).as_bytes());
+                self.add_item(Content::String(itoa::Buffer::new().format(*number).as_bytes()))
             }
-            Value::Str(text) => return *content = of_string(text),
-            Value::Object(object) => object,
-        };
-        let mut add_field = |hash: u128, expires_at_ms: Option<i64>| {
-            *content = content.wrapping_add(hash);
-            details.timed.extend(expires_at_ms.map(|at_ms| (hash, at_ms)));
-        };
-        match object {
-            Object::String(string) => *content = of_string(&string.to_bytes()),
-            Object::List(list) => {
-                let mut place = *elements;
-                list.visit(0..list.len(), End::Head, |element| {
-                    tuple.number(place).element(element).add_to(content);
-                    place += 1;
-                });
-            }
-            Object::Set(set) => match set.timed_fields() {
-                Some(timed) => timed
-                    .fields()
-                    .for_each(|field| add_field(tuple.element(field.name).finish(), field.expires_at_ms)),
-                None => set.iter().for_each(|member| tuple.element(member).add_to(content)),
-            },
-            Object::Hash(hash) => hash.fields().for_each(|field| {
-                add_field(tuple.element(field.name).element(field.value).finish(), field.expires_at_ms);
-            }),
-            // Some encodings turn -0 into 0, and so does the addition.
-            Object::ZSet(zset) => zset.iter().for_each(|(member, score)| {
-                tuple.element(member).number((score + 0.0).to_bits()).add_to(content)
-            }),
-            Object::Stream(stream) => {
-                for entry in stream.range(StreamId::MIN, StreamId::MAX) {
-                    entry.fields().for_each(|(name, value)| _ = tuple.element(name).element(value));
-                    tuple.id(entry.id).add_to(content);
-                }
-            }
-            Object::Bloom(filter) => {
-                let mut hash = XxHash3_128::new();
-                hash.write(&filter.header());
-                filter
-                    .layers()
-                    .iter()
-                    .flat_map(|layer| layer.bitmap().parts_from(0))
-                    .for_each(|part| hash.write(&part));
-                *content = hash.finish_128();
-            }
-            Object::Json(document) => *content = of_json(document.root().view(), tuple),
+            Value::Str(text) => self.add_item(Content::String(text)),
+            Value::Object(object) => object.visit_content(|item| self.add_item(item)),
         }
-        *elements += object.len() as u64;
+    }
+
+    fn add_item(&mut self, item: Content<'_>) {
+        let tuple = &mut self.tuple;
+        let (hash, expires_at_ms) = match item {
+            Content::String(text) => (of_string(text), None),
+            Content::Bytes(piece) => return self.text.get_or_insert_default().write(piece),
+            Content::ListElement(element) => (tuple.number(self.elements).element(element).finish(), None),
+            Content::Member { name, expires_at_ms } => (tuple.element(name).finish(), expires_at_ms),
+            // Some encodings turn -0 into 0, and so does the addition.
+            Content::ScoredMember { name, score } => {
+                (tuple.element(name).number((score + 0.0).to_bits()).finish(), None)
+            }
+            Content::Field(field) => {
+                (tuple.element(field.name).element(field.value).finish(), field.expires_at_ms)
+            }
+            Content::StreamEntry(entry) => {
+                for (name, value) in entry.fields() {
+                    tuple.element(name).element(value);
+                }
+                (tuple.id(entry.id).finish(), None)
+            }
+            Content::Json(document) => (of_json(document.root().view(), tuple), None),
+        };
+        self.content = self.content.wrapping_add(hash);
+        self.details.timed.extend(expires_at_ms.map(|at_ms| (hash, at_ms)));
+        self.elements += 1;
     }
 
     fn add_state(&mut self, value: &Value) {

@@ -2,9 +2,13 @@
 //! server and this one can be compared.
 
 use crate::common::digest::Digest;
+use crate::common::prelude::Identity;
 use crate::common::type_commands::TypeCommands;
 use keyspace::table::Item;
-use keyspace::{Entry, Keyspace, ValueRef, with_type, with_value};
+use keyspace::types::content::Content;
+use keyspace::types::number::shortest_double_text;
+use keyspace::{Entry, Keyspace, ValueRef, with_type};
+use os::identity;
 
 impl Digest {
     /// A value and whether it expires, after whatever was mixed in before.
@@ -13,10 +17,38 @@ impl Digest {
         match entry.value() {
             ValueRef::String(string) => self.mix(&string.to_bytes()),
             ValueRef::Int(n) => self.mix(itoa::Buffer::new().format(n).as_bytes()),
-            ValueRef::Object(object) => with_value!(&*object, value => value.digest(self)),
+            ValueRef::Object(object) => object.visit_content(|item| self.add(item)),
         }
         if entry.expire_at_ms().is_some() {
             self.xor(b"!!expire!!");
+        }
+    }
+
+    /// Adds one item of a value. Unlike stock, this includes the content of JSON documents and Bloom filters.
+    fn add(&mut self, item: Content<'_>) {
+        match item {
+            Content::String(bytes) | Content::Bytes(bytes) => self.mix(bytes),
+            Content::ListElement(element) => self.mix(&element.to_text()),
+            Content::Member { name, .. } => self.xor(&name.to_text()),
+            Content::ScoredMember { name, score } => {
+                self.xor(&Digest::of_pair(&name.to_text(), &shortest_double_text(score)).0);
+            }
+            Content::Field(field) => {
+                let mut pair = Digest::of_pair(&field.name.to_text(), &field.value.to_text());
+                // Redis records only that a field expires, and Valkey ignores its expiry.
+                if identity::own() == Identity::Redis && field.expires_at_ms.is_some() {
+                    pair.xor(b"!!hexpire!!");
+                }
+                self.xor(&pair.0);
+            }
+            Content::StreamEntry(entry) => {
+                self.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
+                for (field, value) in entry.fields() {
+                    self.mix(&field.to_text());
+                    self.mix(&value.to_text());
+                }
+            }
+            Content::Json(document) => self.mix(&document.to_text()),
         }
     }
 }

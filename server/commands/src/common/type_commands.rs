@@ -1,6 +1,5 @@
 //! `TypeCommands`: the commands of a type of value, and its part in the commands for keys of any type.
 
-use super::digest::Digest;
 use super::prelude::*;
 use keyspace::object::TypedValue;
 use keyspace::types::Limits;
@@ -12,9 +11,6 @@ pub(crate) trait TypeCommands: TypedValue {
     const EVENTS: Classes;
     /// The number with which stock begins the digest of such a value.
     const DIGEST_NUMBER: u32;
-
-    /// Adds the contents to the result of DEBUG DIGEST.
-    fn digest(&self, digest: &mut Digest);
 
     /// Returns the reply to OBJECT ENCODING.
     fn encoding_for(&self, _: Identity) -> &'static str {

@@ -1,12 +1,10 @@
 //! The command tables of hashes, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use crate::types::timed::log_all_times;
 use keyspace::ValueType;
 use keyspace::types::hash::HashValue;
-use os::identity;
 use persistence::rdb::types::hash::dump_fields;
 
 impl TypeCommands for HashValue {
@@ -14,17 +12,6 @@ impl TypeCommands for HashValue {
         &[super::COMMANDS, super::access::COMMANDS, super::expire::COMMANDS];
     const EVENTS: Classes = Classes::HASH;
     const DIGEST_NUMBER: u32 = 4;
-
-    fn digest(&self, digest: &mut Digest) {
-        for field in self.fields() {
-            let mut pair = Digest::of_pair(&field.name.to_text(), &field.value.to_text());
-            // Redis tells only that a field expires, and Valkey not even that.
-            if identity::own() == Identity::Redis && field.expires_at_ms.is_some() {
-                pair.xor(b"!!hexpire!!");
-            }
-            digest.xor(&pair.0);
-        }
-    }
 
     fn encoding_for(&self, identity: Identity) -> &'static str {
         // Valkey has no compact encoding for fields that expire.

@@ -1,7 +1,6 @@
 //! The command tables of JSON documents, and their part in the commands for keys of any type.
 
 use super::{arrays, get, inspect, remove, scalars, set};
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::json::JsonValue;
@@ -17,9 +16,4 @@ impl TypeCommands for JsonValue {
     ];
     const EVENTS: Classes = Classes::MODULE;
     const DIGEST_NUMBER: u32 = 5;
-
-    /// Stock leaves the contents out.
-    fn digest(&self, digest: &mut Digest) {
-        digest.mix(&self.to_text());
-    }
 }

@@ -1,20 +1,15 @@
 //! The command tables of lists, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::Limits;
-use keyspace::types::list::{End, ListEncoding, ListValue, Node};
+use keyspace::types::list::{ListEncoding, ListValue, Node};
 
 impl TypeCommands for ListValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
         &[super::COMMANDS, super::wait::COMMANDS, super::move_many::COMMANDS];
     const EVENTS: Classes = Classes::LIST;
     const DIGEST_NUMBER: u32 = 1;
-
-    fn digest(&self, digest: &mut Digest) {
-        self.visit(0..self.len(), End::Head, |element| digest.mix(&element.to_text()));
-    }
 
     fn debug_details(&self, limits: &Limits) -> String {
         let ListEncoding::Quicklist(quick) = self.encoding() else { return String::new() };

@@ -1,6 +1,5 @@
 //! The command tables of sets, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use crate::types::timed::log_all_times;
@@ -13,10 +12,6 @@ impl TypeCommands for SetValue {
         &[super::COMMANDS, super::algebra::COMMANDS, super::expire::COMMANDS];
     const EVENTS: Classes = Classes::SET;
     const DIGEST_NUMBER: u32 = 2;
-
-    fn digest(&self, digest: &mut Digest) {
-        self.iter().for_each(|member| digest.xor(&member.to_text()));
-    }
 
     fn portable_payload(&self, compress: bool) -> Option<Vec<u8>> {
         self.timed_fields().map(|_| dump_members(self, compress))

@@ -1,9 +1,8 @@
 //! The command tables of streams, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use keyspace::types::stream::{StreamId, StreamValue};
+use keyspace::types::stream::StreamValue;
 
 impl TypeCommands for StreamValue {
     const COMMANDS: &'static [&'static [CommandSpec]] = &[
@@ -20,16 +19,6 @@ impl TypeCommands for StreamValue {
     ];
     const EVENTS: Classes = Classes::STREAM;
     const DIGEST_NUMBER: u32 = 6;
-
-    fn digest(&self, digest: &mut Digest) {
-        for entry in self.range(StreamId::MIN, StreamId::MAX) {
-            digest.mix(format!("{}.{}", entry.id.ms, entry.id.seq).as_bytes());
-            for (field, value) in entry.fields() {
-                digest.mix(&field.to_text());
-                digest.mix(&value.to_text());
-            }
-        }
-    }
 
     fn log_restored(cx: &mut Cx<'_>, key: &[u8]) {
         super::log::log_restored_state(cx, key);

@@ -1,6 +1,5 @@
 //! The command tables of strings, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::string::StringValue;
@@ -20,8 +19,4 @@ impl TypeCommands for StringValue {
     ];
     const EVENTS: Classes = Classes::STRING;
     const DIGEST_NUMBER: u32 = 0;
-
-    fn digest(&self, digest: &mut Digest) {
-        digest.mix(&self.to_bytes());
-    }
 }

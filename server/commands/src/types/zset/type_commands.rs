@@ -1,9 +1,7 @@
 //! The command tables of sorted sets, and their part in the commands for keys of any type.
 
-use crate::common::digest::Digest;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use keyspace::types::number::shortest_double_text;
 use keyspace::types::zset::ZSetValue;
 
 impl TypeCommands for ZSetValue {
@@ -18,10 +16,4 @@ impl TypeCommands for ZSetValue {
     ];
     const EVENTS: Classes = Classes::ZSET;
     const DIGEST_NUMBER: u32 = 3;
-
-    fn digest(&self, digest: &mut Digest) {
-        for (member, score) in self.iter() {
-            digest.xor(&Digest::of_pair(&member.to_text(), &shortest_double_text(score)).0);
-        }
-    }
 }

@@ -1,0 +1,68 @@
+//! Lists the content of a value, independently of its encoding. DEBUG DIGEST and `balas diff` both hash these items.
+//!
+//! They need different hash functions: DEBUG DIGEST must match Redis, while `balas diff` adds up a value that arrives in
+//! parts, and subtracts fields that have expired.
+
+use super::Timed;
+use super::hash::Field;
+use super::json::JsonValue;
+use super::list::End;
+use super::listpack::Element;
+use super::object::Object;
+use super::stream::{self, StreamId};
+
+/// One item of a value. Only members and fields come in no particular order.
+pub enum Content<'a> {
+    /// A whole string.
+    String(&'a [u8]),
+    /// The next bytes of a value without elements, such as a Bloom filter.
+    Bytes(&'a [u8]),
+    ListElement(Element<'a>),
+    Member {
+        name: Element<'a>,
+        expires_at_ms: Option<i64>,
+    },
+    ScoredMember {
+        name: Element<'a>,
+        score: f64,
+    },
+    Field(Field<'a>),
+    StreamEntry(stream::Entry<'a>),
+    Json(&'a JsonValue),
+}
+
+impl Object {
+    /// Calls `visit` for each item. The consumer groups and counters of a stream are not included.
+    pub fn visit_content(&self, mut visit: impl FnMut(Content<'_>)) {
+        match self {
+            Object::String(string) => visit(Content::String(&string.to_bytes())),
+            Object::List(list) => {
+                list.visit(0..list.len(), End::Head, |element| visit(Content::ListElement(element)));
+            }
+            Object::Set(set) => match set.timed_fields() {
+                Some(timed) => {
+                    for Field { name, expires_at_ms, .. } in timed.fields() {
+                        visit(Content::Member { name, expires_at_ms });
+                    }
+                }
+                None => set.iter().for_each(|name| visit(Content::Member { name, expires_at_ms: None })),
+            },
+            Object::ZSet(zset) => {
+                zset.iter().for_each(|(name, score)| visit(Content::ScoredMember { name, score }))
+            }
+            Object::Hash(hash) => hash.fields().for_each(|field| visit(Content::Field(field))),
+            Object::Stream(stream) => {
+                stream
+                    .range(StreamId::MIN, StreamId::MAX)
+                    .for_each(|entry| visit(Content::StreamEntry(entry)));
+            }
+            Object::Bloom(filter) => {
+                visit(Content::Bytes(&filter.header()));
+                for layer in filter.layers() {
+                    layer.bitmap().parts_from(0).for_each(|part| visit(Content::Bytes(&part)));
+                }
+            }
+            Object::Json(document) => visit(Content::Json(document)),
+        }
+    }
+}
