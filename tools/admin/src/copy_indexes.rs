@@ -20,10 +20,8 @@ struct Copier {
 }
 
 pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
-    let mut login = args.login;
     let [source, target] = [args.source, args.target].map(|access| {
-        login.defaults = access;
-        Ok::<_, Error>(Client::discover_master(&login.defaults.address(), &login.auth()?)?)
+        Ok::<_, Error>(Client::discover_master(&access.address(), &args.login.auth_for(access, false)?)?)
     });
     let mut copy = Copier {
         source: source?,

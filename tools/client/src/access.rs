@@ -13,6 +13,8 @@ pub struct Access {
     pub port: Option<u16>,
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
+    /// A URI has supplied a password, so the user of another complete login does not apply.
+    pub has_uri_login: bool,
     pub database: Option<i64>,
     pub has_tls: Option<bool>,
     pub tls: TlsFlags,
@@ -32,6 +34,7 @@ impl Access {
         self.host = uri.host.or(self.host.take());
         self.port = uri.port.or(self.port);
         self.user = uri.user.or(self.user.take());
+        self.has_uri_login |= uri.password.is_some();
         self.password = uri.password.or(self.password.take());
         self.database = uri.database.or(self.database);
     }
@@ -52,7 +55,9 @@ impl Access {
         if let (None, Some(value)) = (self.port, text("BALASCLI_PORT")) {
             self.port = Some(value.parse().map_err(|_| InvalidVariable { name: "BALASCLI_PORT", value })?);
         }
-        self.user = self.user.take().or_else(|| bytes("BALASCLI_USER"));
+        if !self.has_uri_login || password(&read).is_none() {
+            self.user = self.user.take().or_else(|| bytes("BALASCLI_USER"));
+        }
         self.password = self.password.take().or_else(|| password(&read));
         let switch = |name: &'static str| match text(name).as_deref() {
             None => Ok(None),

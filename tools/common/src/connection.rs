@@ -190,7 +190,7 @@ impl Login {
     }
 
     /// Returns the login for one of two deployments. Its `own` settings replace the options, which are for both.
-    fn auth_for(&self, own: Access, other_has_tls: bool) -> Result<Auth, Error> {
+    pub fn auth_for(&self, own: Access, other_has_tls: bool) -> Result<Auth, Error> {
         let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
         // The options for TLS can be meant for the other deployment alone.
         let mut tls =
@@ -202,13 +202,18 @@ impl Login {
             (tls.cert, tls.key) = (own.tls.cert, own.tls.key);
         }
         tls.sni = own.tls.sni.or(tls.sni);
-        self.auth_of(Access {
-            user: own.user.or_else(|| self.user.clone().map(String::into_bytes)),
+        let mut auth = self.auth_of(Access {
+            user: own.user.clone().or_else(|| self.user.clone().map(String::into_bytes)),
             password: own.password.or_else(|| self.password.given().map(Vec::from)),
             has_tls,
             tls,
             ..Access::default()
-        })
+        })?;
+        // A shared user that has its own password is meant for the other deployment.
+        if own.has_uri_login && self.password.or(None).is_some() {
+            auth.user = own.user;
+        }
+        Ok(auth)
     }
 
     fn auth_of(&self, mut access: Access) -> Result<Auth, Error> {
