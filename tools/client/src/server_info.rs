@@ -37,10 +37,14 @@ pub struct ConnectedReplica {
 }
 
 impl Info {
+    /// Some managed services omit `role`. Such a server is a master unless it reports a link to one.
     pub fn role(&self) -> Option<ServerRole> {
+        let is_sentinel = [self.text("redis_mode"), self.text("server_mode")].contains(&"sentinel");
         match self.text("role") {
             "master" => Some(ServerRole::Master),
             "slave" => Some(ServerRole::Replica),
+            "" if self.link().is_some() => Some(ServerRole::Replica),
+            "" if self.program().is_some() && !is_sentinel => Some(ServerRole::Master),
             _ => None,
         }
     }
@@ -121,6 +125,12 @@ impl Info {
     pub fn counted_bytes(&self) -> u64 {
         let number = |name| self.number(name).unwrap_or(0);
         number("used_memory").saturating_sub(number("mem_not_counted_for_evict"))
+    }
+
+    /// Returns the memory that is left below `maxmemory`, or `None` if the server reports no limit.
+    pub fn free_bytes(&self) -> Option<u64> {
+        let limit = self.number("maxmemory").filter(|limit| *limit > 0)?;
+        Some(limit.saturating_sub(self.counted_bytes()))
     }
 
     pub fn is_loading(&self) -> bool {
