@@ -117,3 +117,13 @@ fn databases_and_commands_with_several_keys_matter_in_a_cluster() {
         assert_eq!(check(&server, &[]).0, Some(0));
     }
 }
+
+#[test]
+fn an_empty_database_that_a_client_has_selected_blocks_a_cluster() {
+    let server = Server::start(Kind::Stock, &[]);
+    let mut worker = server.client();
+    worker.ok(&["SELECT", "1"]);
+    assert_output(check(&server, &["--to-cluster"]), 1, "BLOCKS: database 1 is selected by 1 client,");
+    server.ok(&["ACL", "SETUSER", "default", "-client|list"]);
+    assert_output(check(&server, &["--to-cluster"]), 0, "note: clients may use databases other than 0");
+}

@@ -149,6 +149,7 @@ impl Inspector<'_> {
             !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
         if to_cluster && !info.is_in_cluster() {
             to_cluster::inspect(&info, self.abilities, self.report);
+            to_cluster::inspect_clients(&mut self.client, &info, self.report)?;
         }
         if info.is_balas() {
             return Ok(());

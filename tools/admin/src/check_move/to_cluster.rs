@@ -1,22 +1,57 @@
 //! `--to-cluster`: what a server uses that works differently in a cluster.
 
 use super::inspect::{Abilities, Report, Weight, used_commands};
-use client::Info;
-use std::collections::BTreeSet;
+use client::{Client, ClientError, Info, attribute};
+use std::collections::{BTreeMap, BTreeSet};
 use survey::table::plural;
 
+const ONLY_DATABASE_0: &str = "a cluster has only database 0 unless you set cluster-databases";
 /// Commands that need several databases. SELECT is not among them, because many clients send `SELECT 0`.
 const OF_DATABASES: [&str; 2] = ["move", "swapdb"];
 /// Commands that see only the keys of one master.
 const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "randomkey", "scan"];
+/// The approximate length of a line of CLIENT LIST.
+const CLIENT_LINE_BYTES: u64 = 500;
+/// A reply of this size is requested even from a full cache.
+const SMALL_REPLY_BYTES: u64 = 1 << 20;
+
+/// Finds the databases that clients have selected. One that holds a job queue is empty most of the time.
+pub(super) fn inspect_clients(
+    client: &mut Client,
+    info: &Info,
+    report: &mut Report,
+) -> Result<(), ClientError> {
+    let unchecked = |reason| format!("clients may use databases other than 0: CLIENT LIST {reason}");
+    let reply_bytes = info.number("connected_clients").unwrap_or(0).saturating_mul(CLIENT_LINE_BYTES);
+    if info.free_bytes().is_some_and(|free| reply_bytes > (free / 2).max(SMALL_REPLY_BYTES)) {
+        report.add(Weight::Note, unchecked("was skipped because its reply could evict keys"));
+        return Ok(());
+    }
+    // Replication links keep the database of their last write, and subscribers use no keys.
+    let list = match client.call(&["CLIENT", "LIST", "TYPE", "normal"]) {
+        Err(error) if error.is_unavailable() => {
+            report.add(Weight::Note, unchecked("was rejected"));
+            return Ok(());
+        }
+        reply => reply?.text(),
+    };
+    let mut clients = BTreeMap::<u64, u64>::new();
+    for db in list.lines().filter_map(|line| attribute(line, ' ', "db")?.parse().ok()) {
+        *clients.entry(db).or_default() += 1;
+    }
+    for (db, &count) in clients.range(1..) {
+        report.add(
+            Weight::Blocker,
+            format!("database {db} is selected by {}, but {ONLY_DATABASE_0}", plural(count, "client")),
+        );
+    }
+    Ok(())
+}
 
 /// `info` is the reply to `INFO all`.
 pub(super) fn inspect(info: &Info, abilities: Abilities, report: &mut Report) {
     for (db, keys) in info.databases().filter(|&(db, keys)| db > 0 && keys > 0) {
-        let text = format!(
-            "database {db} has {}, but a cluster has only database 0 unless you set cluster-databases",
-            plural(keys, "key")
-        );
+        let text = format!("database {db} has {}, but {ONLY_DATABASE_0}", plural(keys, "key"));
         report.add(Weight::Blocker, text);
     }
     let used = BTreeSet::from_iter(used_commands(info));
