@@ -98,7 +98,10 @@ pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
     }
 }
 
-/// Returns the number of equal ones. Each node of a cluster needs its own copy, so one that lacks it is a difference.
+/// Returns the number of equal ones.
+///
+/// Each master needs its own copy, so B differs if it only partly has what all of A has. If A only partly has it, B loses
+/// nothing: a backup has the same gaps, and a restore fills them.
 fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&Named>; 2], report: &mut Report) -> u64 {
     let all = || sides.iter().flatten();
     let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
@@ -108,17 +111,23 @@ fn compare_named(kind: &'static str, plural: &str, sides: [Vec<&Named>; 2], repo
     }
     let mut equal = 0;
     for name in BTreeSet::from_iter(all().flat_map(|named| named.contents.keys())) {
-        let contents = BTreeSet::from_iter(all().map(|named| named.contents.get(name)));
-        if let Some(side) =
-            sides.iter().position(|side| side.iter().all(|named| !named.contents.contains_key(name)))
-        {
+        let copies = sides.each_ref().map(|side| side.iter().map(|named| named.contents.get(name)));
+        let is_everywhere = copies.clone().map(|mut side| side.all(|copy| copy.is_some()));
+        let versions = copies.map(|side| BTreeSet::from_iter(side.flatten()));
+        if let Some(side) = versions.iter().position(BTreeSet::is_empty) {
             report.add_definition(kind, name, Difference::OnlyIn(1 - side));
-        } else if contents.contains(&Some(&None)) {
+        } else if versions.iter().any(|side| side.contains(&None)) {
             report.gap(format!("the {kind} '{}': its definition cannot be read", printable(name)));
-        } else if contents.len() > 1 {
+        } else if versions[0] != versions[1] || is_everywhere == [true, false] {
             report.add_definition(kind, name, Difference::Value);
         } else {
             equal += 1;
+            if !is_everywhere[0] || versions[0].len() > 1 {
+                report.note(format!(
+                    "The {kind} '{}' is missing or different on some shards of A.",
+                    printable(name)
+                ));
+            }
         }
     }
     equal
