@@ -74,7 +74,7 @@ fn each_kind_of_difference_is_found_in_servers_and_files() {
         "DEL gone type hash", "RPUSH type 1", "SET string 2", "EXPIRE ttl 9999", "PEXPIREAT later 4000000000501",
         "LMOVE list list LEFT RIGHT", "SADD set b", "ZADD zset 1.5 a", "HSET hash a bc", "HPERSIST fields FIELDS 1 a", "PFADD hll b",
         "BF.ADD bloom b", "JSON.SET json $.a [2,1]", "XDEL entry 3", "XGROUP SETID group g 3", "XACK pending g 1",
-        "XCLAIM owner g d 0 1 JUSTID", "XCLAIM count g c 0 1", "FT.ALTER index SCHEMA ADD b TAG", "SELECT 3", "MOVE other 4",
+        "XCLAIM owner g d 0 1 JUSTID", "XSETID count 3 ENTRIESADDED 9", "FT.ALTER index SCHEMA ADD b TAG", "SELECT 3", "MOVE other 4",
     ]);
     #[rustfmt::skip]
     let expected = [
@@ -164,6 +164,52 @@ fn a_replica_under_writes_is_equal_unless_it_has_diverged() {
     });
     assert_output(outcomes.0, 0, "A and B are equal");
     assert!(matches!(outcomes.1.0, Some(1 | 2)) && outcomes.1.1.contains("key 'hot'"), "{}", outcomes.1.1);
+}
+
+#[test]
+fn a_large_busy_key_leaves_no_other_key_uncompared() {
+    let [master, replica] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &[]));
+    master.call(&["EVAL", "for n = 1, 20000 do redis.call('ZADD', 'board', n, 'user:' .. n) end", "0"]);
+    replica.replicate(master.port);
+    replica.wait_until_linked();
+    let write =
+        |turn| format!("EVAL redis.call('ZINCRBY','board',1,'a');redis.call('INCR','c{}') 0", turn % 50);
+    let sides = format!("{} {} --recheck 2", master.address(), replica.address());
+    let (_, report) = super::reading::during_writes(&master, write, || report(&sides));
+    assert_eq!(report["difference_count"], 0, "{report}");
+    for gap in report["not_compared"].as_array().unwrap() {
+        assert_eq!((&gap["keys"], &gap["first_key"]), (&json!(1), &json!("board")), "{report}");
+    }
+}
+
+#[test]
+fn stream_bookkeeping_that_stock_does_not_log_is_a_note() {
+    let server = Server::start(Kind::Balas, &[]);
+    server.call(&["EVAL", STREAMS, "0", "idle", "again", "read"]);
+    let line = format!("diff {} {}", save(&server), server.address());
+    run(
+        &server,
+        &[
+            "XGROUP CREATECONSUMER idle g d",
+            "XREADGROUP GROUP g c STREAMS again 0",
+            "XGROUP SETID read g 2 ENTRIESREAD 1",
+        ],
+    );
+    assert_output(balas(&line), 0, "note: 3 keys have stream counters or idle consumers");
+}
+
+#[test]
+fn a_function_on_one_master_differs_only_if_the_source_has_it_everywhere() {
+    let cluster = formed(Kind::Balas, 2);
+    let copy = Server::start(Kind::Balas, &[]);
+    let folder = TempFolder::new();
+    let (node, backup) = (&cluster.nodes[0], folder.file("backup"));
+    node.call(&["FUNCTION", "LOAD", LIBRARY]);
+    assert_output(balas(&format!("backup {} {backup}", node.address())), 0, "Saved");
+    assert_output(balas(&format!("diff {backup} {}", node.address())), 0, "on some shards of A");
+    assert_output(balas(&format!("restore {backup} {}", copy.address())), 0, "1 function library");
+    assert_output(diff(node, &copy, ""), 0, "1 function library");
+    assert_output(diff(&copy, node, ""), 1, "DIFFERS: function 'greetings'");
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod mock_store;
 mod outcomes;
 mod problems;
 mod pty;
+mod reading;
 mod resizing;
 mod restore;
 mod restore_limits;

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use survey::Error;
 use survey::clock::Stopwatch;
+use survey::table::plural;
 
 /// The most nodes or files that are read at once.
 const THREADS_MAX: usize = 8;
@@ -27,6 +28,8 @@ pub(crate) struct Node {
     begun: BTreeSet<u64>,
     pub auth: Auth,
     age: Stopwatch,
+    /// The evictions that earlier connections have seen.
+    evicted_keys: u64,
 }
 
 /// The inner error is the reply of a node that refuses the command.
@@ -42,11 +45,12 @@ impl Node {
             return Err(Error::not_ready(&shard.master, "is syncing from its master"));
         }
         let (slots, age) = (SlotSet::of(shard.slots.iter().copied()), Stopwatch::start());
-        Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age })
+        Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age, evicted_keys: 0 })
     }
 
     /// Prepares a new scan, also after an error.
     pub(crate) fn reconnect(&mut self) -> Result<(), Error> {
+        self.evicted_keys += self.reader.take_evicted_keys();
         self.reader = KeyReader::new(Client::open(self.address(), &self.auth)?, self.reader.pace.clone())?.0;
         (self.begun, self.age) = (BTreeSet::new(), Stopwatch::start());
         Ok(())
@@ -54,6 +58,22 @@ impl Node {
 
     pub(crate) fn address(&self) -> &Address {
         self.reader.client.address()
+    }
+
+    /// Fails if a node that is taken for a whole dataset is one shard of a cluster, as behind a proxy that hides the mode.
+    pub(crate) fn require_all_keys(&mut self) -> Result<(), Error> {
+        if self.reader.redirects_keys()? {
+            let reason = "is only one shard of a cluster, but does not report cluster mode. Use the cluster's own endpoint";
+            return Err(Error::refused(self.address(), reason));
+        }
+        Ok(())
+    }
+
+    /// Describes the evictions since the last call, if there were any.
+    pub(crate) fn eviction_warning(&mut self) -> Option<String> {
+        let keys = std::mem::take(&mut self.evicted_keys) + self.reader.take_evicted_keys();
+        (keys > 0)
+            .then(|| format!("{} evicted {} while it was being read.", self.address(), plural(keys, "key")))
     }
 
     pub(crate) fn disturbs_eviction(&self) -> bool {
@@ -67,6 +87,10 @@ impl Node {
             (
                 !self.reader.is_untouching,
                 "does not support or allow CLIENT NO-TOUCH, so reading a key counts as an access for LRU and LFU",
+            ),
+            (
+                self.reader.needs_memory_usage(),
+                "does not support or allow MEMORY USAGE, so reading is slow, and a large value may evict keys",
             ),
             (self.info.link() == Some(MasterLink::Down), "is a replica without a link to its master"),
         ];

@@ -2,7 +2,7 @@
 //!
 //! Each element gets a hash of 128 bits, and the hashes are added. Where the order counts, an element includes its place.
 
-use crate::live::Dump;
+use crate::replies::Dump;
 use crate::summary::{Details, Kind, Summary};
 use json::{Number, View};
 use keyspace::listpack::Element;
@@ -133,7 +133,7 @@ impl Digest {
 
     /// Leaves out the times of consumers and deliveries, and the records of IDMP, which each server keeps by its own clock.
     fn add_stream_state(&mut self, stream: &StreamValue) {
-        let Digest { tuple, content, details: Details { groups, counters, .. }, .. } = self;
+        let Digest { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
         let marks = stream.marks();
         tuple.id(marks.last_id).add_to(content);
         tuple.id(marks.max_deleted_id).number(marks.entries_added).add_to(counters);
@@ -143,14 +143,19 @@ impl Digest {
                 .bytes(b"read")
                 .bytes(name)
                 .number(group.entries_read().unwrap_or(-1) as u64)
-                .add_to(counters);
+                .add_to(bookkeeping);
             for (id, pending) in group.pending_in(StreamId::MIN..=StreamId::MAX) {
                 tuple.bytes(name).id(id).bytes(group.owner(pending)).add_to(groups);
-                tuple.bytes(b"deliveries").bytes(name).id(id).number(pending.delivery_count).add_to(counters);
+                tuple
+                    .bytes(b"deliveries")
+                    .bytes(name)
+                    .id(id)
+                    .number(pending.delivery_count)
+                    .add_to(bookkeeping);
             }
             // In older formats, a consumer without a name holds the released entries.
             for consumer in group.consumers().filter(|consumer| !consumer.name().is_empty()) {
-                tuple.bytes(b"consumer").bytes(name).bytes(consumer.name()).add_to(counters);
+                tuple.bytes(b"consumer").bytes(name).bytes(consumer.name()).add_to(bookkeeping);
             }
         }
     }
@@ -257,7 +262,7 @@ pub(crate) fn of_saved(raw: &RawKey<'_>, sections: Sections<'_>) -> Option<Summa
 pub(crate) fn of_dump(dump: Dump<'_>) -> Option<Summary> {
     or_unreadable(match dump {
         Dump::Absent => Ok(None),
-        Dump::Refused(error) => Ok(Some(Summary::unreadable(refusal(&error)))),
+        Dump::Unreadable(reason) => Ok(Some(Summary::unreadable(reason))),
         Dump::Small { expire_at_ms, payload } => Payload::parse(payload)
             .and_then(|Payload { form, value, supplement }| of_small(form, value, supplement, expire_at_ms)),
         Dump::Large { expire_at_ms, payload, len } => {
@@ -269,10 +274,12 @@ pub(crate) fn of_dump(dump: Dump<'_>) -> Option<Summary> {
     })
 }
 
-/// The text of the reply is left out, because it can contain the name of the key.
-pub(crate) fn refusal(error: &client::ClientError) -> String {
-    match error.code() {
-        "NOPERM" => "the user does not have permission to run DUMP and PEXPIRETIME for the key".to_owned(),
-        _ => "the server rejects DUMP or PEXPIRETIME".to_owned(),
+/// Summarizes a decoded value. Returns `None` for an empty collection.
+pub(crate) fn of_object(object: &Object) -> Option<Summary> {
+    let mut digest = Digest::default();
+    object.visit_content(|item| digest.add_item(item));
+    if let Object::Stream(stream) = object {
+        digest.add_stream_state(stream);
     }
+    digest.finish(object.type_of(), None)
 }

@@ -1,8 +1,8 @@
 //! Writes the keys of a running node to an RDB file, with their values as DUMP returns them.
 
-use crate::digest::refusal;
-use crate::live::{Dump, KeyReader, Names};
+use crate::live::{KeyReader, Names};
 use crate::read::CHECKPOINT_KEY;
+use crate::replies::Dump;
 use crate::spill::{self, Spill};
 use client::{Address, printable};
 use persistence::Dialect;
@@ -61,7 +61,7 @@ impl<'e> Export<'e> {
     ) -> Result<(), Error> {
         let (mut all, mut batch) = (Spill::default(), Names::default());
         reader.select(db)?;
-        reader.scan(None, &|name| slots.contains(Slot::of(name)), &mut |reader, names| {
+        reader.scan(&|name| slots.contains(Slot::of(name)), &mut |reader, names| {
             reader.pace.take(names.len());
             (0..names.len()).try_for_each(|at| all.push(names.get(at), &[])).and_then(|()| progress(0))
         })?;
@@ -75,7 +75,13 @@ impl<'e> Export<'e> {
             }
             Ok(())
         })?;
-        self.add_keys(reader, db, &batch).and_then(|()| progress(batch.len() as u64))
+        self.add_keys(reader, db, &batch).and_then(|()| progress(batch.len() as u64))?;
+        match reader.finish_scan()? {
+            Some(shortfall) => {
+                Err(Error::not_ready(reader.client.address(), format!("{shortfall} in database {db}")))
+            }
+            None => Ok(()),
+        }
     }
 
     fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &Names) -> Result<(), Error> {
@@ -84,7 +90,7 @@ impl<'e> Export<'e> {
             let (key, mut large) = (names.get(at), Vec::new());
             let (expire_at_ms, payload) = match dump {
                 Dump::Absent => return Ok(()),
-                Dump::Refused(error) => return Err(unsaved(&node, key, refusal(&error))),
+                Dump::Unreadable(reason) => return Err(unsaved(&node, key, reason)),
                 Dump::Small { expire_at_ms, payload } => (expire_at_ms, payload),
                 Dump::Large { expire_at_ms, payload, .. } => {
                     // The reader reports its own error.

@@ -1,5 +1,6 @@
 //! Collects the summaries of all keys of a side, and pairs them with those of the other side.
 
+use crate::coverage::Shortfall;
 use crate::digest::{self, Sections};
 use crate::live::{KeyReader, Names};
 use crate::read::Key;
@@ -17,6 +18,12 @@ pub struct Scope {
     pub db: Option<u64>,
     pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
+}
+
+impl Scope {
+    fn matches_name(&self, name: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, name))
+    }
 }
 
 /// The summaries that one thread has collected.
@@ -41,10 +48,9 @@ impl Inventory {
 
     /// Adds a key of a file, if it is in the scope.
     pub fn add_saved(&mut self, key: &Key<'_>, scope: &Scope, sections: Sections<'_>) -> Result<(), Error> {
-        let matches = |pattern: &Vec<u8>| pattern == b"*" || glob::matches(pattern, &key.raw.key);
         if scope.db.is_some_and(|db| db != key.db)
             || !scope.slots.contains(key.slot)
-            || !scope.pattern.as_ref().is_none_or(matches)
+            || !scope.matches_name(&key.raw.key)
         {
             return Ok(());
         }
@@ -58,13 +64,15 @@ impl Inventory {
         db: u64,
         scope: &Scope,
         progress: &dyn Fn(u64) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Shortfall>, Error> {
         let has_all_slots = scope.slots.is_all();
-        let is_wanted = |name: &[u8]| has_all_slots || scope.slots.contains(Slot::of(name));
-        reader.scan(scope.pattern.as_deref(), &is_wanted, &mut |reader, names| {
+        let is_wanted =
+            |name: &[u8]| scope.matches_name(name) && (has_all_slots || scope.slots.contains(Slot::of(name)));
+        reader.scan(&is_wanted, &mut |reader, names| {
             reader.read(names, &mut |at, dump| self.add(db, names.get(at), digest::of_dump(dump), scope))?;
             progress(names.len() as u64)
-        })
+        })?;
+        reader.finish_scan()
     }
 }
 
@@ -106,15 +114,13 @@ pub fn pair_keys(
 
 /// Reads keys of the selected database.
 pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<Reading>, Error> {
-    let (mut names, mut readings) = (Names::default(), Vec::new());
+    let mut names = Names::default();
     keys.iter().for_each(|key| names.push(key));
-    while readings.len() < keys.len() {
-        let mut summaries = Vec::new();
-        let position = reader.read_some(&names, readings.len(), &mut |_, dump| {
-            summaries.push(digest::of_dump(dump));
-            Ok(())
-        })?;
-        readings.extend(summaries.into_iter().map(|summary| Reading { summary, position }));
-    }
-    Ok(readings)
+    let mut values = Vec::new();
+    let positions = reader.read_with_positions(&names, &mut |_, dump| {
+        values.push((dump.is_large(), digest::of_dump(dump)));
+        Ok(())
+    })?;
+    let readings = values.into_iter().zip(positions);
+    Ok(readings.map(|((is_large, summary), position)| Reading { summary, position, is_large }).collect())
 }

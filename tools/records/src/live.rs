@@ -1,26 +1,34 @@
 //! Reads the keys of a running node with SCAN and DUMP, which also a managed service allows.
+//!
+//! It learns the sizes of the keys first, and keeps the replies in flight within the limits of the [`Monitor`].
 
+use crate::coverage::{Coverage, Shortfall};
+use crate::monitor::{Monitor, unix_ms};
 use crate::pace::Pace;
-use bytes::Buf;
-use client::{Client, ClientError, Connection, Info};
-use protocol::InvalidReply;
-use protocol::number::parse_i64;
-use std::io::{self, Read};
+use crate::pieces::{PieceError, PieceReader};
+use crate::replies::{Dump, Head, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk};
+use client::{Client, ClientError, Info};
+use keyspace::types::Limits;
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 use survey::Error;
 
-/// The keys that one SCAN visits.
-const SCAN_COUNT: usize = 1000;
-/// The most keys in one pipeline.
+/// The most keys that one SCAN visits.
+const SCAN_COUNT_MAX: usize = 1000;
+/// The first SCAN visits few keys, because the length of their names is unknown.
+const FIRST_SCAN_COUNT: usize = 10;
+/// The most keys in one pipeline of DUMP commands.
 const WINDOW_MAX: usize = 512;
-/// The node holds the replies to a pipeline in memory. So the next one is made to need about this much.
-const WINDOW_BYTES: u64 = 1 << 20;
 /// The most bytes of names in one pipeline, so that it is sent whole even if the node stops reading.
 const NAME_BYTES_MAX: usize = 32 << 10;
-/// A longer payload is passed on while it arrives.
-const SMALL_BYTES_MAX: u64 = 64 << 10;
-const LINE_BYTES_MAX: usize = 64 << 10;
+/// The approximate size of a key's replies apart from its value or name.
+const OVERHEAD_BYTES: u64 = 32;
+/// The key with which permissions are tested. It need not exist. In Redis 7.2, `%R~*` does not cover an empty name.
+const PROBE_KEY: &str = "balas:probe";
+/// The number of keys with which a node is tested for redirects.
+const REDIRECT_PROBES: usize = 64;
+const REPLICATION_INFO: [&str; 2] = ["INFO", "replication"];
 
 /// The names of keys, in one block of memory.
 #[derive(Default)]
@@ -43,25 +51,16 @@ impl Names {
         self.ends.len()
     }
 
+    /// Returns the numbers of the next names that can be sent in one pipeline.
+    fn batch_from(&self, start: usize, max_keys: usize) -> Range<usize> {
+        let limit = self.ends[start] + NAME_BYTES_MAX;
+        start..self.ends.partition_point(|&end| end <= limit).min(start + max_keys)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
     }
-}
-
-pub(crate) enum Dump<'d> {
-    Absent,
-    /// The user may not read the key, or the node lacks a command.
-    Refused(ClientError),
-    Small {
-        expire_at_ms: Option<i64>,
-        payload: &'d [u8],
-    },
-    Large {
-        expire_at_ms: Option<i64>,
-        payload: &'d mut dyn Read,
-        len: u64,
-    },
 }
 
 /// Gets the number of a name, and its key.
@@ -80,28 +79,53 @@ pub struct Position {
 
 impl Position {
     fn between(before: &Info, after: &Info) -> Position {
-        let offset = |info: &Info| if info.is_master() { info.offset() } else { info.replica_offset() };
+        // A proxy may leave out the role.
+        let is_replica = after.link().is_some();
+        let offset = |info: &Info| if is_replica { info.replica_offset() } else { info.offset() };
         let (id, first, last) = (after.text("master_replid"), offset(before), offset(after));
         let is_known = !id.is_empty()
             && id == before.text("master_replid")
             && first.and(last).is_some()
-            && (after.is_master() || after.is_linked());
+            && (!is_replica || after.is_linked());
         Position {
             history: is_known.then(|| twox_hash::XxHash3_64::oneshot(id.as_bytes())),
-            is_replica: !after.is_master(),
+            is_replica,
             first: first.unwrap_or(0),
             last: last.unwrap_or(0),
         }
     }
 }
 
-/// The first line of a reply.
-enum Head {
-    Integer(i64),
-    Null,
-    Bulk(u64),
-    Array(u64),
-    Error(ClientError),
+/// How the size of a key is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SizeMethod {
+    MemoryUsage,
+    /// STRLEN, which leaves the sizes of other types unknown.
+    StringLength,
+}
+
+/// How the expiry time of a key is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExpiryMethod {
+    /// PEXPIRETIME.
+    Absolute,
+    /// PTTL, added to the reply to a TIME just before it.
+    ServerClock,
+    /// PTTL, added to the time at which the pipeline was sent.
+    LocalClock,
+}
+
+impl ExpiryMethod {
+    fn command(self) -> &'static str {
+        if self == ExpiryMethod::Absolute { "PEXPIRETIME" } else { "PTTL" }
+    }
+}
+
+/// Keys that are read together, by their numbers.
+enum Step {
+    Pipeline(Range<usize>),
+    /// A key that may be too large for one DUMP.
+    Oversized(usize),
 }
 
 /// After an error other than that of [`KeyReader::select`], it must not be used any more.
@@ -111,15 +135,17 @@ pub struct KeyReader {
     pub clock_offset_ms: i64,
     /// Whether reads leave the LRU and LFU data of the keys alone.
     pub is_untouching: bool,
-    /// The node lacks PEXPIRETIME, or refuses it.
-    uses_pttl: bool,
+    /// `None` if the user may run little more than DUMP.
+    size_method: Option<SizeMethod>,
+    expiry_method: ExpiryMethod,
     db: u64,
+    /// The number of keys like the last ones that fit into a pipeline. It matters if sizes are unknown or too low, as for
+    /// compressed strings.
     window: usize,
     pub pace: Arc<Pace>,
-}
-
-fn unix_ms() -> i64 {
-    survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    monitor: Monitor,
+    /// Set during a scan.
+    coverage: Option<Coverage>,
 }
 
 impl KeyReader {
@@ -129,7 +155,8 @@ impl KeyReader {
         // The node has read its clock at some time between the question and the answer.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));
-        let time_us = info.is_balas().then(|| client.time_us().ok()?).flatten();
+        let asks_time = info.is_balas() || info.number("server_time_usec").is_none();
+        let time_us = asks_time.then(|| client.time_us().ok()?).flatten();
         let clock_offset_ms = time_us.or(info.number("server_time_usec")).map_or(0, offset);
         if info.is_loading() {
             return Err(Error::not_ready(client.address(), "is loading its data"));
@@ -145,9 +172,69 @@ impl KeyReader {
         };
         let is_untouching = !refusal(&["CLIENT", "NO-TOUCH", "ON"])?;
         // If both are refused, the user probably may not read this key.
-        let uses_pttl =
-            refusal(&["PEXPIRETIME", ""])? && (is_before_redis_7(&info) || !refusal(&["PTTL", ""])?);
-        Ok((KeyReader { client, clock_offset_ms, is_untouching, uses_pttl, db: 0, window: 1, pace }, info))
+        let uses_pttl = refusal(&["PEXPIRETIME", PROBE_KEY])?
+            && (is_before_redis_7(&info) || !refusal(&["PTTL", PROBE_KEY])?);
+        let expiry_method = if !uses_pttl {
+            ExpiryMethod::Absolute
+        } else if refusal(&["TIME"])? {
+            ExpiryMethod::LocalClock
+        } else {
+            ExpiryMethod::ServerClock
+        };
+        let is_key_forbidden = refusal(&[expiry_method.command(), PROBE_KEY])?;
+        let size_method = if is_key_forbidden || !refusal(&["MEMORY", "USAGE", PROBE_KEY, "SAMPLES", "0"])? {
+            Some(SizeMethod::MemoryUsage)
+        } else if !refusal(&["TYPE", PROBE_KEY])? {
+            Some(SizeMethod::StringLength)
+        } else {
+            None
+        };
+        let monitor = Monitor::new(&mut client, info.clone())?;
+        let reader = KeyReader {
+            client,
+            clock_offset_ms,
+            is_untouching,
+            size_method,
+            expiry_method,
+            db: 0,
+            window: 1,
+            pace,
+            monitor,
+            coverage: None,
+        };
+        Ok((reader, info))
+    }
+
+    /// Whether the node is short of memory, but does not report the sizes of its keys.
+    pub fn needs_memory_usage(&self) -> bool {
+        self.size_method != Some(SizeMethod::MemoryUsage) && !self.monitor.has_room_for_dataset()
+    }
+
+    /// Returns the number of evictions that the node has reported since the last call.
+    pub fn take_evicted_keys(&mut self) -> u64 {
+        std::mem::take(&mut self.monitor.evicted_keys)
+    }
+
+    /// Updates the count for [`KeyReader::take_evicted_keys`].
+    pub fn refresh(&mut self) -> Result<(), Error> {
+        Ok(self.monitor.refresh(&mut self.client)?)
+    }
+
+    /// Whether the node rejects some keys because they belong to other shards, whatever its INFO says.
+    pub fn redirects_keys(&mut self) -> Result<bool, Error> {
+        for key in 0..REDIRECT_PROBES {
+            self.client.connection().queue(&[self.expiry_method.command(), &format!("{PROBE_KEY}:{key}")]);
+        }
+        self.flush()?;
+        let mut redirects = false;
+        for _ in 0..REDIRECT_PROBES {
+            if let Head::Error(error) = self.receive_head()? {
+                // A cluster node checks permissions first, so NOPERM can hide a redirect.
+                redirects |=
+                    ["MOVED", "CLUSTERDOWN"].contains(&error.code()) || self.monitor.info.is_in_cluster();
+            }
+        }
+        Ok(redirects)
     }
 
     pub fn select(&mut self, db: u64) -> Result<(), Error> {
@@ -159,107 +246,318 @@ impl KeyReader {
     }
 
     /// Passes the names of the selected database to `visit`, some at a time. A name can come more than once.
+    ///
+    /// The names are filtered here and not with MATCH, so that [`KeyReader::finish_scan`] can count them.
     pub(crate) fn scan(
         &mut self,
-        pattern: Option<&[u8]>,
         is_wanted: &dyn Fn(&[u8]) -> bool,
         visit: &mut dyn FnMut(&mut KeyReader, &Names) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (mut cursor, mut names, count) =
-            (b"0".to_vec(), Names::default(), SCAN_COUNT.min(self.pace.step()));
-        let count_text = count.to_string();
+        self.coverage = Some(Coverage::begin(self.db, &mut self.client, &mut self.monitor)?);
+        let mut cursor = b"0".to_vec();
+        let mut all = Names::default();
+        let mut wanted = Names::default();
+        let mut count = FIRST_SCAN_COUNT;
         loop {
-            let mut command = vec![&b"SCAN"[..], &cursor, b"COUNT", count_text.as_bytes()];
-            command.extend(pattern.into_iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
-            self.client.connection().queue(&command);
-            names.clear();
-            cursor = self.receive_names(is_wanted, &mut names).map_err(|error| self.failure(error))?;
-            visit(self, &names)?;
+            self.monitor.refresh_if_stale(&mut self.client)?;
+            count = count.min(self.pace.step());
+            self.client.connection().queue(&[&b"SCAN"[..], &cursor, b"COUNT", count.to_string().as_bytes()]);
+            cursor = self.receive_names(&mut all).map_err(|error| self.failure(error))?;
+            wanted.clear();
+            for name in (0..all.len()).map(|at| all.get(at)) {
+                if let Some(coverage) = &mut self.coverage {
+                    coverage.add(name)?;
+                }
+                if is_wanted(name) {
+                    wanted.push(name);
+                }
+            }
+            visit(self, &wanted)?;
             if cursor == b"0" {
                 return Ok(());
             }
             // The others count when they are read.
-            self.pace.take(count.saturating_sub(names.len()));
+            self.pace.take(count.saturating_sub(wanted.len()));
+            let name_bytes = (all.bytes.len() / all.len().max(1)) as u64 + OVERHEAD_BYTES;
+            count = ((self.monitor.pipeline_bytes() / name_bytes) as usize)
+                .clamp(1, SCAN_COUNT_MAX.min(count * 2));
         }
     }
 
+    /// Compares the number of keys that the last scan has found with the node's own count. Requires: they were read.
+    pub(crate) fn finish_scan(&mut self) -> Result<Option<Shortfall>, Error> {
+        self.coverage.take().map_or(Ok(None), |coverage| coverage.finish(&mut self.client, &mut self.monitor))
+    }
+
     /// Returns the next cursor.
-    fn receive_names(
-        &mut self,
-        is_wanted: &dyn Fn(&[u8]) -> bool,
-        names: &mut Names,
-    ) -> Result<Vec<u8>, ClientError> {
+    fn receive_names(&mut self, names: &mut Names) -> Result<Vec<u8>, ClientError> {
         let connection = self.client.connection();
         connection.flush()?;
         let Head::Array(2) = checked_head(connection)? else { return Err(unexpected()) };
         let cursor = with_bulk(connection, <[u8]>::to_vec)?;
         let Head::Array(count) = checked_head(connection)? else { return Err(unexpected()) };
+        names.clear();
         for _ in 0..count {
-            with_bulk(connection, |name| is_wanted(name).then(|| names.push(name)))?;
+            with_bulk(connection, |name| names.push(name))?;
         }
         Ok(cursor)
     }
 
-    /// Reads keys of the selected database.
+    /// Reads keys of the selected database, in the order of their names.
     pub(crate) fn read(&mut self, names: &Names, visit: Visitor<'_>) -> Result<(), Error> {
-        let mut start = 0;
-        while start < names.len() {
-            let end = self.queue_window(names, start);
-            self.client.connection().flush().map_err(|error| self.failure(error))?;
-            self.receive_window(start..end, visit)?;
-            start = end;
+        let sizes = self.sizes(names)?;
+        let mut absent = Vec::new();
+        let mut visit = |at, dump: Dump<'_>| {
+            if matches!(dump, Dump::Absent) {
+                absent.push(at);
+            }
+            visit(at, dump)
+        };
+        let mut next = 0;
+        while let Some(step) = self.next_step(names, &sizes, &mut next)? {
+            match step {
+                Step::Pipeline(numbers) => self.read_pipeline(names, numbers, &mut visit)?,
+                Step::Oversized(at) => self.read_oversized(names, at, sizes[at], &mut visit)?,
+            }
         }
-        Ok(())
+        match &mut self.coverage {
+            Some(coverage) => absent.into_iter().try_for_each(|at| coverage.add_absent(names.get(at))),
+            None => Ok(()),
+        }
     }
 
-    /// Like [`KeyReader::read`], but only for the next pipeline from `start` on, whose position it returns.
-    pub(crate) fn read_some(
+    /// Like [`KeyReader::read`], and returns the position at which each key was read.
+    pub(crate) fn read_with_positions(
         &mut self,
         names: &Names,
-        start: usize,
         visit: Visitor<'_>,
-    ) -> Result<Position, Error> {
-        const QUESTION: [&str; 2] = ["INFO", "replication"];
-        self.client.connection().queue(&QUESTION);
-        let end = self.queue_window(names, start);
-        self.client.connection().queue(&QUESTION);
-        self.client.connection().flush().map_err(|error| self.failure(error))?;
-        let before = self.receive_info()?;
-        self.receive_window(start..end, visit)?;
-        Ok(Position::between(&before, &self.receive_info()?))
+    ) -> Result<Vec<Position>, Error> {
+        let sizes = self.sizes(names)?;
+        let mut positions = Vec::new();
+        let mut next = 0;
+        while let Some(step) = self.next_step(names, &sizes, &mut next)? {
+            self.client.connection().queue(&REPLICATION_INFO);
+            let before;
+            match step {
+                Step::Pipeline(numbers) => {
+                    let sent_ms = self.queue_pipeline(names, numbers.clone());
+                    self.client.connection().queue(&REPLICATION_INFO);
+                    before = self.receive_info()?;
+                    self.receive_pipeline(numbers, sent_ms, visit)?;
+                }
+                Step::Oversized(at) => {
+                    before = self.receive_info()?;
+                    self.read_oversized(names, at, sizes[at], visit)?;
+                    self.client.connection().queue(&REPLICATION_INFO);
+                }
+            }
+            positions.resize(next, Position::between(&before, &self.receive_info()?));
+        }
+        Ok(positions)
     }
 
     fn receive_info(&mut self) -> Result<Info, Error> {
+        self.flush()?;
         let info = with_bulk(self.client.connection(), |text| Info::parse(&String::from_utf8_lossy(text)));
         info.map_err(|error| self.failure(error))
     }
 
-    /// Returns the number of the first name that does not fit.
-    fn queue_window(&mut self, names: &Names, start: usize) -> usize {
-        let (most, mut end, mut bytes) = (self.window.min(self.pace.step()), start, 0);
-        let expiry: &[u8] = if self.uses_pttl { b"PTTL" } else { b"PEXPIRETIME" };
-        while end < names.len() && end - start < most && bytes < NAME_BYTES_MAX {
-            let name = names.get(end);
-            self.client.connection().queue(&[expiry, name]);
-            self.client.connection().queue(&[b"DUMP", name]);
-            (end, bytes) = (end + 1, bytes + name.len());
+    /// Returns the approximate size of each key's payload, if the node reports it.
+    fn sizes(&mut self, names: &Names) -> Result<Vec<Option<u64>>, Error> {
+        let Some(method) = self.size_method else { return Ok(vec![None; names.len()]) };
+        let mut sizes = Vec::with_capacity(names.len());
+        while sizes.len() < names.len() {
+            let max_keys = (self.monitor.pipeline_bytes() / OVERHEAD_BYTES) as usize;
+            let numbers = names.batch_from(sizes.len(), max_keys);
+            for name in numbers.clone().map(|at| names.get(at)) {
+                if method == SizeMethod::MemoryUsage {
+                    // A sample would cover only the first elements.
+                    self.client.connection().queue(&[b"MEMORY", &b"USAGE"[..], name, b"SAMPLES", b"0"]);
+                } else {
+                    self.client.connection().queue(&[b"STRLEN", name]);
+                }
+            }
+            self.flush()?;
+            for _ in numbers {
+                sizes.push(match self.receive_head()? {
+                    Head::Integer(bytes) => u64::try_from(bytes).ok(),
+                    Head::Null => Some(0),
+                    Head::Error(error) if error.is_unavailable() || error.code() == "WRONGTYPE" => None,
+                    Head::Error(error) => return Err(self.failure(error)),
+                    Head::Bulk(_) | Head::Array(_) => return Err(self.failure(unexpected())),
+                });
+            }
         }
-        self.pace.take(end - start);
-        end
+        Ok(sizes)
     }
 
-    fn receive_window(&mut self, numbers: std::ops::Range<usize>, visit: Visitor<'_>) -> Result<(), Error> {
-        let base_ms = if self.uses_pttl { unix_ms() + self.clock_offset_ms } else { 0 };
-        let (count, mut bytes) = (numbers.len() as u64, 1);
+    /// Chooses the keys from `next` on that fit into the node's free memory together, and advances `next` past them.
+    fn next_step(
+        &mut self,
+        names: &Names,
+        sizes: &[Option<u64>],
+        next: &mut usize,
+    ) -> Result<Option<Step>, Error> {
+        let start = *next;
+        if start == names.len() {
+            return Ok(None);
+        }
+        self.monitor.refresh_if_stale(&mut self.client)?;
+        let unknown_size = if self.monitor.has_room_for_dataset() { 0 } else { u64::MAX };
+        let size = |at: usize| sizes[at].unwrap_or(unknown_size).saturating_add(OVERHEAD_BYTES);
+        let limit = self.monitor.pipeline_bytes();
+        let mut total = 0_u64;
+        let fitting = names.batch_from(start, self.window.min(self.pace.step())).take_while(|&at| {
+            total = total.saturating_add(size(at));
+            total <= limit
+        });
+        let count = fitting.count().max(1);
+        self.pace.take(count);
+        *next += count;
+        let is_oversized = size(start) > self.monitor.dump_bytes();
+        Ok(Some(if is_oversized { Step::Oversized(start) } else { Step::Pipeline(start..*next) }))
+    }
+
+    fn read_pipeline(
+        &mut self,
+        names: &Names,
+        numbers: Range<usize>,
+        visit: Visitor<'_>,
+    ) -> Result<(), Error> {
+        let sent_ms = self.queue_pipeline(names, numbers.clone());
+        self.flush()?;
+        self.receive_pipeline(numbers, sent_ms, visit)
+    }
+
+    /// Returns the current time by the node's clock.
+    fn queue_pipeline(&mut self, names: &Names, numbers: Range<usize>) -> i64 {
+        // Without TIME, no slow DUMP may precede a PTTL.
+        let ttls_come_first = self.expiry_method == ExpiryMethod::LocalClock;
+        if ttls_come_first {
+            numbers.clone().for_each(|at| self.queue_expiry(names.get(at)));
+        }
+        for name in numbers.map(|at| names.get(at)) {
+            if !ttls_come_first {
+                self.queue_expiry(name);
+            }
+            self.client.connection().queue(&[b"DUMP", name]);
+        }
+        self.now_ms()
+    }
+
+    fn receive_pipeline(
+        &mut self,
+        numbers: Range<usize>,
+        sent_ms: i64,
+        visit: Visitor<'_>,
+    ) -> Result<(), Error> {
+        let mut early_expiries = VecDeque::new();
+        if self.expiry_method == ExpiryMethod::LocalClock {
+            early_expiries =
+                numbers.clone().map(|_| self.receive_expiry(sent_ms)).collect::<Result<_, _>>()?;
+        }
+        let count = numbers.len() as u64;
+        let mut bytes = 1;
         for number in numbers {
+            let expiry = match early_expiries.pop_front() {
+                Some(expiry) => expiry,
+                None => self.receive_expiry(sent_ms)?,
+            };
             let mut outcome = Ok(());
             let len =
-                receive_key(self.client.connection(), base_ms, &mut |dump| outcome = visit(number, dump));
+                receive_dump(self.client.connection(), expiry, &mut |dump| outcome = visit(number, dump));
             bytes += len.map_err(|error| self.failure(error))?;
             outcome?;
         }
-        self.window = ((count * WINDOW_BYTES / bytes) as usize).clamp(1, WINDOW_MAX.min(self.window * 2));
+        let fitting = (count * self.monitor.pipeline_bytes() / bytes) as usize;
+        self.window = fitting.clamp(1, WINDOW_MAX.min(self.window * 2));
         Ok(())
+    }
+
+    fn queue_expiry(&mut self, name: &[u8]) {
+        if self.expiry_method == ExpiryMethod::ServerClock {
+            self.client.connection().queue(&["TIME"]);
+        }
+        self.client.connection().queue(&[self.expiry_method.command().as_bytes(), name]);
+    }
+
+    /// Returns the reply that PEXPIRETIME has, or would have.
+    fn receive_expiry(&mut self, sent_ms: i64) -> Result<Head, Error> {
+        let base_ms = match self.expiry_method {
+            ExpiryMethod::Absolute => 0,
+            ExpiryMethod::ServerClock => {
+                receive_time_ms(self.client.connection()).map_err(|error| self.failure(error))?
+            }
+            ExpiryMethod::LocalClock => sent_ms,
+        };
+        Ok(match self.receive_head()? {
+            Head::Integer(time_ms @ 0..) => Head::Integer(base_ms.saturating_add(time_ms)),
+            other => other,
+        })
+    }
+
+    /// Reads a key in pieces. If that is impossible, uses DUMP, unless the key is known to be too large.
+    fn read_oversized(
+        &mut self,
+        names: &Names,
+        at: usize,
+        size: Option<u64>,
+        visit: Visitor<'_>,
+    ) -> Result<(), Error> {
+        if self.size_method.is_none() {
+            return self.read_pipeline(names, at..at + 1, visit);
+        }
+        let key = names.get(at);
+        let size = size.unwrap_or(0);
+        let KeyReader { client, monitor, .. } = self;
+        let mut pieces = PieceReader {
+            client,
+            monitor,
+            key,
+            size,
+            clock_offset_ms: self.clock_offset_ms,
+            limits: Limits::default(),
+        };
+        let outcome = pieces.read();
+        let size = pieces.size;
+        let payload = match outcome {
+            Ok(Some(payload)) => payload,
+            Ok(None) => return visit(at, Dump::Absent),
+            Err(PieceError::Node(error)) => return Err(self.failure(error)),
+            Err(_) if size <= self.monitor.indivisible_bytes() => {
+                return self.read_pipeline(names, at..at + 1, visit);
+            }
+            Err(reason) => {
+                let reason = format!(
+                    "the value is too large for the server's free memory, and {reason}. Raise maxmemory, or read from a replica"
+                );
+                return visit(at, Dump::Unreadable(reason));
+            }
+        };
+        self.queue_expiry(key);
+        self.flush()?;
+        let dump = match self.receive_expiry(self.now_ms())? {
+            Head::Integer(..=-2) => Dump::Absent,
+            Head::Integer(at_ms) => {
+                Dump::Small { expire_at_ms: (at_ms >= 0).then_some(at_ms), payload: &payload }
+            }
+            Head::Error(error) if error.is_unavailable() => Dump::refused(&error),
+            Head::Error(error) => return Err(self.failure(error)),
+            _ => return Err(self.failure(unexpected())),
+        };
+        visit(at, dump)
+    }
+
+    fn now_ms(&self) -> i64 {
+        unix_ms() + self.clock_offset_ms
+    }
+
+    fn flush(&mut self) -> Result<(), Error> {
+        self.client.connection().flush().map_err(|error| self.failure(error))
+    }
+
+    fn receive_head(&mut self) -> Result<Head, Error> {
+        head(self.client.connection()).map_err(|error| self.failure(error))
     }
 
     fn failure(&self, error: ClientError) -> Error {
@@ -274,123 +572,4 @@ pub fn is_before_redis_7(info: &Info) -> bool {
         .next()
         .and_then(|major| major.parse().ok())
         .is_some_and(|major: u32| major < 7)
-}
-
-/// Reads the replies to PEXPIRETIME or PTTL, and to DUMP. Returns the length of the payload.
-fn receive_key(
-    connection: &mut Connection,
-    base_ms: i64,
-    take: &mut dyn FnMut(Dump<'_>),
-) -> Result<u64, ClientError> {
-    let (expiry, dump) = (head(connection)?, head(connection)?);
-    let len = if let Head::Bulk(len) = dump { Some(len) } else { None };
-    let mut rest = Bulk { connection, left: len.map_or(0, |len| len + 2), error: None };
-    match (expiry, dump) {
-        (_, Head::Error(error)) | (Head::Error(error), _) if error.is_unavailable() => {
-            take(Dump::Refused(error))
-        }
-        (_, Head::Error(error)) | (Head::Error(error), _) => return Err(error),
-        // The key was created or deleted between the two commands.
-        (Head::Integer(_), Head::Null) | (Head::Integer(..=-2), Head::Bulk(_)) => take(Dump::Absent),
-        (Head::Integer(time_ms), Head::Bulk(len)) => {
-            let expire_at_ms = (time_ms >= 0).then(|| base_ms.saturating_add(time_ms));
-            if len <= SMALL_BYTES_MAX {
-                take(Dump::Small { expire_at_ms, payload: buffered(rest.connection, len as usize)? });
-            } else {
-                take(Dump::Large { expire_at_ms, payload: &mut (&mut rest).take(len), len });
-            }
-        }
-        _ => return Err(unexpected()),
-    }
-    rest.skip().map(|()| len.unwrap_or(0))
-}
-
-/// Reads the rest of a bulk string.
-struct Bulk<'c> {
-    connection: &'c mut Connection,
-    left: u64,
-    /// Why a read has failed.
-    error: Option<ClientError>,
-}
-
-impl Bulk<'_> {
-    fn skip(mut self) -> Result<(), ClientError> {
-        self.error.take().map_or(Ok(()), Err)?;
-        while self.left > 0 {
-            buffered(self.connection, 1)?;
-            let received = self.connection.received();
-            let count = self.left.min(received.len() as u64);
-            received.advance(count as usize);
-            self.left -= count;
-        }
-        Ok(())
-    }
-}
-
-impl Read for Bulk<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.error.is_none() {
-            self.error = buffered(self.connection, 1).err();
-        }
-        if self.error.is_some() {
-            return Err(io::ErrorKind::Other.into());
-        }
-        let received = self.connection.received();
-        let count = self.left.min(buffer.len().min(received.len()) as u64) as usize;
-        received.copy_to_slice(&mut buffer[..count]);
-        self.left -= count as u64;
-        Ok(count)
-    }
-}
-
-fn unexpected() -> ClientError {
-    ClientError::Protocol(InvalidReply::Line)
-}
-
-/// Waits for the next bytes, and leaves them in the buffer.
-fn buffered(connection: &mut Connection, len: usize) -> Result<&[u8], ClientError> {
-    while connection.received().len() < len {
-        connection.read()?;
-    }
-    Ok(&connection.received()[..len])
-}
-
-fn with_bulk<T>(connection: &mut Connection, take: impl FnOnce(&[u8]) -> T) -> Result<T, ClientError> {
-    let Head::Bulk(len) = checked_head(connection)? else { return Err(unexpected()) };
-    let taken = take(&buffered(connection, len as usize + 2)?[..len as usize]);
-    connection.received().advance(len as usize + 2);
-    Ok(taken)
-}
-
-fn checked_head(connection: &mut Connection) -> Result<Head, ClientError> {
-    match head(connection)? {
-        Head::Error(error) => Err(error),
-        head => Ok(head),
-    }
-}
-
-fn head(connection: &mut Connection) -> Result<Head, ClientError> {
-    let end = loop {
-        match connection.received().iter().position(|&byte| byte == b'\n') {
-            Some(end) => break end,
-            None if connection.received().len() > LINE_BYTES_MAX => return Err(unexpected()),
-            None => connection.read()?,
-        }
-    };
-    let received = connection.received();
-    let head = match &received[..end] {
-        [b'-', text @ .., b'\r'] => {
-            Head::Error(ClientError::Reply(String::from_utf8_lossy(text).into_owned()))
-        }
-        [kind, digits @ .., b'\r'] => match (kind, parse_i64(digits)) {
-            (b':', Some(number)) => Head::Integer(number),
-            (b'$', Some(-1)) => Head::Null,
-            (b'$', Some(len @ 0..)) => Head::Bulk(len as u64),
-            (b'*', Some(count @ 0..)) => Head::Array(count as u64),
-            _ => return Err(unexpected()),
-        },
-        _ => return Err(unexpected()),
-    };
-    received.advance(end + 1);
-    Ok(head)
 }

@@ -20,6 +20,8 @@ pub struct Reading {
     /// `None` if the key does not exist.
     pub summary: Option<Summary>,
     pub position: Position,
+    /// The value takes much longer to read than a typical one.
+    pub is_large: bool,
 }
 
 /// Consecutive readings with the same result.
@@ -63,6 +65,8 @@ pub enum Stage {
 pub struct Suspect {
     pub db: u64,
     pub key: Vec<u8>,
+    /// Whether any reading [was large](Reading::is_large).
+    pub is_large: bool,
     scanned: [Option<Summary>; 2],
     /// The latest span of each side comes first.
     spans: [VecDeque<Span>; 2],
@@ -87,7 +91,17 @@ impl Suspect {
         };
         let spans = [0, 1].map(|side| is_file[side].then(|| span(side)).into_iter().collect());
         let (has_changed, fresh_readings) = Default::default();
-        Suspect { db, key, scanned, spans, is_file, has_changed, fresh_readings, conflicts: 0 }
+        Suspect {
+            db,
+            key,
+            is_large: false,
+            scanned,
+            spans,
+            is_file,
+            has_changed,
+            fresh_readings,
+            conflicts: 0,
+        }
     }
 
     fn latest(&self) -> Option<[&Span; 2]> {
@@ -132,7 +146,8 @@ impl Suspect {
     }
 
     /// `at_ms` is the time on any steady clock.
-    pub fn note(&mut self, side: usize, Reading { summary, position }: Reading, at_ms: u64) {
+    pub fn note(&mut self, side: usize, Reading { summary, position, is_large }: Reading, at_ms: u64) {
+        self.is_large |= is_large;
         self.fresh_readings[side] += 1;
         let spans = &mut self.spans[side];
         match spans.front_mut() {
@@ -227,7 +242,7 @@ mod tests {
             let kind = Kind::Known(Type::String);
             let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
             let position = Position { history, is_replica: side == 1, first: offset, last: offset };
-            suspect.note(side, Reading { summary, position }, number * QUIET_MS);
+            suspect.note(side, Reading { summary, position, is_large: false }, number * QUIET_MS);
             suspect.decide(
                 &Rules::default(),
                 if number == steps.len() as u64 { Stage::Last } else { Stage::Thorough },

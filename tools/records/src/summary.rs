@@ -32,8 +32,11 @@ pub(crate) struct Details {
     pub text: String,
     /// The groups of a stream with their pending entries.
     pub groups: u128,
-    /// The state of a stream that Redis and Valkey do not replicate exactly.
+    /// The number of entries ever added to a stream, and its greatest deleted ID. A Redis 6 master lacks both.
     pub counters: u128,
+    /// The state of consumer groups that Redis and Valkey do not log or replicate exactly: idle consumers, and the numbers of
+    /// reads and deliveries.
+    pub bookkeeping: u128,
     /// The fields that expire, sorted by their hashes.
     pub timed: Vec<(u128, i64)>,
     /// The key ends with the last of them.
@@ -83,10 +86,12 @@ impl Summary {
         out.extend_from_slice(&self.content.to_le_bytes());
         self.expire_at_ms.iter().for_each(|at_ms| out.extend_from_slice(&at_ms.to_le_bytes()));
         if has_details {
-            let Details { text, groups, counters, timed, are_all_timed } = &self.details;
+            let Details { text, groups, counters, bookkeeping, timed, are_all_timed } = &self.details;
             put_number(out, text.len() as u64);
             out.extend_from_slice(text.as_bytes());
-            [groups, counters].iter().for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
+            [groups, counters, bookkeeping]
+                .iter()
+                .for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
             out.push((*are_all_timed).into());
             for (hash, at_ms) in timed {
                 out.extend_from_slice(&hash.to_le_bytes());
@@ -110,7 +115,8 @@ impl Summary {
         if head & HAS_DETAILS != 0 {
             let len = take_number(bytes) as usize;
             details.text = String::from_utf8_lossy(bytes.split_off(..len).unwrap_or_default()).into_owned();
-            [details.groups, details.counters] = [(); 2].map(|()| u128::from_le_bytes(take_array(bytes)));
+            [details.groups, details.counters, details.bookkeeping] =
+                [(); 3].map(|()| u128::from_le_bytes(take_array(bytes)));
             details.are_all_timed = take_array(bytes) == [1];
             while !bytes.is_empty() {
                 details

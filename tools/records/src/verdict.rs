@@ -20,7 +20,7 @@ pub enum Verdict {
     Equal,
     /// Equal, except that expiry times differ within the tolerance.
     NearTtl,
-    /// Equal, except for [`Difference::StreamCounters`] between a master and its replica.
+    /// Equal, except for the bookkeeping of consumer groups, or for [`Difference::StreamCounters`] between a master and its replica.
     UnreplicatedCounters,
     /// The key has expired or is gone on both sides.
     Gone,
@@ -62,7 +62,8 @@ impl Rules {
         }
         // The clocks can disagree on whether equal keys have expired.
         if let [Some(a), Some(b)] = sides
-            && let verdict @ (Verdict::Equal | Verdict::NearTtl) = self.compare_present(a, b)
+            && let verdict @ (Verdict::Equal | Verdict::NearTtl | Verdict::UnreplicatedCounters) =
+                self.compare_present(a, b)
         {
             return verdict;
         }
@@ -98,6 +99,8 @@ impl Rules {
             Difference::FieldTtl
         } else if a.details.counters != b.details.counters {
             Difference::StreamCounters
+        } else if a.details.bookkeeping != b.details.bookkeeping {
+            return Verdict::UnreplicatedCounters;
         } else {
             return if a == b { Verdict::Equal } else { Verdict::NearTtl };
         };

@@ -42,6 +42,12 @@ pub(super) struct Queue {
     watch: Stopwatch,
 }
 
+impl Queue {
+    fn stage(&self) -> Stage {
+        if self.unequal < THOROUGH_MAX { Stage::Thorough } else { Stage::Quick }
+    }
+}
+
 impl Judge<'_> {
     pub(super) fn queue(&self) -> Queue {
         let slots = self.sides.each_ref().map(Side::slots);
@@ -77,38 +83,56 @@ impl Judge<'_> {
     }
 
     /// Rechecks the keys until at most `left` lack a verdict.
+    ///
+    /// Large keys are rechecked afterward and one at a time, so that they do not use up the time of the others.
     pub(super) fn decide(&mut self, queue: &mut Queue, left: usize) -> Result<(), Error> {
+        let mut all = std::mem::take(&mut queue.suspects);
+        self.step(&mut all, queue, queue.stage())?;
+        let (mut large, mut small): (Vec<_>, Vec<_>) = all.into_iter().partition(|suspect| suspect.is_large);
+        self.recheck(&mut small, queue, left.saturating_sub(large.len()), HOT_KEYS_MAX)?;
+        self.recheck(&mut large, queue, left - small.len(), 1)?;
+        queue.suspects.extend(small.into_iter().chain(large));
+        queue.name_bytes = queue.suspects.iter().map(|suspect| suspect.key.len()).sum();
+        Ok(())
+    }
+
+    /// Reads keys in rounds until at most `left` remain. Those that change are read `group_size` at a time.
+    fn recheck(
+        &mut self,
+        suspects: &mut Vec<Suspect>,
+        queue: &mut Queue,
+        left: usize,
+        group_size: usize,
+    ) -> Result<(), Error> {
+        if suspects.len() <= left {
+            return Ok(());
+        }
         let began = Stopwatch::start();
         let limit_ms = u64::from(self.args.recheck) * 1000;
-        let (early, limit_ms) = match queue.unequal {
-            ..THOROUGH_MAX => (Stage::Thorough, limit_ms),
-            _ => (Stage::Quick, limit_ms.min(QUICK_MS)),
-        };
+        let early = queue.stage();
+        let limit_ms = if early == Stage::Quick { limit_ms.min(QUICK_MS) } else { limit_ms };
         for round in 1.. {
-            let (keys, differences) = (queue.suspects.len(), self.report.differences());
+            let (keys, differences) = (suspects.len(), self.report.differences());
             self.progress
                 .line(|| format!("Rechecking {}. Differences so far: {differences}.", plural(keys, "key")));
-            let stage = if round >= 3 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
-            let (mut hot, mut calm): (Vec<_>, Vec<_>) = queue.suspects.drain(..).partition(Suspect::is_hot);
+            let stage = if round >= 2 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
+            let (mut hot, mut calm): (Vec<_>, Vec<_>) = suspects.drain(..).partition(Suspect::is_hot);
             let watch = Stopwatch::start();
             self.step(&mut calm, queue, stage)?;
-            queue.suspects.append(&mut calm);
+            suspects.append(&mut calm);
             let least_pause_ms = if hot.is_empty() { POLL_MS } else { 0 };
             while !hot.is_empty() {
-                let mut few = hot.split_off(hot.len().saturating_sub(HOT_KEYS_MAX));
+                let mut few = hot.split_off(hot.len().saturating_sub(group_size));
                 let wait_ms = limit_ms.saturating_sub(began.elapsed_ms()).min(LAG_MS_MAX);
                 self.follow(&mut few, queue, stage, wait_ms)?;
-                queue.suspects.append(&mut few);
+                suspects.append(&mut few);
             }
-            if queue.suspects.len() <= left {
+            if suspects.len() <= left {
                 break;
             }
             // Slow rounds, as for large values, leave the nodes half of the time.
-            if round > 1 {
-                sleep(watch.elapsed_ms().clamp(least_pause_ms, PAUSE_MS_MAX));
-            }
+            sleep(watch.elapsed_ms().clamp(least_pause_ms, PAUSE_MS_MAX));
         }
-        queue.name_bytes = queue.suspects.iter().map(|suspect| suspect.key.len()).sum();
         Ok(())
     }
 

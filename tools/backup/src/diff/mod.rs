@@ -67,9 +67,23 @@ fn compare(args: &Args) -> Result<Report, Error> {
     let own = args.servers();
     let databases = databases(&own, args.map_db)?;
     let mut sides = open(own, databases, args)?;
+    let mut outcome = compare_sides(&mut sides, databases, args);
+    for side in &mut sides {
+        let Side::Servers(servers) = side else { continue };
+        for warning in servers.finish() {
+            match &mut outcome {
+                Ok(report) => report.note(warning),
+                Err(_) => print_error!("Warning: {warning}"),
+            }
+        }
+    }
+    outcome
+}
+
+fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<Report, Error> {
     let mut report = Report::default();
     report.limit = args.limit;
-    let slots = scope_of_slots(&sides, args)?;
+    let slots = scope_of_slots(sides, args)?;
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
     let scopes = [0, 1].map(|side| Scope {
         db: databases.map(|both| both[side]),
@@ -84,11 +98,11 @@ fn compare(args: &Args) -> Result<Report, Error> {
         progress.abort.watch(side.read(scope, &progress))
     })?;
     // A failover during the scan can have made a replica the master of the other side.
-    check_distinct(&sides, databases)?;
+    check_distinct(sides, databases)?;
     report.sides = sides.each_ref().map(Side::description);
     sides.iter().zip(NAMES).for_each(|(side, name)| note_servers(side, name, &slots, &mut report));
 
-    let mut judge = Judge { sides: &mut sides, report: &mut report, databases, args, progress: &progress };
+    let mut judge = Judge { sides, report: &mut report, databases, args, progress: &progress };
     let mut queue = judge.queue();
     let identical =
         records::pair_keys([&inventories[0], &inventories[1]], &mut |key| judge.add(&mut queue, key))?;
@@ -101,9 +115,9 @@ fn compare(args: &Args) -> Result<Report, Error> {
         );
     }
     if has_definitions {
-        compare_definitions(&mut sides, &mut report)?;
+        compare_definitions(sides, &mut report)?;
     }
-    check_distinct(&sides, databases)?;
+    check_distinct(sides, databases)?;
     Ok(report)
 }
 
@@ -149,6 +163,12 @@ fn open(own: [Option<Own>; 2], databases: Option<[u64; 2]>, args: &Args) -> Resu
             // The user may want to stop here.
             if let Some(node) = servers.nodes.iter().find(|node| node.disturbs_eviction()) {
                 print_error!("Warning: reading {} changes which keys it evicts next.", node.address());
+            }
+            if let Some(node) = servers.nodes.iter().find(|node| node.reader.needs_memory_usage()) {
+                print_error!(
+                    "Warning: allow MEMORY USAGE on {} to read it quickly and safely.",
+                    node.address()
+                );
             }
         }
     }
@@ -207,7 +227,7 @@ fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
     if !uncovered.is_empty() {
         report.gap(format!("the slots {}, which have no master in {name}", uncovered.text(",")));
     }
-    servers.refusals.iter().for_each(|(db, reply)| report.gap(format!("database {db} of {name}: {reply}")));
+    servers.gaps.iter().for_each(|(db, reason)| report.gap(format!("database {db} of {name}: {reason}")));
     for node in &servers.nodes {
         node.warnings().for_each(|warning| report.note(warning));
         let offset_ms = node.reader.clock_offset_ms;

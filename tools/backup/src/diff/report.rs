@@ -87,7 +87,7 @@ fn describe(difference: Difference, sides: [Option<&Summary>; 2]) -> String {
         },
         Difference::FieldTtl => "the TTLs of its fields differ".into(),
         Difference::StreamCounters => {
-            "the stream's counters, delivery counts or idle consumers differ".into()
+            "the stream's count of added entries or its greatest deleted ID differs".into()
         }
     }
 }
@@ -170,7 +170,7 @@ impl Report {
             (self.near_ttls, "expiry times that differ within --ttl-tolerance, or by clock skew"),
             (
                 self.unreplicated_counters,
-                "stream counters that differ, which replication does not keep equal",
+                "stream counters or idle consumers that differ, which replication and the AOF do not keep equal",
             ),
         ];
         for (count, text) in counts.into_iter().filter(|(count, _)| *count > 0) {

@@ -29,8 +29,10 @@ pub(super) struct Servers {
     pub only_node: bool,
     /// Empty after an error.
     pub nodes: Vec<Node>,
-    /// The databases that the user may not scan, with the replies.
-    pub refusals: BTreeMap<u64, String>,
+    /// The databases that were not read completely, with the reasons.
+    pub gaps: BTreeMap<u64, String>,
+    /// The warnings about evictions on earlier connections.
+    evictions: Vec<String>,
     owners: Owners,
     pace: Arc<Pace>,
     wait_s: u32,
@@ -50,8 +52,8 @@ impl Servers {
             require_one_node(&seed, deployment.auth())?;
         }
         let (pace, wait_s) = (Arc::new(Pace::new(args.rate)), args.wait);
-        let (nodes, refusals, owners) = Default::default();
-        Ok(Servers { deployment, only_node, nodes, refusals, owners, pace, wait_s })
+        let (nodes, gaps, owners) = Default::default();
+        Ok(Servers { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
     }
 
     /// Returns the IDs of the nodes of the cluster.
@@ -76,8 +78,25 @@ impl Servers {
             let auth = self.deployment.auth();
             self.nodes =
                 in_parallel(&layout.shards, |shard| Node::open(shard, auth, &self.pace, self.wait_s))?;
+            if layout.view.is_none() && !self.only_node {
+                self.nodes.iter_mut().try_for_each(Node::require_all_keys)?;
+            }
         }
         Ok(())
+    }
+
+    fn disconnect(&mut self) {
+        self.evictions.extend(self.nodes.drain(..).filter_map(|mut node| node.eviction_warning()));
+    }
+
+    /// Disconnects, and returns a warning for each node that has evicted keys while it was read.
+    pub(super) fn finish(&mut self) -> Vec<String> {
+        for node in &mut self.nodes {
+            // If the node is gone, its last count is used.
+            let _ = node.reader.refresh();
+        }
+        self.disconnect();
+        std::mem::take(&mut self.evictions)
     }
 
     /// Runs a step with the current masters. After a temporary error, finds them anew, and repeats it.
@@ -87,11 +106,12 @@ impl Servers {
     ) -> Result<T, Error> {
         let mut patience = Patience::new(self.wait_s);
         loop {
-            match self.connect().and_then(|()| step(self)) {
+            let error = match self.connect().and_then(|()| step(self)) {
                 Ok(result) => return Ok(result),
-                Err(error) => patience.wait(error)?,
-            }
-            self.nodes.clear();
+                Err(error) => error,
+            };
+            self.disconnect();
+            patience.wait(error)?;
         }
     }
 
@@ -127,7 +147,7 @@ impl Servers {
                 Ok(inventories) => return Ok(inventories),
                 Err(error) => error,
             };
-            self.nodes.clear();
+            self.disconnect();
             progress.abort.check()?;
             scans += usize::from(has_read);
             if !has_read {
@@ -148,7 +168,7 @@ impl Servers {
         progress: &Progress,
         has_read: &mut bool,
     ) -> Result<Vec<Inventory>, Error> {
-        let (refusals, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), Abort::default());
+        let (gaps, read_keys, abort) = (Mutex::new(BTreeMap::new()), Mutex::new(0), Abort::default());
         let expected = self.nodes.iter().map(|node| node.info.keys()).sum();
         progress.bar.inc_length(expected);
         let advance = |keys| {
@@ -159,16 +179,15 @@ impl Servers {
         let outcome = in_few_threads(wanted.collect(), &abort, |inventory: &mut Inventory, node| {
             let scope = Scope { slots: scope.slots.and(&node.slots), ..scope.clone() };
             while let Some(db) = node.next_database(scope.db)? {
-                match node
-                    .reader
-                    .select(db)
-                    .and_then(|()| inventory.add_live(&mut node.reader, db, &scope, &advance))
-                {
-                    Err(Error::Node(error)) if error.cause.is_unavailable() => {
-                        refusals.lock().expect("no thread panics").insert(db, error.to_string());
-                    }
-                    outcome => outcome?,
-                }
+                let reader = &mut node.reader;
+                let reason =
+                    match reader.select(db).and_then(|()| inventory.add_live(reader, db, &scope, &advance)) {
+                        Ok(None) => continue,
+                        Ok(Some(shortfall)) => format!("{} {shortfall}", node.address()),
+                        Err(Error::Node(error)) if error.cause.is_unavailable() => error.to_string(),
+                        Err(error) => return Err(error),
+                    };
+                gaps.lock().expect("no thread panics").insert(db, reason);
             }
             Ok(())
         });
@@ -176,7 +195,7 @@ impl Servers {
         progress.bar.inc_length(read_keys);
         progress.bar.dec_length(expected);
         *has_read = read_keys > 0;
-        self.refusals = refusals.into_inner().expect("no thread panics");
+        self.gaps = gaps.into_inner().expect("no thread panics");
         let inventories = outcome?;
         self.check_layout().map(|()| inventories)
     }
@@ -218,7 +237,9 @@ impl Servers {
 }
 
 fn same(summary: Option<Summary>, count: usize) -> Vec<Reading> {
-    (0..count).map(|_| Reading { summary: summary.clone(), position: Default::default() }).collect()
+    (0..count)
+        .map(|_| Reading { summary: summary.clone(), position: Default::default(), is_large: false })
+        .collect()
 }
 
 fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<Reading>, Error> {

@@ -9,12 +9,11 @@ use crate::manifest::{Listed, hex};
 use crate::patience;
 use crate::scanning::{Abort, Node, check_layout, in_few_threads};
 use crate::storage::NewFile;
-use client::{Info, RestoreState};
+use client::RestoreState;
 use common::parallel::in_parallel;
-use common::{print_line, progress};
+use common::{print_error, print_line, progress};
 use operations::restarted;
-use persistence::{Dialect, Fork};
-use records::{Export, Pace};
+use records::{Export, Pace, dialect_of};
 use ring::digest::{Context, SHA256};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -61,6 +60,9 @@ pub(super) fn attempt(
     } else {
         in_few_threads(sources, &abort, save_into)
     };
+    for warning in nodes.iter_mut().filter_map(Node::eviction_warning) {
+        bar.suspend(|| print_error!("Warning: {warning}"));
+    }
     let mut files = Vec::from_iter(files.map_err(Failure::Late)?.into_iter().flatten());
     let now = owners.check_again().and_then(|()| layout(deployment, args));
     now.and_then(|now| check_layout(&nodes, &now, &deployment.seed)).map_err(Failure::Late)?;
@@ -72,8 +74,11 @@ pub(super) fn attempt(
 fn connect(deployment: &mut Deployment, args: &Backup) -> Result<(Owners, Vec<Node>), Error> {
     let (layout, pace) = (layout(deployment, args)?, Arc::new(Pace::new(args.rate)));
     let owners = if args.only_node { Owners::default() } else { Owners::check(deployment, &layout, false)? };
-    let nodes =
+    let mut nodes =
         in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
+    if layout.view.is_none() && !args.only_node {
+        nodes.iter_mut().try_for_each(Node::require_all_keys)?;
+    }
     Ok((owners, nodes))
 }
 
@@ -104,14 +109,6 @@ fn prepare<'n>(
     saved.lacks_indexes |= !node.index_names()?.is_ok_and(|names| names.is_empty());
     node.warnings().for_each(|warning| print_line!("{warning}"));
     Ok(Source { number, node, libraries })
-}
-
-/// Returns the dialect that the values of a server probably have.
-fn dialect_of(info: &Info) -> Dialect {
-    let versions = [(Fork::Valkey, "valkey_version"), (Fork::Redis, "redis_version")];
-    let found =
-        versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
-    found.unwrap_or(Dialect::Redis72)
 }
 
 fn save(

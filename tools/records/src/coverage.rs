@@ -1,0 +1,107 @@
+//! Checks that a scan has found as many keys as the node counts. A proxy can omit keys, for example while it moves shards.
+
+use crate::monitor::Monitor;
+use crate::spill::{self, Spill};
+use client::{Client, Info, attribute};
+use survey::Error;
+use twox_hash::XxHash3_128;
+
+const ABSENT: &[u8] = &[0];
+
+/// The keys that the scan of one database has found.
+pub(crate) struct Coverage {
+    db: u64,
+    /// The hashes of the names. SCAN can return a name more than once.
+    names: Spill,
+    keys_before: u64,
+    changes_before: u64,
+}
+
+/// A scan that has found too few keys.
+pub struct Shortfall {
+    found: u64,
+    counted: u64,
+}
+
+impl std::fmt::Display for Shortfall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "returned only {} of its {} keys", self.found, self.counted)
+    }
+}
+
+impl Coverage {
+    /// Requires: `db` is selected.
+    pub(crate) fn begin(db: u64, client: &mut Client, monitor: &mut Monitor) -> Result<Coverage, Error> {
+        let keys_before = count_keys(db, client, monitor)?;
+        Ok(Coverage { db, names: Spill::default(), keys_before, changes_before: monitor.changes })
+    }
+
+    /// Records a name that SCAN has returned.
+    pub(crate) fn add(&mut self, name: &[u8]) -> Result<(), Error> {
+        self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), &[])
+    }
+
+    /// Records that a name had no value when it was read.
+    pub(crate) fn add_absent(&mut self, name: &[u8]) -> Result<(), Error> {
+        self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), ABSENT)
+    }
+
+    /// Each key that exists now was either found or created during the scan, and creating a key counts as a change.
+    pub(crate) fn finish(
+        self,
+        client: &mut Client,
+        monitor: &mut Monitor,
+    ) -> Result<Option<Shortfall>, Error> {
+        // The earlier count matters for a proxy that does not report its changes.
+        let counted = count_keys(self.db, client, monitor)?.min(self.keys_before);
+        let mut found = 0;
+        spill::for_each_name(&[(0, &self.names)], &mut |_, records| {
+            found += u64::from(records.iter().all(|(_, data)| *data != ABSENT));
+            Ok(())
+        })?;
+        let missing = counted.saturating_sub(found).saturating_sub(monitor.changes - self.changes_before);
+        let is_complete = missing == 0
+            || missing <= expiring_keys(&monitor.info, self.db)
+                && may_keep_expired_keys(client, &monitor.info)?;
+        Ok((!is_complete).then_some(Shortfall { found, counted }))
+    }
+}
+
+/// Returns 0 if the node does not report the number.
+fn count_keys(db: u64, client: &mut Client, monitor: &mut Monitor) -> Result<u64, Error> {
+    monitor.refresh(client)?;
+    if let Some(keys) = database_field(&monitor.info, db, "keys") {
+        return Ok(keys);
+    }
+    // A proxy may leave its keys out of INFO.
+    match client.request(&["DBSIZE"]) {
+        Err(error) if error.cause.is_unavailable() => Ok(0),
+        reply => Ok(reply?.integer().and_then(|keys| keys.try_into().ok()).unwrap_or(0)),
+    }
+}
+
+fn database_field(info: &Info, db: u64, name: &str) -> Option<u64> {
+    attribute(info.text(&format!("db{db}")), ',', name)?.parse().ok()
+}
+
+/// Returns the number of keys that have a TTL, or fields with a TTL.
+fn expiring_keys(info: &Info, db: u64) -> u64 {
+    let field = |name| database_field(info, db, name).unwrap_or(0);
+    field("expires").saturating_add(field("subexpiry").max(field("keys_with_volatile_items")))
+}
+
+/// SCAN deletes expired keys. But a replica or a paused master only hides them, and still counts them.
+fn may_keep_expired_keys(client: &mut Client, info: &Info) -> Result<bool, Error> {
+    if !info.is_master() {
+        return Ok(true);
+    }
+    match info.text("paused_actions") {
+        // Redis does not report a pause, only whether one was ever requested. Redis 6 has no statistics for subcommands.
+        "" => {
+            let stats = Info::parse(&client.request(&["INFO", "commandstats"])?.text());
+            let calls = |name| attribute(stats.text(name), ',', "calls").unwrap_or("0");
+            Ok(calls("cmdstat_client|pause") != "0" || calls("cmdstat_client") != "0")
+        }
+        actions => Ok(actions != "none"),
+    }
+}

@@ -1,0 +1,92 @@
+//! Follows a node's INFO while it is read: its free memory, its evictions and its writes.
+//!
+//! Unsent replies count toward `maxmemory`, so a reply that exceeds the free memory evicts keys or makes writes fail.
+
+use client::{Client, Info, NodeError};
+use std::time::UNIX_EPOCH;
+use survey::clock::Stopwatch;
+
+const REFRESH_MS: u64 = 100;
+/// The size of the reply buffer that Redis allocates for every client, so even a full cache has room for it.
+const PIPELINE_BYTES_MIN: u64 = 16 << 10;
+const PIPELINE_BYTES_MAX: u64 = 1 << 20;
+/// Redis sends a reply of this size with one write, so splitting the value would gain little.
+const DUMP_BYTES_MIN: u64 = 64 << 10;
+/// A value of this size that cannot be split is read even from a full cache, as an application would read it.
+const INDIVISIBLE_BYTES_MIN: u64 = 1 << 20;
+
+/// Returns the local time.
+pub(crate) fn unix_ms() -> i64 {
+    survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+pub(crate) struct Monitor {
+    /// The latest INFO.
+    pub info: Info,
+    age: Stopwatch,
+    /// The value of `replica-ignore-maxmemory`, or false if it is unknown.
+    replica_ignores_limit: bool,
+    /// The number of keys evicted since the first INFO.
+    pub evicted_keys: u64,
+    /// The number of changes since the first INFO. Each new key counts at least once.
+    pub changes: u64,
+}
+
+impl Monitor {
+    pub(crate) fn new(client: &mut Client, info: Info) -> Result<Monitor, NodeError> {
+        const DIRECTIVE: &str = "replica-ignore-maxmemory";
+        let mut replica_ignores_limit = false;
+        if !info.is_master() && info.free_bytes().is_some() {
+            match client.request(&["CONFIG", "GET", DIRECTIVE]) {
+                Err(error) if error.cause.is_unavailable() => {}
+                reply => replica_ignores_limit = Info::from_pairs(&reply?).text(DIRECTIVE) == "yes",
+            }
+        }
+        Ok(Monitor { info, age: Stopwatch::start(), replica_ignores_limit, evicted_keys: 0, changes: 0 })
+    }
+
+    pub(crate) fn refresh(&mut self, client: &mut Client) -> Result<(), NodeError> {
+        let info = client.info()?;
+        let increase = |name| {
+            let [before, now] = [&self.info, &info].map(|info| info.number(name).unwrap_or(0));
+            // A save or CONFIG RESETSTAT restarts the counter.
+            now.checked_sub(before).unwrap_or(now)
+        };
+        self.evicted_keys = self.evicted_keys.saturating_add(increase("evicted_keys"));
+        self.changes = self.changes.saturating_add(increase("rdb_changes_since_last_save"));
+        self.info = info;
+        self.age = Stopwatch::start();
+        Ok(())
+    }
+
+    pub(crate) fn refresh_if_stale(&mut self, client: &mut Client) -> Result<(), NodeError> {
+        if self.age.elapsed_ms() >= REFRESH_MS { self.refresh(client) } else { Ok(()) }
+    }
+
+    fn free_bytes(&self) -> u64 {
+        if self.replica_ignores_limit && !self.info.is_master() {
+            return u64::MAX;
+        }
+        self.info.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the limit for the replies to one pipeline. Most of the free memory is left to the applications.
+    pub(crate) fn pipeline_bytes(&self) -> u64 {
+        (self.free_bytes() / 4).clamp(PIPELINE_BYTES_MIN, PIPELINE_BYTES_MAX)
+    }
+
+    /// Returns the size above which a value is read in pieces.
+    pub(crate) fn dump_bytes(&self) -> u64 {
+        (self.free_bytes() / 4).max(DUMP_BYTES_MIN)
+    }
+
+    /// Returns the size above which a value or element that cannot be split is not read at all.
+    pub(crate) fn indivisible_bytes(&self) -> u64 {
+        (self.free_bytes() / 2).max(INDIVISIBLE_BYTES_MIN)
+    }
+
+    /// Whether any keys can be read together, even if their sizes are unknown.
+    pub(crate) fn has_room_for_dataset(&self) -> bool {
+        self.info.counted_bytes() <= self.free_bytes() / 2
+    }
+}

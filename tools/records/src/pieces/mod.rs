@@ -1,0 +1,331 @@
+//! Reads a value with many small commands, for a node that has no room for its DUMP payload.
+//!
+//! Other clients can write between the commands, so a value is accepted only when two consecutive passes agree.
+
+mod stream;
+
+use crate::digest;
+use crate::monitor::Monitor;
+use crate::replies::unexpected;
+use client::{Client, ClientError, Info, Value};
+use keyspace::object::TypedValue;
+use keyspace::types::hash::HashValue;
+use keyspace::types::list::{End, ListValue};
+use keyspace::types::number::parse_double;
+use keyspace::types::set::SetValue;
+use keyspace::types::zset::ZSetValue;
+use keyspace::types::{Limits, Timed};
+use keyspace::{Object, ValueRef};
+use persistence::rdb::types::hash::FIELD_EXPIRY;
+use persistence::rdb::types::set::MEMBER_EXPIRY;
+use persistence::rdb::{Feature, Features, dump_as};
+use persistence::{Dialect, Fork};
+use std::fmt;
+
+const PASSES_MAX: usize = 3;
+/// No command returns the sizes of the next elements. This limits the reply if they are much larger than expected.
+const PIECE_ELEMENTS_MAX: u64 = 128;
+/// The limit while the size of the unread rest shows that much larger elements will follow.
+const CAUTIOUS_ELEMENTS_MAX: u64 = 4;
+/// The most memory that a hash table or skip list needs for an element, apart from its content.
+const TABLE_ENTRY_BYTES: u64 = 128;
+/// The approximate size of the RESP header of one element.
+const HEADER_BYTES: u64 = 10;
+
+/// Why a value was not read in pieces.
+pub(crate) enum PieceError {
+    /// No command reads this value, or its elements, in small enough parts.
+    Indivisible,
+    Changed,
+    /// The node lacks this command, or the user may not run it.
+    Rejected(&'static str),
+    Node(ClientError),
+}
+
+impl fmt::Display for PieceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PieceError::Indivisible => f.write_str("it cannot be read in pieces"),
+            PieceError::Changed => f.write_str("it keeps changing while it is read in pieces"),
+            PieceError::Rejected(command) => write!(f, "reading it in pieces requires {command}"),
+            PieceError::Node(error) => error.fmt(f),
+        }
+    }
+}
+
+type Result<T> = std::result::Result<T, PieceError>;
+
+/// Returns the dialect that the values of a server probably have.
+pub fn dialect_of(info: &Info) -> Dialect {
+    let versions = [(Fork::Valkey, "valkey_version"), (Fork::Redis, "redis_version")];
+    let found =
+        versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
+    found.unwrap_or(Dialect::Redis72)
+}
+
+/// Chooses how many elements of a collection to request next.
+#[derive(Default)]
+struct PieceSizer {
+    unread_elements: u64,
+    unread_bytes: u64,
+    last_elements: u64,
+    last_bytes: u64,
+}
+
+impl PieceSizer {
+    /// Expects elements as large as those of the last piece or of the unread rest, whichever are larger.
+    fn next_count(&self, limit_bytes: u64) -> u64 {
+        let recent = self.last_bytes / self.last_elements.max(1);
+        let unread = self.unread_bytes / self.unread_elements.max(1);
+        let expects_larger = unread > 2 * recent && self.unread_bytes > limit_bytes;
+        let max_count = if expects_larger { CAUTIOUS_ELEMENTS_MAX } else { PIECE_ELEMENTS_MAX };
+        (limit_bytes / recent.max(unread).max(1)).min(2 * self.last_elements).clamp(1, max_count)
+    }
+
+    fn record(&mut self, elements: usize, reply: &Value) {
+        self.last_elements = elements as u64;
+        self.last_bytes = reply_bytes(reply);
+        self.unread_elements = self.unread_elements.saturating_sub(self.last_elements);
+        self.unread_bytes = self.unread_bytes.saturating_sub(self.last_bytes);
+    }
+}
+
+fn reply_bytes(reply: &Value) -> u64 {
+    HEADER_BYTES
+        + reply.bytes().map_or(0, <[u8]>::len) as u64
+        + reply.items().iter().map(reply_bytes).sum::<u64>()
+}
+
+fn invalid_reply() -> PieceError {
+    PieceError::Node(unexpected())
+}
+
+fn bytes(reply: &Value) -> Result<&[u8]> {
+    reply.bytes().ok_or_else(invalid_reply)
+}
+
+fn number(reply: &Value) -> Result<u64> {
+    reply.integer().and_then(|number| number.try_into().ok()).ok_or_else(invalid_reply)
+}
+
+pub(crate) struct PieceReader<'r> {
+    pub client: &'r mut Client,
+    pub monitor: &'r mut Monitor,
+    pub key: &'r [u8],
+    /// The memory usage of the key. If the node does not report it, this is 0 until a pass is complete.
+    pub size: u64,
+    /// How far the node's clock is ahead of the local one.
+    pub clock_offset_ms: i64,
+    pub limits: Limits,
+}
+
+impl PieceReader<'_> {
+    /// Returns a payload like that of DUMP, or `None` if the key does not exist.
+    pub(crate) fn read(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut previous = None;
+        for _ in 0..PASSES_MAX {
+            let object = match self.read_once() {
+                Ok(Some(object)) => object,
+                Ok(None) => return Ok(None),
+                Err(PieceError::Changed) => continue,
+                Err(error) => return Err(error),
+            };
+            let summary = digest::of_object(&object);
+            if summary.is_some() && summary == previous {
+                let value = ValueRef::of(&object);
+                let dialect = dialect_of(&self.monitor.info).or_newer(Features::of(&value), Fork::Redis);
+                return Ok(Some(dump_as(value, dialect, true)));
+            }
+            previous = summary;
+            if self.size == 0 {
+                self.size = object.memory_bytes() as u64;
+            }
+        }
+        Err(PieceError::Changed)
+    }
+
+    fn read_once(&mut self) -> Result<Option<Object>> {
+        Ok(Some(match bytes(&self.call("TYPE", &[])?)? {
+            b"none" => return Ok(None),
+            b"string" => Object::string(self.string()?),
+            b"list" => self.list()?.into_object(),
+            b"set" => self.set()?.into_object(),
+            b"zset" => self.sorted_set()?.into_object(),
+            b"hash" => self.hash()?.into_object(),
+            b"stream" => self.stream()?.into_object(),
+            _ => return Err(PieceError::Indivisible),
+        }))
+    }
+
+    /// Runs a command with the key as its first argument.
+    fn call(&mut self, command: &'static str, args: &[&[u8]]) -> Result<Value> {
+        self.monitor.refresh_if_stale(self.client).map_err(|error| PieceError::Node(error.cause))?;
+        let mut words = Vec::from_iter(command.split(' ').map(str::as_bytes));
+        words.push(self.key);
+        words.extend(args);
+        self.client.call(&words).map_err(|error| match error.code() {
+            "WRONGTYPE" | "NOGROUP" => PieceError::Changed,
+            _ if error.is_unavailable() => PieceError::Rejected(command),
+            _ => PieceError::Node(error),
+        })
+    }
+
+    /// Reads `count` bytes or elements from the index `start` on.
+    fn range(&mut self, command: &'static str, start: usize, count: u64, options: &[&[u8]]) -> Result<Value> {
+        let [first, last] = [start as u64, start as u64 + count - 1].map(|index| index.to_string());
+        self.call(command, &[&[first.as_bytes(), last.as_bytes()], options].concat())
+    }
+
+    /// `overhead_bytes` is the memory of each element that is not part of a reply.
+    fn sizer(&mut self, length_command: &'static str, overhead_bytes: u64) -> Result<PieceSizer> {
+        let elements = number(&self.call(length_command, &[])?)?;
+        if self.size.checked_div(elements) > Some(self.monitor.indivisible_bytes()) {
+            return Err(PieceError::Indivisible);
+        }
+        let unread_bytes = self.size.saturating_sub(elements.saturating_mul(overhead_bytes));
+        Ok(PieceSizer { unread_elements: elements, unread_bytes, ..PieceSizer::default() })
+    }
+
+    fn string(&mut self) -> Result<Vec<u8>> {
+        let mut string = Vec::new();
+        loop {
+            let count = self.monitor.pipeline_bytes() - HEADER_BYTES;
+            let reply = self.range("GETRANGE", string.len(), count, &[])?;
+            let piece = bytes(&reply)?;
+            string.extend_from_slice(piece);
+            if (piece.len() as u64) < count {
+                return Ok(string);
+            }
+        }
+    }
+
+    fn list(&mut self) -> Result<ListValue> {
+        let mut list = ListValue::new();
+        let mut sizer = self.sizer("LLEN", 0)?;
+        while sizer.unread_elements > 0 {
+            let reply =
+                self.range("LRANGE", list.len(), sizer.next_count(self.monitor.pipeline_bytes()), &[])?;
+            if reply.items().is_empty() {
+                return Err(PieceError::Changed);
+            }
+            for element in reply.items() {
+                list.push(End::Tail, bytes(element)?, &self.limits);
+            }
+            sizer.record(reply.items().len(), &reply);
+        }
+        Ok(list)
+    }
+
+    fn sorted_set(&mut self) -> Result<ZSetValue> {
+        let mut zset = ZSetValue::new();
+        let mut sizer = self.sizer("ZCARD", TABLE_ENTRY_BYTES)?;
+        while sizer.unread_elements > 0 {
+            let count = sizer.next_count(self.monitor.pipeline_bytes());
+            let reply = self.range("ZRANGE", zset.len(), count, &[b"WITHSCORES"])?;
+            let (pairs, _) = reply.items().as_chunks();
+            if pairs.is_empty() {
+                return Err(PieceError::Changed);
+            }
+            for [member, score] in pairs {
+                let score = parse_double(bytes(score)?).ok_or_else(invalid_reply)?;
+                if !zset.insert(bytes(member)?, score, &self.limits) {
+                    return Err(PieceError::Changed);
+                }
+            }
+            sizer.record(pairs.len(), &reply);
+        }
+        Ok(zset)
+    }
+
+    fn set(&mut self) -> Result<SetValue> {
+        self.scan(
+            &SET_COMMANDS,
+            |set: &mut SetValue, [member], limits| Ok(set.insert(bytes(member)?, limits)),
+        )
+    }
+
+    fn hash(&mut self) -> Result<HashValue> {
+        self.scan(&HASH_COMMANDS, |hash: &mut HashValue, [name, value], limits| {
+            Ok(hash.set(bytes(name)?, bytes(value)?, limits))
+        })
+    }
+
+    /// Reads a hash or set, each element of which has `N` items in a reply.
+    fn scan<T: Timed, const N: usize>(
+        &mut self,
+        commands: &ScanCommands,
+        insert: impl Fn(&mut T, &[Value; N], &Limits) -> Result<bool>,
+    ) -> Result<T> {
+        let info = &self.monitor.info;
+        let has_expiry = info.is_balas() || commands.expiry_feature.fits(dialect_of(info));
+        let mut collection = T::new();
+        let mut sizer = self.sizer(commands.length, TABLE_ENTRY_BYTES)?;
+        let mut cursor = b"0".to_vec();
+        loop {
+            let count = sizer.next_count(self.monitor.pipeline_bytes()).to_string();
+            let reply = self.call(commands.scan, &[&cursor, b"COUNT", count.as_bytes()])?;
+            let [next, items] = reply.items() else { return Err(invalid_reply()) };
+            let mut names = Vec::new();
+            for element in items.items().as_chunks::<N>().0 {
+                insert(&mut collection, element, &self.limits)?;
+                names.push(bytes(&element[0])?);
+            }
+            if has_expiry && !names.is_empty() {
+                self.add_expiry_times(commands, &names, &mut collection)?;
+            }
+            sizer.record(names.len(), items);
+            cursor = bytes(next)?.to_vec();
+            if cursor == b"0" {
+                return Ok(collection);
+            }
+        }
+    }
+
+    fn add_expiry_times(
+        &mut self,
+        commands: &ScanCommands,
+        names: &[&[u8]],
+        collection: &mut impl Timed,
+    ) -> Result<()> {
+        let count = names.len().to_string();
+        let times =
+            self.call(commands.expiry, &[&[commands.expiry_keyword, count.as_bytes()], names].concat())?;
+        if times.items().len() != names.len() {
+            return Err(PieceError::Changed);
+        }
+        for (name, time) in names.iter().zip(times.items()) {
+            match time.integer().ok_or_else(invalid_reply)? {
+                at_ms @ 0.. => collection.set_expiry(name, Some(at_ms), &self.limits),
+                -1 => {}
+                // The field has expired or was deleted.
+                _ => _ = collection.remove_field(name),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The commands that read a hash or a set.
+struct ScanCommands {
+    length: &'static str,
+    scan: &'static str,
+    expiry: &'static str,
+    expiry_keyword: &'static [u8],
+    expiry_feature: &'static Feature,
+}
+
+const HASH_COMMANDS: ScanCommands = ScanCommands {
+    length: "HLEN",
+    scan: "HSCAN",
+    expiry: "HPEXPIRETIME",
+    expiry_keyword: b"FIELDS",
+    expiry_feature: &FIELD_EXPIRY,
+};
+
+const SET_COMMANDS: ScanCommands = ScanCommands {
+    length: "SCARD",
+    scan: "SSCAN",
+    expiry: "SPEXPIRETIME",
+    expiry_keyword: b"MEMBERS",
+    expiry_feature: &MEMBER_EXPIRY,
+};
