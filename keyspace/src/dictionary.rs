@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
+use crate::blocks::allocated;
 use crate::mover::Mover;
 use arc_swap::ArcSwapOption;
 use crossbeam_utils::CachePadded;
@@ -25,6 +26,8 @@ use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 /// for a command that reads a small part.
 pub const LENGTHS: RangeInclusive<usize> = 100..=64 * 1024;
 pub(crate) const HEADER_BYTES: usize = 3;
+/// LZ4 looks back 64 KB at most, so the first 16 KB of a string can use the whole dictionary.
+pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
 /// The number of the dictionary without content, which always exists.
 const EMPTY: u8 = 0;
 
@@ -41,6 +44,7 @@ struct Counts {
     users: AtomicU64,
     plain_bytes: AtomicU64,
     stored_bytes: AtomicU64,
+    saved_bytes: AtomicU64,
 }
 
 const HANDLE: u64 = 1 << 63;
@@ -51,6 +55,7 @@ impl Place {
             users: AtomicU64::new(0),
             plain_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
+            saved_bytes: AtomicU64::new(0),
         };
         Place { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
     }
@@ -59,6 +64,27 @@ impl Place {
         if self.counts.users.fetch_sub(users, AcqRel) == users {
             self.content.store(None);
         }
+    }
+}
+
+/// The content of a dictionary, which can be saved or passed to another process. Wrong content costs memory but no data,
+/// because every process compresses its own strings.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct DictionaryContent(pub(crate) Arc<Vec<u8>>);
+
+impl DictionaryContent {
+    /// The first encoded byte. Because it is zero, `redis-check-rdb` prints none of the content.
+    const FORMAT: u8 = 0;
+    pub const MAX_ENCODED_BYTES: usize = 1 + DICTIONARY_BYTES;
+
+    pub fn encode(&self) -> Vec<u8> {
+        [&[Self::FORMAT], &self.0[..]].concat()
+    }
+
+    /// Returns `None` if the format is unknown or the content is too long.
+    pub fn decode(encoded: &[u8]) -> Option<DictionaryContent> {
+        let content = encoded.strip_prefix(&[Self::FORMAT])?;
+        (content.len() <= DICTIONARY_BYTES).then(|| DictionaryContent(Arc::new(content.to_vec())))
     }
 }
 
@@ -71,17 +97,25 @@ pub(crate) struct Dictionary {
 
 impl Dictionary {
     /// Returns `None` if all numbers are in use.
-    pub(crate) fn new(content: Vec<u8>) -> Option<Dictionary> {
+    pub(crate) fn new(DictionaryContent(content): DictionaryContent) -> Option<Dictionary> {
         if content.is_empty() {
             return Some(Dictionary::default());
         }
-        let content = Arc::new(content);
         let takes = |place: &Place| {
             place.content.compare_and_swap(&None::<Arc<Vec<u8>>>, Some(content.clone())).is_none()
         };
         let number = 1 + PLACES[1..].iter().position(takes)?;
         PLACES[number].counts.users.fetch_add(HANDLE, Relaxed);
         Some(Dictionary { number: number as u8, content })
+    }
+
+    /// Returns a dictionary that needs no number. Requires: its strings are only measured, and never stored.
+    pub(crate) fn for_measuring(DictionaryContent(content): DictionaryContent) -> Dictionary {
+        Dictionary { number: EMPTY, content }
+    }
+
+    pub(crate) fn shared_content(&self) -> DictionaryContent {
+        DictionaryContent(self.content.clone())
     }
 
     pub(crate) fn content(&self) -> &[u8] {
@@ -141,18 +175,20 @@ impl Compressed<'_> {
         plain
     }
 
-    /// Must be called for each copy that is stored.
-    pub(crate) fn retain(self) {
+    /// Must be called for each copy that is stored. `saved_bytes` is the additional memory that a plain copy would need.
+    pub(crate) fn retain(self, saved_bytes: usize) {
         let counts = &self.place().counts;
+        counts.saved_bytes.fetch_add(saved_bytes as u64, Relaxed);
         counts.users.fetch_add(1, Relaxed);
         counts.plain_bytes.fetch_add(self.plain_len() as u64, Relaxed);
         counts.stored_bytes.fetch_add(self.0.len() as u64, Relaxed);
     }
 
-    /// Must be called before a stored copy is freed or overwritten.
+    /// Must be called before a stored copy is freed or overwritten, with the same `saved_bytes`.
     #[inline(never)]
-    pub(crate) fn release(self) {
+    pub(crate) fn release(self, saved_bytes: usize) {
         let place = self.place();
+        place.counts.saved_bytes.fetch_sub(saved_bytes as u64, Relaxed);
         place.counts.plain_bytes.fetch_sub(self.plain_len() as u64, Relaxed);
         place.counts.stored_bytes.fetch_sub(self.0.len() as u64, Relaxed);
         place.leave(1);
@@ -170,8 +206,13 @@ pub struct CompressedString(Box<[u8]>);
 
 impl CompressedString {
     pub(crate) fn new(string: Compressed<'_>) -> CompressedString {
-        string.retain();
-        CompressedString(string.0.into())
+        let copy = CompressedString(string.0.into());
+        string.retain(copy.saved_bytes());
+        copy
+    }
+
+    fn saved_bytes(&self) -> usize {
+        allocated(self.get().plain_len()).saturating_sub(allocated(self.0.len()))
     }
 
     #[inline]
@@ -194,7 +235,7 @@ impl Clone for CompressedString {
 
 impl Drop for CompressedString {
     fn drop(&mut self) {
-        self.get().release();
+        self.get().release(self.saved_bytes());
     }
 }
 
@@ -210,6 +251,8 @@ pub struct Totals {
     pub strings: u64,
     pub plain_bytes: u64,
     pub stored_bytes: u64,
+    /// The additional memory that plain strings would need, including allocator rounding.
+    pub saved_bytes: u64,
     pub dictionaries: u64,
 }
 
@@ -219,12 +262,9 @@ impl Totals {
             strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
             plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
             stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),
+            saved_bytes: sum.saved_bytes + counts.saved_bytes.load(Relaxed),
             dictionaries: sum.dictionaries + u64::from(content.load().is_some()),
         })
-    }
-
-    pub fn saved_bytes(self) -> u64 {
-        self.plain_bytes.saturating_sub(self.stored_bytes)
     }
 }
 

@@ -109,8 +109,14 @@ fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> St
         let string = StringValue::Compressed(CompressedString::new(string));
         return Stored::Object(SharedObject::new(Object::String(string)));
     }
-    string.retain();
+    string.retain(saved_inline_bytes(string, key_len, expires));
     Stored::String { bytes: string.0, tag: COMPRESSED }
+}
+
+/// Returns the memory that compression saves for a string that is stored in its entry.
+fn saved_inline_bytes(string: Compressed<'_>, key_len: usize, expires: bool) -> usize {
+    let stored_bytes = allocated(head_bytes(key_len, expires) + string.0.len());
+    string_memory_bytes(string.plain_len(), key_len, expires).saturating_sub(stored_bytes)
 }
 
 /// Returns the memory of an entry with a string that is stored in `len` bytes.
@@ -230,7 +236,7 @@ impl Entry {
     }
 
     /// Returns the string, if it has one of the [`LENGTHS`]. Copies no collection.
-    pub(crate) fn compressible(&self) -> Option<StringRef<'_>> {
+    pub fn compressible(&self) -> Option<StringRef<'_>> {
         match self.packed().is_none().then(|| self.value())? {
             ValueRef::String(string) if LENGTHS.contains(&string.len()) => Some(string),
             _ => None,
@@ -246,6 +252,14 @@ impl Entry {
                 Some(Object::String(StringValue::Compressed(_)))
             ),
         }
+    }
+
+    /// Returns a compressed string as an object that keeps its current value. Does not decode it.
+    pub fn share_compressed(&self) -> Option<SharedObject> {
+        let string = self.compressible()?.as_compressed()?;
+        let copy =
+            || SharedObject::new(Object::String(StringValue::Compressed(CompressedString::new(string))));
+        Some(self.object_arc().cloned().unwrap_or_else(copy))
     }
 
     /// Returns the collection, if the value has this type.
@@ -449,7 +463,8 @@ impl Entry {
         let value = match parts.value {
             Stored::String { bytes, tag } => {
                 if tag == COMPRESSED {
-                    Compressed(bytes).retain();
+                    let string = Compressed(bytes);
+                    string.retain(saved_inline_bytes(string, key.len(), expire_at_ms.is_some()));
                 }
                 Stored::String { bytes, tag }
             }

@@ -6,23 +6,28 @@
 //!                Compression::review: sample, train, test ──▶ Conversion of all keys
 //! ```
 //!
-//! A keyspace tends to one dictionary, which is trained with a sample of all its keys. So the memory depends on the data, and
-//! not on its history: another node that loads the same keys needs about as much. The caller decides when to review.
+//! A keyspace converges on one dictionary. Memory usage therefore depends only on the keys and that dictionary, and another
+//! node that loads both needs the same amount. The caller decides when to review.
 //!
-//! **Invariant:** compressed bytes and dictionaries never leave this crate, and none are accepted from outside.
+//! **Invariant:** compressed bytes never leave this crate, and none are accepted from outside.
 
+mod estimate;
 mod pass;
 mod sample;
 mod train;
 
 pub use crate::compressor::{Compression, for_each_block};
-pub use crate::dictionary::{Compressed, CompressedString, LENGTHS, Totals};
-pub use pass::Conversion;
-pub use sample::{Estimate, Estimator};
+pub use crate::dictionary::{Compressed, CompressedString, DictionaryContent, LENGTHS, Totals};
+pub use estimate::{Estimator, Meter, Reservoir, SampledString};
+pub use pass::{Conversion, convert_key};
+pub use train::{TRAINING_BYTES, train};
 
+use crate::compressor::Codec;
 use crate::db::Keyspace;
-use sample::Sample;
+use crate::dictionary::Dictionary;
+use sample::{Comparison, RandomStrings};
 use std::sync::Arc;
+use train::Trainer;
 
 /// All keys are converted only if this saves one part in so many.
 const WORTH_DIVISOR: usize = 32;
@@ -32,20 +37,17 @@ const WORTH_DIVISOR: usize = 32;
 pub enum Preference {
     /// A change is not worth a conversion of all keys.
     Current,
-    /// The one that is better at all.
-    Better,
     /// The current one may contain parts of keys that were deleted long ago.
     New,
 }
 
 /// The result of [`Compression::review`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Unchanged,
     /// The dictionary stays, but a [`Conversion`] would save memory.
     Convert,
-    /// There is a new dictionary, so a [`Conversion`] must follow.
-    Replaced,
+    /// There is a new dictionary, so this conversion must follow.
+    Replaced(Conversion),
 }
 
 impl Compression {
@@ -61,33 +63,57 @@ impl Compression {
         pace: &mut dyn FnMut(usize),
     ) -> Verdict {
         let current = self.codec.load_full();
-        let sample = Sample::draw(keyspace, &current, rng, pace);
-        if sample.is_empty() {
+        let (mut strings, mut trainer) = (RandomStrings::new(keyspace, rng.fork()), Trainer::default());
+        let mut pace = |bytes| pace(bytes + sample::WORK_BYTES);
+        while !trainer.is_full()
+            && let Some(string) = strings.next(&current, &mut || pace(trainer.memory_bytes()))
+        {
+            trainer.add(&string.text, &mut pace);
+        }
+        drop(strings);
+        if trainer.is_empty() {
             // The sample can have missed a few strings, so only an unused dictionary goes.
             if current.dictionary.is_unused() {
                 self.codec.compare_and_swap(&current, Arc::default());
             }
             return Verdict::Unchanged;
         }
-        let old = sample.test(&current, pace);
-        if let Some(candidate) = sample.train(pace) {
-            let (new, margin) = (sample.test(&candidate, pace), old.converted_bytes / WORTH_DIVISOR);
-            let is_taken = match preference {
-                Preference::Current => new.converted_bytes + margin < old.converted_bytes,
-                Preference::Better => new.converted_bytes < old.converted_bytes,
-                Preference::New => new.converted_bytes <= old.converted_bytes + margin,
-            };
-            if is_taken {
-                candidate.set_skipped(new.incompressible);
-                // After a reset, the sample is of keys that were flushed.
-                let is_stored =
-                    Arc::ptr_eq(&self.codec.compare_and_swap(&current, Arc::new(candidate)), &current);
-                return if is_stored { Verdict::Replaced } else { Verdict::Unchanged };
-            }
+        let candidate = trainer.finish(&mut pace);
+        let strings = RandomStrings::new(keyspace, rng.fork()).favoring_long();
+        let Comparison { stored_bytes, old, new } =
+            Comparison::of(strings, &current, &candidate, &mut || pace(sample::ENCODER_BYTES));
+        let is_better = match preference {
+            Preference::Current => new.bytes + old.bytes / WORTH_DIVISOR < old.bytes,
+            Preference::New => new.bytes <= old.bytes,
+        };
+        if is_better && let Some(conversion) = self.begin_trial(&current, candidate, new.incompressible()) {
+            return Verdict::Replaced(conversion);
         }
-        let has_skipped = current.set_skipped(old.incompressible);
-        let gains = old.converted_bytes + old.stored_bytes / WORTH_DIVISOR < old.stored_bytes;
+        let has_skipped = current.set_skipped(old.incompressible());
+        let gains = old.bytes + stored_bytes / WORTH_DIVISOR < stored_bytes;
         if has_skipped || gains { Verdict::Convert } else { Verdict::Unchanged }
+    }
+
+    /// Adopts a dictionary, and returns the conversion that must follow. Returns `None` if nothing has changed.
+    pub fn try_dictionary(&self, content: DictionaryContent) -> Option<Conversion> {
+        self.begin_trial(&self.codec.load_full(), content, 0)
+    }
+
+    fn begin_trial(
+        &self,
+        current: &Arc<Codec>,
+        content: DictionaryContent,
+        skipped: u32,
+    ) -> Option<Conversion> {
+        if content == current.dictionary.shared_content() {
+            return None;
+        }
+        let candidate = Arc::new(Codec::new(Dictionary::new(content)?));
+        candidate.set_skipped(skipped);
+        // After a reset, the candidate consists of parts of flushed keys.
+        let is_stored = Arc::ptr_eq(&self.codec.compare_and_swap(current, candidate.clone()), current);
+        current.free_encoders();
+        is_stored.then(|| Conversion::with_trial(current.clone(), candidate))
     }
 }
 

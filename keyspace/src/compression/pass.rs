@@ -2,11 +2,21 @@
 //!
 //! A conversion changes nothing that a client can see, so nothing is saved for a snapshot, logged or notified. A pass holds only
 //! a position between its steps, so any command may run there. A key that it misses keeps its dictionary alive.
+//!
+//! A sample can favor the wrong dictionary, so a new one is on *trial*. The first pass converts only the strings that do not
+//! grow, and measures the others. If they would lose more than the rest has gained, the previous dictionary returns. A second
+//! pass converts the remaining strings.
+//!
+//! **Invariant:** at no point do the strings need more memory than before the trial.
 
 use super::sample::SLOT_PATIENCE;
+use crate::compressor::{Codec, Compression, Shape};
 use crate::db::Keyspace;
 use crate::defrag::Progress;
+use crate::entry::Entry;
 use crate::table::Item;
+use protocol::Slot;
+use std::sync::Arc;
 
 /// A step ends after the bucket with which it has visited so many keys, or has found so many bytes to convert.
 const STEP_KEYS: usize = 128;
@@ -14,43 +24,112 @@ const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub struct Conversion {
+    position: Position,
+    trial: Option<Trial>,
+    freed_bytes: i64,
+}
+
+#[derive(Default)]
+struct Position {
     db: usize,
     slot: usize,
     /// The cursor of SCAN within the slot.
     cursor: u64,
 }
 
+struct Trial {
+    previous: Arc<Codec>,
+    candidate: Arc<Codec>,
+    /// The memory that the candidate saves for all visited strings, including those that would grow.
+    gain_bytes: i64,
+    needs_second_pass: bool,
+}
+
 impl Conversion {
+    pub(super) fn with_trial(previous: Arc<Codec>, candidate: Arc<Codec>) -> Conversion {
+        let trial = Trial { previous, candidate, gain_bytes: 0, needs_second_pass: false };
+        Conversion { trial: Some(trial), ..Conversion::default() }
+    }
+
+    pub fn freed_bytes(&self) -> u64 {
+        self.freed_bytes.max(0) as u64
+    }
+
     /// Converts a few strings of one slot.
     pub fn step(&mut self, keyspace: &Keyspace) -> Progress {
-        let Some(db) = keyspace.db(self.db) else { return Progress::Complete };
-        let Some(slot) = db.keys_census().and_then(|census| census.next(self.slot)) else {
-            *self = Conversion { db: self.db + 1, ..Conversion::default() };
+        let (compression, position) = (keyspace.compression(), &mut self.position);
+        let Some(db) = keyspace.db(position.db) else { return self.end_pass(compression) };
+        let Some(slot) = db.keys_census().and_then(|census| census.next(position.slot)) else {
+            *position = Position { db: position.db + 1, ..Position::default() };
             return Progress::Continues;
         };
-        if slot.index() != self.slot {
-            (self.slot, self.cursor) = (slot.index(), 0);
+        if slot.index() != position.slot {
+            (position.slot, position.cursor) = (slot.index(), 0);
         }
         let Some(mut guard) = db.try_lock_for(slot, SLOT_PATIENCE) else { return Progress::Blocked };
-        let (compression, mut found) = (keyspace.compression(), Vec::<Box<[u8]>>::new());
-        let (mut keys, mut bytes) = (0, 0);
+        let (mut found, mut keys, mut bytes) = (Vec::<Box<[u8]>>::new(), 0, 0);
         loop {
-            self.cursor = guard.scan(self.cursor, |entry| {
+            position.cursor = guard.scan(position.cursor, |entry| {
                 keys += 1;
                 if let Some(string) = compression.unconverted(entry) {
                     bytes += string.len();
                     found.push(entry.key().into());
+                } else if let Some(trial) = &mut self.trial
+                    && let Some(string) = entry.compressible().filter(|_| entry.is_compressed())
+                {
+                    // The string was written during the trial.
+                    bytes += string.len();
+                    let previous_bytes = trial.previous.memory_bytes(Shape::of(entry), &string.to_bytes());
+                    trial.gain_bytes += previous_bytes as i64 - memory_bytes(entry);
                 }
             });
-            if self.cursor == 0 || keys >= STEP_KEYS || bytes >= STEP_BYTES {
+            if position.cursor == 0 || keys >= STEP_KEYS || bytes >= STEP_BYTES {
                 break;
             }
         }
+        position.slot += usize::from(position.cursor == 0);
         for key in found {
-            guard.entry_to_move(&key).into_iter().for_each(|entry| compression.convert(entry));
+            guard.entry_to_move(&key).into_iter().for_each(|entry| self.convert(compression, entry));
         }
         guard.unlock_fairly();
-        self.slot += usize::from(self.cursor == 0);
         Progress::Continues
     }
+
+    fn convert(&mut self, compression: &Compression, entry: &mut Entry) {
+        let Some(converted) = compression.converted(entry) else { return };
+        let gain_bytes = memory_bytes(entry) - memory_bytes(&converted);
+        if let Some(trial) = &mut self.trial {
+            trial.gain_bytes += gain_bytes;
+            if gain_bytes < 0 {
+                trial.needs_second_pass = true;
+                return;
+            }
+        }
+        self.freed_bytes += gain_bytes;
+        *entry = converted;
+    }
+
+    fn end_pass(&mut self, compression: &Compression) -> Progress {
+        match self.trial.take() {
+            Some(trial) if trial.gain_bytes < 0 => {
+                compression.codec.compare_and_swap(&trial.candidate, trial.previous);
+            }
+            Some(trial) if trial.needs_second_pass => {}
+            _ => return Progress::Complete,
+        }
+        self.position = Position::default();
+        Progress::Continues
+    }
+}
+
+fn memory_bytes(entry: &Entry) -> i64 {
+    entry.compressible().map_or(0, |string| Shape::of(entry).memory_bytes(string.stored_len()) as i64)
+}
+
+/// Converts the string at one key. Returns false if its slot is busy.
+pub fn convert_key(keyspace: &Keyspace, db: usize, key: &[u8]) -> bool {
+    let Some(mut guard) = keyspace.dbs()[db].try_lock_for(Slot::of(key), SLOT_PATIENCE) else { return false };
+    guard.entry_to_move(key).into_iter().for_each(|entry| keyspace.compression().convert(entry));
+    guard.unlock_fairly();
+    true
 }

@@ -1,207 +1,167 @@
-//! A sample of strings, and what a dictionary that is trained with it would gain.
+//! Draws random strings from a keyspace, and compares two dictionaries on them. Strings are processed one at a time, so a
+//! large sample needs little memory.
 
-use super::train::train;
 use crate::compressor::{Codec, Shape, length_class};
 use crate::db::Keyspace;
-use crate::dictionary::{Dictionary, LENGTHS};
-use crate::entry::ValueRef;
+use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::hash::hash;
 use crate::table::Item;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const MAX_BYTES: usize = 1280 * 1024;
-const MAX_STRINGS: usize = 5000;
-/// Of a longer string, only so much is used. Otherwise, a few strings would fill the sample.
-const MAX_STRING_BYTES: usize = 16 * 1024;
+const COMPARED_BYTES: usize = 8 << 20;
 /// Strings can be rare among the keys.
 const MAX_DRAWS: usize = 32 * 1024;
-/// One string in so many is left out of the training. Only those can show what a dictionary gains for other keys.
-const TESTED_ONE_IN: usize = 5;
+/// After [`UNWEIGHTED_STRINGS`], the chance of a shorter string than this can be proportional to its length.
+const LONG_BYTES: usize = 8 * 1024;
+const UNWEIGHTED_STRINGS: usize = 1000;
 /// A class of lengths is skipped if the sample has at least so many of its strings, and none is compressible.
 const SKIPPED_MIN_STRINGS: usize = 64;
+const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
+/// Longer strings are never skipped, because a few compressible ones would save much.
+const SKIPPED_MAX_BYTES: usize = 16 * 1024;
+/// The approximate memory of [`RandomStrings`], and of the encoder of a [`Comparison`].
+pub(super) const WORK_BYTES: usize = 128 * 1024;
+pub(super) const ENCODER_BYTES: usize = 256 * 1024;
 /// The longest wait for a slot. A script may hold it for long.
 pub(super) const SLOT_PATIENCE: Duration = Duration::from_millis(1);
+/// After so many timeouts, busy slots are skipped immediately.
+const MAX_BLOCKED: usize = 20;
 
 pub(super) struct Drawn {
-    pub shape: Shape,
     pub text: Vec<u8>,
-    /// The length in which `text` is stored, unless the current codec has compressed it.
-    pub unconverted_len: Option<usize>,
+    shape: Shape,
+    stored_len: usize,
+    /// The current codec has compressed it.
+    is_converted: bool,
+    /// The number of drawn strings that it represents.
+    weight: usize,
 }
 
-impl Drawn {
-    pub(super) fn new(shape: Shape, text: &[u8], unconverted_len: Option<usize>) -> Drawn {
-        let len = text.len().min(MAX_STRING_BYTES);
-        let unconverted_len = unconverted_len.map(|stored_len| stored_len * len / text.len());
-        Drawn { shape, text: text[..len].to_vec(), unconverted_len }
-    }
+/// The strings of distinct random keys of all databases, including the hidden keys of an import.
+pub(super) struct RandomStrings<'k> {
+    keyspace: &'k Keyspace,
+    rng: fastrand::Rng,
+    /// The number of keys up to the end of each database.
+    ends: Vec<usize>,
+    draws_left: usize,
+    seen: BTreeSet<u64>,
+    blocked: usize,
+    favors_long: bool,
 }
 
-/// Strings of distinct keys, in random order.
-#[derive(Default)]
-pub(super) struct Sample {
-    strings: Vec<Drawn>,
-    bytes: usize,
-}
-
-/// The memory that the tested strings of a sample take.
-#[derive(Default, Debug)]
-pub(super) struct Trial {
-    pub plain_bytes: usize,
-    pub stored_bytes: usize,
-    /// If one codec had compressed all of them.
-    pub converted_bytes: usize,
-    /// A bit for each class of lengths in which this codec gains nothing.
-    pub incompressible: u32,
-}
-
-impl Sample {
-    /// Gives each key of all databases the same chance, also the hidden ones of an import. Calls `pace` between locks, with the
-    /// memory of the sample.
-    pub(super) fn draw(
-        keyspace: &Keyspace,
-        codec: &Codec,
-        rng: &mut fastrand::Rng,
-        pace: &mut dyn FnMut(usize),
-    ) -> Sample {
-        const MAX_BLOCKED: usize = 20;
-        let (mut sample, mut seen, mut blocked) = (Sample::default(), BTreeSet::new(), 0);
+impl<'k> RandomStrings<'k> {
+    pub(super) fn new(keyspace: &'k Keyspace, rng: fastrand::Rng) -> Self {
         let mut keys = 0;
         let ends = Vec::from_iter(keyspace.dbs().iter().map(|db| {
             keys += db.len();
             keys
         }));
-        for _ in 0..MAX_DRAWS.min(4 * keys) {
-            if sample.is_full() {
-                break;
+        let draws_left = MAX_DRAWS.min(4 * keys);
+        RandomStrings {
+            keyspace,
+            rng,
+            ends,
+            draws_left,
+            seen: BTreeSet::new(),
+            blocked: 0,
+            favors_long: false,
+        }
+    }
+
+    /// Skips most short strings, so that a sample of limited size finds rare long ones.
+    pub(super) fn favoring_long(self) -> Self {
+        RandomStrings { favors_long: true, ..self }
+    }
+
+    /// Calls `pace` between locks.
+    pub(super) fn next(&mut self, current: &Codec, pace: &mut dyn FnMut()) -> Option<Drawn> {
+        loop {
+            self.draws_left = self.draws_left.checked_sub(1)?;
+            pace();
+            if let Some(string) = self.draw(current) {
+                return Some(string);
             }
-            pace(sample.memory_bytes());
-            let rank = rng.usize(..keys);
-            let index = ends.partition_point(|end| *end <= rank);
-            let (db, before) = (&keyspace.dbs()[index], ends[..index].last().unwrap_or(&0));
-            let Some((slot, _)) = db.keys_census().and_then(|census| census.place_of_key(rank - before))
-            else {
-                continue;
-            };
-            let guard =
-                if blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_PATIENCE) } else { db.try_lock(slot) };
-            blocked += usize::from(guard.is_none());
-            if let Some(entry) = guard.as_ref().and_then(|guard| guard.random(rng))
-                && let Some(string) = entry.compressible()
-                && seen.insert((index, hash(entry.key())))
-            {
-                let is_converted =
-                    string.as_compressed().is_some_and(|of| codec.dictionary.has_compressed(of));
-                let unconverted_len = (!is_converted).then(|| string.stored_len());
-                sample.push(Drawn::new(Shape::of(entry), &string.to_bytes(), unconverted_len));
-            }
         }
-        sample
     }
 
-    fn is_full(&self) -> bool {
-        self.bytes >= MAX_BYTES || self.strings.len() >= MAX_STRINGS
-    }
-
-    fn push(&mut self, string: Drawn) {
-        self.bytes += string.text.len();
-        self.strings.push(string);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.strings.is_empty()
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes + self.bytes / 8 + self.strings.capacity() * size_of::<Drawn>()
-    }
-
-    /// Returns `None` if there is no number for another dictionary.
-    pub(super) fn train(&self, pace: &mut dyn FnMut(usize)) -> Option<Codec> {
-        let trained = self.strings.iter().enumerate().filter(|(index, _)| index % TESTED_ONE_IN != 0);
-        let texts = Vec::from_iter(trained.map(|(_, string)| &string.text[..]));
-        Dictionary::new(train(&texts, &mut |bytes| pace(self.memory_bytes() + bytes))).map(Codec::new)
-    }
-
-    pub(super) fn test(&self, codec: &Codec, pace: &mut dyn FnMut(usize)) -> Trial {
-        let mut trial = Trial::default();
-        for Drawn { shape, text, unconverted_len } in self.strings.iter().step_by(TESTED_ONE_IN) {
-            pace(self.memory_bytes());
-            let converted_bytes = codec.memory_bytes(*shape, text);
-            trial.plain_bytes += shape.memory_bytes(text.len());
-            trial.stored_bytes += unconverted_len.map_or(converted_bytes, |len| shape.memory_bytes(len));
-            trial.converted_bytes += converted_bytes;
-        }
-        for class in length_class(*LENGTHS.start())..length_class(MAX_STRING_BYTES) {
-            let strings = self.strings.iter().filter(|string| length_class(string.text.len()) == class);
-            let is_skipped = strings.clone().count() >= SKIPPED_MIN_STRINGS
-                && strings.clone().all(|Drawn { shape, text, .. }| {
-                    pace(self.memory_bytes());
-                    codec.compress(*shape, text, |stored| stored.is_none())
-                });
-            trial.incompressible |= u32::from(is_skipped) << class;
-        }
-        trial
+    fn draw(&mut self, current: &Codec) -> Option<Drawn> {
+        let rank = self.rng.usize(..*self.ends.last()?);
+        let index = self.ends.partition_point(|end| *end <= rank);
+        let (db, before) = (&self.keyspace.dbs()[index], self.ends[..index].last().unwrap_or(&0));
+        let (slot, _) = db.keys_census()?.place_of_key(rank - before)?;
+        let guard =
+            if self.blocked < MAX_BLOCKED { db.try_lock_for(slot, SLOT_PATIENCE) } else { db.try_lock(slot) };
+        self.blocked += usize::from(guard.is_none());
+        let entry = guard.as_ref()?.random(&mut self.rng)?;
+        let (string, id) = (entry.compressible()?, hash(entry.key()).wrapping_add(index as u64));
+        let is_weighted = self.favors_long && self.seen.len() >= UNWEIGHTED_STRINGS;
+        let weight = if is_weighted { LONG_BYTES.div_ceil(string.len()) } else { 1 };
+        // The hash decides, so that a key gets no second chance if it is drawn again.
+        (id.is_multiple_of(weight as u64) && self.seen.insert(id)).then(|| Drawn {
+            text: string.to_bytes().into_owned(),
+            shape: Shape::of(entry),
+            stored_len: string.stored_len(),
+            is_converted: string
+                .as_compressed()
+                .is_some_and(|string| current.dictionary.has_compressed(string)),
+            weight,
+        })
     }
 }
 
-/// Estimates what compression would save for keys that are read one after the other, such as those of a dump.
-pub struct Estimator {
-    rng: fastrand::Rng,
-    /// The strings with the lowest random numbers so far.
-    lowest: std::collections::BTreeMap<u64, Drawn>,
-    lowest_bytes: usize,
-    compressible_bytes: u64,
+/// The memory of sampled strings: as they are stored, with the current dictionary, and with a new one.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub stored_bytes: usize,
+    pub old: Score,
+    pub new: Score,
 }
 
-impl Estimator {
-    pub fn new(seed: u64) -> Estimator {
-        let rng = fastrand::Rng::with_seed(seed);
-        Estimator { rng, lowest: Default::default(), lowest_bytes: 0, compressible_bytes: 0 }
-    }
-
-    pub fn add(&mut self, key: &[u8], expires: bool, value: &ValueRef<'_>) {
-        let ValueRef::String(string) = value else { return };
-        if !LENGTHS.contains(&string.len()) {
-            return;
-        }
-        let (shape, number) = (Shape { key_len: key.len(), expires }, self.rng.u64(..));
-        self.compressible_bytes += shape.memory_bytes(string.len()) as u64;
-        let is_full = |this: &Self| this.lowest_bytes > MAX_BYTES || this.lowest.len() > MAX_STRINGS;
-        if is_full(self) && self.lowest.last_key_value().is_some_and(|(highest, _)| *highest < number) {
-            return;
-        }
-        while is_full(self)
-            && let Some((_, dropped)) = self.lowest.pop_last()
+impl Comparison {
+    pub(super) fn of(
+        mut strings: RandomStrings<'_>,
+        current: &Codec,
+        candidate: &DictionaryContent,
+        pace: &mut dyn FnMut(),
+    ) -> Comparison {
+        let candidate = Codec::new(Dictionary::for_measuring(candidate.clone()));
+        let (mut result, mut compared_bytes) = (Comparison::default(), 0);
+        while compared_bytes < COMPARED_BYTES
+            && let Some(string) = strings.next(current, pace)
         {
-            self.lowest_bytes -= dropped.text.len();
+            let stored_bytes = string.shape.memory_bytes(string.stored_len);
+            let bytes_with = |codec: &Codec| codec.memory_bytes(string.shape, &string.text);
+            compared_bytes += string.text.len();
+            result.stored_bytes += stored_bytes * string.weight;
+            result.old.add(&string, if string.is_converted { stored_bytes } else { bytes_with(current) });
+            result.new.add(&string, bytes_with(&candidate));
         }
-        let drawn = Drawn::new(shape, &string.to_bytes(), None);
-        self.lowest_bytes += drawn.text.len();
-        self.lowest.insert(number, drawn);
-    }
-
-    pub fn finish(self) -> Estimate {
-        let mut sample = Sample::default();
-        self.lowest.into_values().for_each(|string| sample.push(string));
-        let trial = sample.test(&sample.train(&mut |_| ()).unwrap_or_default(), &mut |_| ());
-        let ratio =
-            if sample.is_empty() { 1.0 } else { trial.converted_bytes as f64 / trial.plain_bytes as f64 };
-        let compressed_bytes = (self.compressible_bytes as f64 * ratio) as u64;
-        Estimate { plain_bytes: self.compressible_bytes, compressed_bytes }
+        result
     }
 }
 
-/// The memory of the keys whose strings have one of the [`LENGTHS`].
-#[derive(Clone, Copy, Default, Debug)]
-pub struct Estimate {
-    pub plain_bytes: u64,
-    pub compressed_bytes: u64,
+/// The result of one dictionary.
+#[derive(Default)]
+pub(super) struct Score {
+    pub bytes: usize,
+    strings_by_class: [usize; LENGTH_CLASSES],
+    /// A bit for each class of lengths with a compressible string.
+    compressible: u32,
 }
 
-impl Estimate {
-    pub fn saved_bytes(self) -> u64 {
-        self.plain_bytes.saturating_sub(self.compressed_bytes)
+impl Score {
+    fn add(&mut self, string: &Drawn, bytes: usize) {
+        let class = length_class(string.text.len());
+        self.bytes += bytes * string.weight;
+        self.strings_by_class[class] += 1;
+        self.compressible |= u32::from(bytes < string.shape.memory_bytes(string.text.len())) << class;
+    }
+
+    /// Returns a bit for each class of lengths that writes can skip.
+    pub(super) fn incompressible(&self) -> u32 {
+        let classes = 0..length_class(SKIPPED_MAX_BYTES);
+        let sampled = classes.filter(|class| self.strings_by_class[*class] >= SKIPPED_MIN_STRINGS);
+        sampled.fold(0, |bits, class| bits | 1 << class) & !self.compressible
     }
 }

@@ -1,7 +1,5 @@
 use super::*;
-use crate::compressor::Codec;
 use crate::defrag::Progress;
-use crate::dictionary::Dictionary;
 use crate::entry::{Entry, NewValue, ValueRef};
 use fastrand::Rng;
 use protocol::Slot;
@@ -74,7 +72,7 @@ fn convert(keyspace: &Keyspace) {
 fn trained() -> Keyspace {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| record(1, number));
-    assert_eq!(review(&keyspace, Preference::Current), Verdict::Replaced);
+    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Replaced(_)));
     convert(&keyspace);
     keyspace
 }
@@ -88,7 +86,7 @@ fn a_dictionary_shrinks_strings_that_do_not_repeat_themselves() {
     let keyspace = trained();
     assert!(memory_bytes(&keyspace) < plain_bytes / 2, "{} of {plain_bytes}", memory_bytes(&keyspace));
     assert_filled(&keyspace, 0, |number| record(1, number));
-    assert_eq!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
 }
 
 #[test]
@@ -97,7 +95,7 @@ fn other_data_gets_another_dictionary_and_the_old_one_goes_with_its_last_string(
     let exists = keyspace.compression().codec.load().dictionary.watch();
     let kept = copy(&keyspace, 0, "key:7");
     fill(&keyspace, 1, |number| record(2, number));
-    assert_eq!(review(&keyspace, Preference::Current), Verdict::Replaced);
+    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Replaced(_)));
     assert_filled(&keyspace, 0, |number| record(1, number));
     convert(&keyspace);
     assert!((0..2).all(|db| copy(&keyspace, db, "key:7").is_compressed()));
@@ -142,8 +140,7 @@ fn only_strings_of_some_lengths_are_compressed() {
     let keyspace = keyspace();
     let (min, max) = (*LENGTHS.start(), *LENGTHS.end());
     // The encoder searches a short string only for parts of the dictionary.
-    let dictionary = Dictionary::new(vec![b'a'; min]).unwrap();
-    keyspace.compression().codec.store(Arc::new(Codec::new(dictionary)));
+    keyspace.compression().set_dictionary(DictionaryContent(vec![b'a'; min].into()));
     for (len, is_compressed) in [(min - 1, false), (min, true), (max, true), (max + 1, false)] {
         set(&keyspace, 0, "key", &vec![b'a'; len]);
         let entry = copy(&keyspace, 0, "key");
@@ -166,11 +163,11 @@ fn a_conversion_keeps_expiry_and_access_bits() {
 fn incompressible_lengths_are_skipped_until_a_sample_shows_a_gain() {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| noise(400, number));
-    assert_eq!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
     fill(&keyspace, 1, |_| vec![b'a'; 400]);
     set(&keyspace, 1, "longer", &[b'a'; 4000]);
     assert!(!copy(&keyspace, 1, "key:0").is_compressed() && copy(&keyspace, 1, "longer").is_compressed());
-    assert_ne!(review(&keyspace, Preference::Current), Verdict::Unchanged);
+    assert!(!matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
     convert(&keyspace);
     assert!(!copy(&keyspace, 0, "key:0").is_compressed() && copy(&keyspace, 1, "key:0").is_compressed());
 }
@@ -180,7 +177,7 @@ fn a_dictionary_has_no_secret_of_a_few_keys() {
     let secret = |number: u64| noise(16, number / 4);
     let texts =
         Vec::from_iter((0..400).map(|number| [record(1, number), secret(number), record(2, 0)].concat()));
-    let dictionary = train::train(&Vec::from_iter(texts.iter().map(Vec::as_slice)), &mut |_| ());
+    let dictionary = train(&texts).0;
     let has = |part: &[u8]| dictionary.windows(part.len()).any(|window| window == part);
     assert!(has(&record(1, 0)[..26]));
     assert!((0..400).step_by(4).all(|number| !secret(number).windows(8).any(has)));
@@ -191,41 +188,88 @@ fn a_dictionary_of_flushed_keys_is_not_taken() {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| record(1, number));
     let mut flush = |work_bytes| {
-        if work_bytes > 100_000 && !keyspace.is_empty() {
+        if work_bytes > sample::WORK_BYTES + 100_000 && !keyspace.is_empty() {
             keyspace.dbs()[0].take_all();
             keyspace.forget_dictionary_if_empty();
         }
     };
     let verdict =
         keyspace.compression().review(&keyspace, Preference::New, &mut Rng::with_seed(1), &mut flush);
-    assert!(keyspace.is_empty() && verdict == Verdict::Unchanged);
+    assert!(keyspace.is_empty() && matches!(verdict, Verdict::Unchanged));
     assert!(keyspace.compression().codec.load().dictionary.content().is_empty());
 }
 
 #[test]
 fn an_old_dictionary_is_replaced_by_one_that_is_as_good() {
-    let keyspace = trained();
+    let keyspace = keyspace();
+    fill(&keyspace, 0, |_| record(1, 0)[..200].to_vec());
+    let with_deleted_value = [&record(2, 0), &record(1, 0)[..200]].concat();
+    keyspace.compression().set_dictionary(DictionaryContent(with_deleted_value.into()));
+    convert(&keyspace);
     let exists = keyspace.compression().codec.load().dictionary.watch();
-    assert_eq!(review(&keyspace, Preference::New), Verdict::Replaced);
+    assert!(matches!(review(&keyspace, Preference::Current), Verdict::Unchanged));
+    assert!(matches!(review(&keyspace, Preference::New), Verdict::Replaced(_)));
     convert(&keyspace);
     assert!(!exists());
 }
 
 #[test]
-fn the_estimate_is_what_a_keyspace_needs() {
-    let mut estimator = Estimator::new(1);
-    for number in 0..300 {
-        let key = format!("key:{number}");
-        estimator.add(key.as_bytes(), false, &ValueRef::String(record(1, number)[..].into()));
+fn a_trial_never_inflates_the_keys_and_keeps_the_better_dictionary() {
+    // The strings that lose are visited first.
+    for (gaining_keys, is_kept) in [(100, false), (600, true)] {
+        let keyspace = trained();
+        (0..gaining_keys).for_each(|number| set(&keyspace, 1, &format!("key:{number}"), &record(2, number)));
+        let (previous, before) = (keyspace.compression().dictionary().unwrap(), memory_bytes(&keyspace));
+        let candidate = train((0..300).map(|number| record(2, number)));
+        let mut conversion = keyspace.compression().try_dictionary(candidate.clone()).unwrap();
+        while conversion.step(&keyspace) != Progress::Complete {
+            assert!(memory_bytes(&keyspace) <= before);
+        }
+        assert!(keyspace.compression().dictionary() == Some(if is_kept { candidate } else { previous }));
+        assert_eq!([0, 1].map(|db| copy(&keyspace, db, "key:7").is_compressed()), [!is_kept, is_kept]);
+        assert_filled(&keyspace, 0, |number| record(1, number));
     }
-    let (estimated, real) = (estimator.finish().compressed_bytes as usize, memory_bytes(&trained()));
+}
+
+#[test]
+fn a_dictionary_covers_a_rare_layout_and_the_end_of_a_long_one() {
+    let page = |number: u64| match number % 40 {
+        39 => [noise(8000, 1), noise(50, number + 2)].concat(),
+        _ => [noise(36_000, 0), noise(50, number + 2)].concat(),
+    };
+    let meter = Meter::new(train((0..400).map(page)));
+    for text in [page(438), page(439)] {
+        let bytes = meter.memory_bytes(10, false, &text);
+        assert!(bytes < text.len() / 10, "{bytes} for {}", text.len());
+    }
+}
+
+#[test]
+fn an_encoded_dictionary_is_validated() {
+    let longest = vec![0; DictionaryContent::MAX_ENCODED_BYTES];
+    assert_eq!(DictionaryContent::decode(&longest).unwrap().encode(), longest);
+    for invalid in [&[][..], b"\x01later format", &[&longest[..], b"x"].concat()] {
+        assert!(DictionaryContent::decode(invalid).is_none());
+    }
+}
+
+#[test]
+fn the_estimate_is_what_a_keyspace_needs() {
+    let (mut estimator, mut plain_bytes) = (Estimator::default(), 0);
+    for number in 0..300 {
+        let (key, text) = (format!("key:{number}"), record(1, number));
+        estimator.add_text(&key, key.len(), false, &text);
+        plain_bytes += crate::entry::string_memory_bytes(text.len(), key.len(), false);
+    }
+    let (estimated, real) = (plain_bytes - estimator.saved_bytes() as usize, memory_bytes(&trained()));
     assert!(estimated.abs_diff(real) < real / 10, "{estimated} for {real}");
 }
 
 #[test]
 fn the_training_announces_its_table_before_its_first_string() {
-    let (text, mut announced) = (noise(1 << 16, 0), Vec::new());
-    train::train(&[&text], &mut |bytes| announced.push(bytes));
+    let (text, mut trainer, mut announced) = (noise(1 << 15, 0), Trainer::default(), Vec::new());
+    trainer.add(&text, &mut |_| ());
+    trainer.finish(&mut |bytes| announced.push(bytes));
     // One call before the table exists, and one for each of the two passes over the string.
-    assert!(announced.len() >= 3 && announced[0] >= 2 * text.len(), "{announced:?}");
+    assert!(announced.len() >= 3 && announced[0] >= 3 * text.len(), "{announced:?}");
 }

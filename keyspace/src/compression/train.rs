@@ -3,13 +3,26 @@
 //! A *gram* is eight successive bytes. A *piece* is a part of a string in which every gram occurs in at least
 //! [`MIN_STRINGS`] strings. So a secret that only a few keys contain stays out of the dictionary. The trainer of the LZ4 crate
 //! has no such rule. Pieces are chosen greedily, by the frequency of the grams that the dictionary still lacks.
+//!
+//! The grams of all strings are counted, but only some strings are kept as sources of pieces. The sample grows until the table
+//! of counts is full. It is therefore largest for strings that compress well, where a rare layout matters most.
 
+use crate::dictionary::{DICTIONARY_BYTES, DictionaryContent};
 use std::collections::BinaryHeap;
 
 const GRAM: usize = 8;
 const MIN_STRINGS: u16 = 8;
-/// LZ4 looks back 64 KB at most, so the first 16 KB of a string can use the whole dictionary.
-const DICTIONARY_BYTES: usize = 48 * 1024;
+/// The limits of a sample.
+pub const TRAINING_BYTES: usize = 16 << 20;
+pub(super) const TRAINING_STRINGS: usize = 8000;
+/// Up to these limits, every string is kept.
+const FIRST_BYTES: usize = 1 << 20;
+const FIRST_STRINGS: usize = 4000;
+/// A later string is kept if it makes one in so many of its grams frequent, up to [`KEPT_BYTES`] in total.
+const NEW_LAYOUT_DIVISOR: usize = 8;
+const KEPT_BYTES: usize = FIRST_BYTES + 4 * DICTIONARY_BYTES;
+/// Beyond this offset in a string, LZ4 cannot reach the beginning of a full dictionary.
+const FULL_REACH_BYTES: u32 = (64 * 1024 - DICTIONARY_BYTES) as u32;
 /// Grams are counted by their hash. A single one can seem frequent by chance, but hardly several in a row.
 const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
@@ -24,9 +37,33 @@ struct Count {
 struct Counts {
     by_hash: Vec<Count>,
     shift: u32,
+    strings: u16,
+    used_cells: usize,
+    frequent_cells: usize,
 }
 
 impl Counts {
+    /// Counts the grams of a string, and returns how many of them have become frequent.
+    fn add(&mut self, string: &[u8]) -> usize {
+        self.strings += 1;
+        let (number, mut used, mut frequent) = (self.strings, 0, 0);
+        for gram in string.windows(GRAM) {
+            let count = self.of(gram);
+            let is_first = count.last != number;
+            used += usize::from(count.strings == 0);
+            *count = Count { strings: count.strings + u16::from(is_first), last: number };
+            frequent += usize::from(is_first & (count.strings == MIN_STRINGS));
+        }
+        self.used_cells += used;
+        self.frequent_cells += frequent;
+        frequent
+    }
+
+    /// Whether more strings would make rare grams seem frequent.
+    fn is_full(&self) -> bool {
+        self.used_cells > self.by_hash.len() / 8 * 7 || self.frequent_cells > self.by_hash.len() / 8
+    }
+
     #[inline]
     fn index(&self, gram: &[u8]) -> usize {
         let word = u64::from_le_bytes(gram.try_into().expect("a gram"));
@@ -55,23 +92,82 @@ struct Piece {
     start: u32,
 }
 
-/// Returns a dictionary, which is empty if the strings have nothing in common. Calls `pace` often, with the memory that it uses.
-///
-/// Requires: fewer than 65,535 strings.
-pub(super) fn train(strings: &[&[u8]], pace: &mut dyn FnMut(usize)) -> Vec<u8> {
-    let cells =
-        (strings.iter().map(|string| string.len()).sum::<usize>() / 2).max(1 << 12).next_power_of_two();
-    let mut pace = |pieces: usize| pace(cells * size_of::<Count>() + pieces * size_of::<Piece>());
-    // Memory is announced before it is allocated, or a command would evict keys for it.
-    pace(0);
-    let mut counts = Counts { by_hash: vec![Count::default(); cells], shift: u64::BITS - cells.ilog2() };
-    for (number, string) in (1..).zip(strings) {
-        pace(0);
-        for gram in string.windows(GRAM) {
-            let count = counts.of(gram);
-            *count = Count { strings: count.strings + u16::from(count.last != number), last: number };
+/// Takes strings in random order. Its methods call `pace` often, with the memory that it uses.
+#[derive(Default)]
+pub(super) struct Trainer {
+    kept: Vec<Vec<u8>>,
+    kept_bytes: usize,
+    added_bytes: usize,
+    /// Created after the first strings, because a small sample needs only a small table.
+    counts: Option<Counts>,
+}
+
+impl Trainer {
+    pub(super) fn is_empty(&self) -> bool {
+        self.kept.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        let is_full = |counts: &Counts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
+        self.added_bytes >= TRAINING_BYTES || self.counts.as_ref().is_some_and(is_full)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let table_bytes = self.counts.as_ref().map_or(0, |counts| size_of_val(&counts.by_hash[..]));
+        self.kept_bytes + self.kept_bytes / 8 + self.kept.capacity() * size_of::<Vec<u8>>() + table_bytes
+    }
+
+    /// Requires: the trainer is not full.
+    pub(super) fn add(&mut self, string: &[u8], pace: &mut dyn FnMut(usize)) {
+        // The rest of a string reaches little of the dictionary.
+        let string = &string[..string.len().min(DICTIONARY_BYTES)];
+        self.added_bytes += string.len();
+        let is_new = |counts: &mut Counts| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
+        if self.counts.as_mut().is_none_or(is_new) && self.kept_bytes < KEPT_BYTES {
+            self.kept_bytes += string.len();
+            self.kept.push(string.to_vec());
+        }
+        if self.counts.is_none() && (self.kept_bytes >= FIRST_BYTES || self.kept.len() >= FIRST_STRINGS) {
+            self.counts = Some(self.count_kept(pace));
         }
     }
+
+    fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> Counts {
+        let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
+        let memory_bytes = self.memory_bytes() + cells * size_of::<Count>();
+        // Memory is announced before it is allocated, or a command would evict keys for it.
+        pace(memory_bytes);
+        let (by_hash, shift) = (vec![Count::default(); cells], u64::BITS - cells.ilog2());
+        let mut counts = Counts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
+        for string in &self.kept {
+            pace(memory_bytes);
+            counts.add(string);
+        }
+        counts
+    }
+
+    /// Returns a dictionary, which is empty if the strings have nothing in common.
+    pub(super) fn finish(mut self, pace: &mut dyn FnMut(usize)) -> DictionaryContent {
+        let counts = self.counts.take().unwrap_or_else(|| self.count_kept(pace));
+        let memory_bytes = self.memory_bytes() + size_of_val(&counts.by_hash[..]);
+        let pace = |pieces| pace(memory_bytes + pieces * size_of::<Piece>());
+        DictionaryContent(choose_pieces(&self.kept, counts, pace).into())
+    }
+}
+
+/// Trains a dictionary as a server would. Requires: the strings are in random order.
+pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryContent {
+    let (mut trainer, mut strings) = (Trainer::default(), strings.into_iter());
+    while !trainer.is_full()
+        && let Some(string) = strings.next()
+    {
+        trainer.add(string.as_ref(), &mut |_| ());
+    }
+    trainer.finish(&mut |_| ())
+}
+
+/// Calls `pace` often, with the number of pieces that it has memory for.
+fn choose_pieces(strings: &[Vec<u8>], mut counts: Counts, mut pace: impl FnMut(usize)) -> Vec<u8> {
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
         let (most, capacity) = (pieces.len() + string.len() / MIN_PIECE_GRAMS, pieces.capacity());
@@ -91,16 +187,18 @@ pub(super) fn train(strings: &[&[u8]], pace: &mut dyn FnMut(usize)) -> Vec<u8> {
             _ => {
                 text.windows(GRAM).for_each(|gram| counts.of(gram).strings = 0);
                 len += text.len();
-                chosen.push(text);
+                chosen.push((piece.start, text));
             }
         }
         if pieces.len().is_multiple_of(32) {
             pace(pieces.capacity());
         }
     }
-    // The encoder remembers the last place of each hash, and long strings reach only the end of the dictionary.
+    // The encoder remembers the last place of each hash, so the best pieces come last.
     chosen.reverse();
-    chosen.concat()
+    // The later a piece occurs in its string, the closer it must be to the end of the dictionary.
+    chosen.sort_by_key(|(start, _)| start.saturating_sub(FULL_REACH_BYTES));
+    Vec::from_iter(chosen.into_iter().map(|(_, text)| text)).concat()
 }
 
 fn find_pieces(counts: &mut Counts, number: u16, string: &[u8], pieces: &mut BinaryHeap<Piece>) {

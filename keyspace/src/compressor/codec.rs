@@ -1,7 +1,7 @@
 //! `Codec`: compresses strings with one dictionary.
 
 use super::Shape;
-use crate::dictionary::{Compressed, Dictionary, HEADER_BYTES, LENGTHS};
+use crate::dictionary::{Compressed, Dictionary, DictionaryContent, HEADER_BYTES, LENGTHS};
 use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -99,7 +99,9 @@ impl Encoder {
 /// Compresses `texts` with `dictionary`, one after the other, and calls `check` with each text, its LZ4 block, and what a
 /// reader gets. Leaves out those that stay plain. For tests with another decoder.
 pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(&[u8], &[u8], &[u8])) {
-    let Some(codec) = Dictionary::new(dictionary.to_vec()).map(Codec::new) else { return };
+    let Some(codec) = Dictionary::new(DictionaryContent(dictionary.to_vec().into())).map(Codec::new) else {
+        return;
+    };
     for text in texts {
         codec.compress(Shape { key_len: 0, expires: false }, text, |stored| {
             stored.into_iter().for_each(|stored| check(text, &stored.0[HEADER_BYTES..], &stored.to_vec()))

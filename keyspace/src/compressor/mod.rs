@@ -5,7 +5,7 @@ mod codec;
 pub use codec::for_each_block;
 pub(crate) use codec::{Codec, length_class};
 
-use crate::dictionary::LENGTHS;
+use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::entry::{Entry, NewValue, string_memory_bytes};
 use crate::table::Item;
 use crate::types::string::StringRef;
@@ -70,8 +70,19 @@ impl Compression {
 
     /// Gives up the dictionary, also one that is being trained. It is freed with the last string that needs it.
     pub(crate) fn reset(&self) {
-        self.codec.store(Arc::default());
+        self.set_dictionary(DictionaryContent::default());
+    }
+
+    /// Replaces the dictionary for new strings, and discards the result of a running review.
+    pub fn set_dictionary(&self, content: DictionaryContent) {
+        self.codec.store(Arc::new(Codec::new(Dictionary::new(content).unwrap_or_default())));
         self.generation.store(next_generation(), Relaxed);
+    }
+
+    /// Returns the dictionary to save with the keys. `None` if it is empty or compression is off.
+    pub fn dictionary(&self) -> Option<DictionaryContent> {
+        let content = self.is_on().then(|| self.codec.load().dictionary.shared_content())?;
+        (!content.0.is_empty()).then_some(content)
     }
 
     /// Gives up the dictionary if no string needs it.
@@ -81,10 +92,10 @@ impl Compression {
         }
     }
 
-    /// Exchanges the dictionaries, when two keyspaces exchange their keys.
+    /// Exchanges the dictionaries and generations, when two keyspaces exchange their keys.
     pub(crate) fn swap(&self, other: &Compression) {
         other.codec.store(self.codec.swap(other.codec.load_full()));
-        [self, other].iter().for_each(|each| each.generation.store(next_generation(), Relaxed));
+        other.generation.store(self.generation.swap(other.generation(), Relaxed), Relaxed);
     }
 
     /// Calls `store` with a value in the form in which it should be stored at `key`. Requires: compression is on.
@@ -95,15 +106,22 @@ impl Compression {
         expires: bool,
         store: impl FnOnce(NewValue<'_>) -> R,
     ) -> R {
-        let (NewValue::Str(text) | NewValue::Plain(text)) = value else { return store(value) };
+        let text = match &value {
+            NewValue::Str(text) | NewValue::Plain(text) | NewValue::Raw(text) => text,
+            NewValue::Object(object) => object.as_contiguous().unwrap_or_default(),
+            _ => &[],
+        };
         let Some(codec) = LENGTHS.contains(&text.len()).then(|| self.codec.load()) else {
             return store(value);
         };
         if codec.skips(text.len()) {
             return store(value);
         }
-        let shape = Shape { key_len: key.len(), expires };
-        codec.compress(shape, text, |stored| store(stored.map_or(value, NewValue::Compressed)))
+        let stored = codec.compress(Shape { key_len: key.len(), expires }, text, |stored| match stored {
+            Some(stored) => Ok(store(NewValue::Compressed(stored))),
+            None => Err(store),
+        });
+        stored.unwrap_or_else(|store| store(value))
     }
 
     /// Returns the string of an entry, if [`Compression::convert`] has something to try.
@@ -128,7 +146,7 @@ impl Compression {
     }
 
     #[inline(never)]
-    fn converted(&self, entry: &Entry) -> Option<Entry> {
+    pub(crate) fn converted(&self, entry: &Entry) -> Option<Entry> {
         let string = self.unconverted(entry)?;
         let text = string.to_bytes();
         let mut converted = self.codec.load().compress(Shape::of(entry), &text, |stored| {

@@ -219,8 +219,9 @@ impl Block {
     fn release_string(&self) {
         #[inline(never)]
         fn release(block: &Block) {
-            if let Stored::String { bytes, .. } = block.parts().value {
-                Compressed(bytes).release();
+            if let Parts { key, value: Stored::String { bytes, .. }, .. } = block.parts() {
+                let string = Compressed(bytes);
+                string.release(super::saved_inline_bytes(string, key.len(), block.has_expiry()));
             }
         }
         if self.shape().flags >> TAG_SHIFT == COMPRESSED {

@@ -12,6 +12,7 @@
 
 mod checksum;
 pub mod commands;
+pub mod dictionary;
 pub mod wrapped;
 mod manifest;
 mod plan;

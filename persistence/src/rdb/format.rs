@@ -196,5 +196,8 @@ pub mod array {
 /// The length of the version and the checksum at the end of a DUMP payload.
 pub const FOOTER_BYTES: usize = 10;
 
+/// The AUX field with the dictionary of `value-compression`.
+pub const DICTIONARY_FIELD: &[u8] = b"balas-dictionary";
+
 /// The AUX field with the note of an unfinished restore. Only `balas restore` reads its content.
 pub const RESTORE_FIELD: &[u8] = b"balas-restore";

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::ops::Range;
 
 use keyspace::Type;
-use keyspace::compression::{Estimator, LENGTHS};
+use keyspace::compression::LENGTHS;
 
 use super::decode::{Form, Value};
 use super::encode::{EncodeOptions, Encoder};
@@ -85,13 +85,14 @@ impl RawKey<'_> {
         }
     }
 
-    /// Gives a string to an estimate of `value-compression`. Ignores other types.
-    pub fn add_to(&self, estimator: &mut Estimator) -> Result<(), RdbError> {
+    /// Calls `visit` with the value, if it is a string that `value-compression` applies to.
+    pub fn with_compressible(&self, visit: impl FnOnce(&[u8])) -> Result<(), RdbError> {
         if let (Body::Small(value), Some(Type::String)) = (self.body, self.form.value_type())
             && self.bytes >= *LENGTHS.start() as u64
             && let Some(entry) = self.form.entry(&self.key, value, &self.supplement)?
+            && let Some(string) = entry.compressible()
         {
-            estimator.add(&self.key, self.expire_at_ms.is_some(), &entry.value());
+            visit(&string.to_bytes());
         }
         Ok(())
     }

@@ -31,6 +31,7 @@ use crate::Disk;
 use crate::saves::Saves;
 use collector::Collector;
 use config::{Config, Settings};
+use keyspace::compression::DictionaryContent;
 use keyspace::{SlotSaver, SnapshotId};
 use os::work_memory::{SNAPSHOT, UNMEASURED};
 use os::{clock, log};
@@ -203,6 +204,7 @@ struct Moment {
     libraries: Arc<LibrarySet>,
     indexes: Catalog,
     restore_note: Option<Vec<u8>>,
+    dictionary: Option<DictionaryContent>,
     collector: Arc<Collector>,
     /// The number of keys. `None` while another thread loads the dataset.
     keys: Option<usize>,
@@ -293,6 +295,7 @@ impl Snapshots {
             libraries: self.scripts.libraries.current(),
             indexes: self.data.indexes().current().catalog.clone(),
             restore_note: self.data.restore().note(),
+            dictionary: self.data.keyspace().compression().dictionary(),
             settings,
             dialect: encoding.dialect,
         }
@@ -300,13 +303,17 @@ impl Snapshots {
 
     /// Writes a snapshot to `out`: the header, the search indexes, the functions and the keys.
     fn write<W: Write>(&self, moment: &Moment, walk: &Walk<'_>, out: W) -> io::Result<W> {
-        let Moment { settings, dialect, head, libraries, indexes, restore_note, collector, keys } = moment;
+        let Moment { settings, dialect, head, libraries, indexes, restore_note, dictionary, collector, keys } =
+            moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
         if !indexes.is_empty() {
             writer.indexes(&indexes.encode())?;
         }
         restore_note.iter().try_for_each(|note| writer.restore_note(note))?;
+        if let Some(dictionary) = dictionary.as_ref().filter(|_| !matches!(walk, Walk::None)) {
+            writer.dictionary(dictionary)?;
+        }
         libraries.iter().try_for_each(|library| writer.function(&library.body))?;
         let (keyspace, mut current_db) = (self.data.keyspace(), None);
         let mut write_queue = |is_wanted: &dyn Fn() -> bool, pause: &mut dyn FnMut()| {

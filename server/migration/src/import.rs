@@ -167,8 +167,9 @@ impl Import<'_> {
         }
         loop {
             self.task.check()?;
-            if self.has_keys && self.snapshot_end.is_none() && self.task.compress_some() {
+            if self.has_keys && self.snapshot_end.is_none() && self.task.must_await_compression() {
                 self.link.keep_alive()?;
+                std::thread::sleep(std::time::Duration::from_millis(1));
                 continue;
             }
             self.check_memory()?;

@@ -9,7 +9,7 @@ use os::data_clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
-use store::{AtLimit, Helper, import_overshoot_bytes};
+use store::{AtLimit, import_overshoot_bytes};
 
 /// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
 /// allocate the slots of a database, and the deletion of its keys fills the backlog.
@@ -109,13 +109,11 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Helps with pending compression near the limit, so that nothing fails or is evicted for strings that will shrink.
-    /// Returns whether the import must wait for the rest of the conversion.
-    pub(crate) fn compress_some(&self) -> bool {
+    /// Whether the import must wait near the limit, so that nothing fails or is evicted for strings that will shrink.
+    pub(crate) fn must_await_compression(&self) -> bool {
         /// What the commands of one read may add.
         const NEXT_BYTES: u64 = 256 << 10;
-        !self.data.compress_for_room(SPARE_BYTES + NEXT_BYTES, Helper::Bulk)
-            && self.data.compression().is_converting()
+        self.data.lacks_room_for(SPARE_BYTES + NEXT_BYTES) && self.data.is_compression_pending()
     }
 
     /// Evicts keys as a command does before it runs. Returns whether the import must wait for further evictions.

@@ -1,6 +1,7 @@
 //! The output buffer of a connection.
 
-use keyspace::SharedObject;
+use keyspace::{SharedObject, ValueRef};
+use os::work_memory::QUEUED;
 use os::write_some;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
@@ -11,6 +12,8 @@ use std::ops::Range;
 const MAX_PARTS: usize = 65;
 /// The size of the blocks of a large buffer.
 const BLOCK_BYTES: usize = 32 * 1024;
+/// The number of bytes after which no further compressed string is decoded for one write.
+const DECODED_BYTES: usize = 64 * 1024;
 /// A buffer whose replies were moved to an [`Output`] is used again up to this capacity.
 pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
@@ -27,6 +30,8 @@ pub struct Output {
     tail: Vec<u8>,
     /// The length of the beginning that was sent: of the first piece, or of `tail` if there is none.
     sent: usize,
+    /// Some of the `pieces` may be compressed strings.
+    has_compressed: bool,
 }
 
 /// A part of a published message, or of a string of the keyspace. If a command changes the string before it was sent, the
@@ -39,7 +44,7 @@ pub struct SharedString {
 
 enum Piece {
     Block(Box<[u8]>),
-    /// A large string, which is sent without a copy.
+    /// A large string, which is sent without a copy, or a compressed one, which is decoded when it is sent.
     Shared(SharedString),
 }
 
@@ -50,6 +55,29 @@ impl SharedString {
 }
 
 impl Piece {
+    fn len(&self) -> usize {
+        match self {
+            Piece::Block(bytes) => bytes.len(),
+            Piece::Shared(string) => string.range.len(),
+        }
+    }
+
+    /// Appends the bytes after the first `skipped`: all of a compressed string, and otherwise up to [`DECODED_BYTES`].
+    fn copy_to(&self, out: &mut Vec<u8>, skipped: usize) {
+        if let Piece::Shared(SharedString { object, range }) = self
+            && let ValueRef::String(string) = ValueRef::of(object)
+            && string.as_plain().is_none()
+        {
+            let start = out.len();
+            string.write_to(out);
+            out.truncate(start + range.end);
+            out.drain(start..start + range.start + skipped);
+        } else {
+            out.extend_from_slice(&self.bytes()[skipped..self.len().min(skipped + DECODED_BYTES)]);
+        }
+    }
+
+    /// Requires: the piece is not compressed.
     fn bytes(&self) -> &[u8] {
         match self {
             Piece::Block(bytes) => bytes,
@@ -119,8 +147,10 @@ impl Output {
     }
 
     pub fn append_string(&mut self, string: SharedString) {
-        // A part would keep the whole string in memory, which nobody else may need any more.
-        if string.range.len() <= string.object.len() - string.object.len().div_ceil(8) {
+        if string.object.as_contiguous().is_none() {
+            self.has_compressed = true;
+        } else if string.range.len() <= string.object.len() - string.object.len().div_ceil(8) {
+            // A part would keep the whole string in memory, which nobody else may need any more.
             return self.extend_from_slice(string.bytes());
         }
         self.close_tail();
@@ -128,7 +158,7 @@ impl Output {
     }
 
     fn push(&mut self, piece: Piece) {
-        let len = piece.bytes().len();
+        let len = piece.len();
         if len > 0 {
             self.piece_bytes += len;
             self.pieces.push_back(piece);
@@ -187,7 +217,7 @@ impl Output {
     /// Removes the first `len` bytes, which were sent.
     fn remove_sent(&mut self, len: usize) {
         self.sent += len;
-        while let Some(piece_len) = self.pieces.front().map(|piece| piece.bytes().len()) {
+        while let Some(piece_len) = self.pieces.front().map(Piece::len) {
             if self.sent < piece_len {
                 return;
             }
@@ -205,6 +235,9 @@ impl Output {
 
     /// Writes up to `max_bytes`, as far as the socket accepts them. Returns the number of bytes.
     pub(crate) fn write_to(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
+        if self.has_compressed {
+            return self.write_decoded(socket, max_bytes);
+        }
         let mut written = 0;
         while !self.is_empty() && written < max_bytes {
             let mut left = max_bytes - written;
@@ -229,6 +262,31 @@ impl Output {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
+            }
+        }
+        Ok(written)
+    }
+
+    /// Like [`Output::write_to`], through a temporary buffer. A slow client therefore holds no decoded bytes.
+    #[inline(never)]
+    fn write_decoded(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
+        self.close_tail();
+        let capacity = DECODED_BYTES + keyspace::compression::LENGTHS.end() - 1;
+        let _charge = QUEUED.charge(capacity);
+        let (mut buffer, mut written) = (Vec::with_capacity(capacity), 0);
+        while !self.is_empty() && written < max_bytes {
+            let (mut pieces, mut skipped) = (self.pieces.iter(), self.sent);
+            buffer.clear();
+            while buffer.len() < DECODED_BYTES
+                && let Some(piece) = pieces.next()
+            {
+                piece.copy_to(&mut buffer, mem::take(&mut skipped));
+            }
+            let taken = write_some(socket, &buffer[..buffer.len().min(max_bytes - written)])?;
+            self.remove_sent(taken);
+            written += taken;
+            if taken < buffer.len() {
+                break;
             }
         }
         Ok(written)

@@ -159,6 +159,8 @@ pub struct Session {
     debugger: Option<Box<Debugger>>,
     /// The part of the last command that needs the connection.
     request: Option<Box<Request>>,
+    /// Earlier replies are waiting in the output buffer of the connection.
+    pub(crate) has_queued_output: bool,
     /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller must take them.
     failures: Vec<Failure>,
     /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies ignore what nodes announce only for clients.
@@ -212,6 +214,7 @@ impl Session {
     reader!(replica: Option<&ReplicaHandshake>);
     reader!(debugger: Option<&Debugger>);
     reader!(request: Option<&Request>);
+    reader!(has_queued_output: bool);
     reader!(failures: &[Failure]);
     reader!(wants_internal_addresses: bool);
 
@@ -377,6 +380,19 @@ impl Session {
             Some(Request::SendStrings(strings)) => strings.push((at, string)),
             _ => self.ask(Request::SendStrings(vec![(at, string)])),
         }
+    }
+
+    /// Must be called when the buffer for replies is truncated to `start`.
+    pub fn discard_strings_after(&mut self, start: usize) {
+        if let Some(Request::SendStrings(strings)) = self.request.as_deref_mut() {
+            strings.truncate(strings.partition_point(|(at, _)| *at <= start));
+        }
+    }
+
+    /// Returns the length of the strings that [`Session::send_string`] has added after index `start`.
+    pub fn string_bytes_after(&self, start: usize) -> usize {
+        let Some(Request::SendStrings(strings)) = self.request.as_deref() else { return 0 };
+        strings.iter().rev().take_while(|(at, _)| *at > start).map(|(_, string)| string.range.len()).sum()
     }
 
     /// Notes where the client's writes end in the log, if it has written.

@@ -36,6 +36,8 @@ pub enum Wait {
     /// The slot of the command is being handed over. The command runs as if it had just arrived when the held slots have changed
     /// more often than this.
     SlotHeld { changes: u64 },
+    /// A write lacks memory that pending compression may free. Afterwards, the command runs as if it had just arrived.
+    Compression,
     /// Another thread runs the search, and sends the reply.
     Search,
     /// The client has written faster than the search indexes follow. Another thread updates them, and sends the reply.
@@ -66,7 +68,12 @@ impl Wait {
     fn repeats_command(&self) -> bool {
         matches!(
             self,
-            Wait::Unpaused | Wait::Stalled | Wait::SlotHeld { .. } | Wait::Exclusive | Wait::Backlog
+            Wait::Unpaused
+                | Wait::Stalled
+                | Wait::SlotHeld { .. }
+                | Wait::Exclusive
+                | Wait::Backlog
+                | Wait::Compression
         )
     }
 
@@ -88,7 +95,10 @@ impl Wait {
 
     /// Whether nothing is read from the client's socket meanwhile.
     pub fn stops_reading(&self) -> bool {
-        matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing | Wait::HandedOver)
+        matches!(
+            self,
+            Wait::Delayed | Wait::LoginFailed | Wait::Indexing | Wait::HandedOver | Wait::Compression
+        )
     }
 }
 

@@ -205,6 +205,18 @@ impl<'a> Keys<'a> {
         Some(entry)
     }
 
+    /// Like [`Keys::get_mut`], for an edit of a string, which may be compressed. Returns `None` if the key does not exist.
+    #[inline]
+    pub fn edit_string<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut EntryMut<'_>) -> R) -> Option<R> {
+        let (data, db) = (self.data, self.db);
+        let entry = &mut self.get_mut(key)?;
+        Some(if data.keyspace.compression().is_on() {
+            data.edit_and_compress(db, entry, edit)
+        } else {
+            edit(entry)
+        })
+    }
+
     /// Looks up a key before a write. Updates the access bits, but counts no hit or miss.
     #[inline]
     pub fn find(&mut self, key: &[u8]) -> Option<&Entry> {

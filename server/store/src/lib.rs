@@ -45,7 +45,7 @@ mod watch;
 pub use at_limit::{AtLimit, exceeds, import_overshoot_bytes};
 pub use busy::SlowRun;
 pub use commits::{Commits, EVERYTHING, Fate};
-pub use compression::Helper;
+pub use compression::LoadedItem;
 pub use effects::{Effects, Publication};
 pub use evict::{AccessClock, Reprieve, is_full};
 pub use expire::Cycles;

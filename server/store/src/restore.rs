@@ -54,6 +54,8 @@ struct Inner {
     /// The name of the run that has the claim, and its clients. It has two while it replaces its connection.
     run: Vec<u8>,
     clients: BTreeSet<u64>,
+    /// The run has chosen the compression dictionary.
+    has_dictionary: bool,
 }
 
 #[derive(Default)]
@@ -131,6 +133,15 @@ impl Restore {
         self.inner.lock().clients.contains(&client)
     }
 
+    /// Records that the run with the claim has chosen the compression dictionary.
+    pub fn note_dictionary(&self) {
+        self.inner.lock().has_dictionary = true;
+    }
+
+    pub(crate) fn has_dictionary(&self) -> bool {
+        self.inner.lock().has_dictionary
+    }
+
     pub fn release(&self, client: u64) {
         self.keep_clients(|other| *other != client);
     }
@@ -139,6 +150,7 @@ impl Restore {
         let mut inner = self.inner.lock();
         inner.clients.retain(stays);
         if inner.clients.is_empty() {
+            inner.has_dictionary = false;
             self.own_spare_bytes.store(0, Relaxed);
             self.spare_bytes.store(0, Relaxed);
         }

@@ -11,8 +11,8 @@ use fastrand::Rng;
 use std::ops::Range;
 use std::process::Command;
 
-const ON: &str = "value-compression yes";
-const DEBUG: &str = "enable-debug-command yes";
+pub(super) const ON: &str = "value-compression yes";
+pub(super) const DEBUG: &str = "enable-debug-command yes";
 const LIMIT_BYTES: i64 = 10 << 20;
 const LIMITED: [&str; 6] = [
     ON,
@@ -26,7 +26,7 @@ const LIMITED: [&str; 6] = [
 const KEYS: u64 = 3600;
 
 /// Returns 4 KB that only a dictionary can compress, and only one that was trained with records of the same `kind`.
-fn record(kind: u64, number: u64) -> String {
+pub(super) fn record(kind: u64, number: u64) -> String {
     let (mut names, mut values) = (Rng::with_seed(kind), Rng::with_seed(number ^ 1 << 40));
     let mut field =
         || format!("\"{}\":{},", String::from_iter((0..90).map(|_| names.alphanumeric())), values.u32(..));
@@ -34,12 +34,12 @@ fn record(kind: u64, number: u64) -> String {
 }
 
 /// All keys are in slot 0.
-fn key(number: u64) -> String {
+pub(super) fn key(number: u64) -> String {
     format!("{{06S}}:{number}")
 }
 
 #[track_caller]
-fn write(client: &mut Client, kind: u64, numbers: Range<u64>) {
+pub(super) fn write(client: &mut Client, kind: u64, numbers: Range<u64>) {
     for some in Vec::from_iter(numbers).chunks(20) {
         client.send_all(&Vec::from_iter(some.iter().map(|&n| ["SET".to_owned(), key(n), record(kind, n)])));
         some.iter().for_each(|number| assert!(!client.receive().is_error(), "key {number} is refused"));
@@ -67,7 +67,7 @@ fn assert_fits(server: &Server, digest: &str) {
     assert_eq!(server.info_number("evicted_keys"), 0);
 }
 
-fn wait_until_compressed(server: &Server, strings: i64) {
+pub(super) fn wait_until_compressed(server: &Server, strings: i64) {
     wait_until("the strings are compressed with one dictionary", SOON, || {
         ["compression_strings", "compression_dictionaries", "compression_converting"]
             .map(|name| server.info_number(name))
@@ -75,7 +75,7 @@ fn wait_until_compressed(server: &Server, strings: i64) {
     });
 }
 
-fn balas(args: &[&str]) -> (Option<i32>, String) {
+pub(super) fn balas(args: &[&str]) -> (Option<i32>, String) {
     text(Command::new(Kind::Balas.program()).args(args).output().unwrap())
 }
 
@@ -120,17 +120,6 @@ fn commands_cannot_tell() {
         lines.map(|line| client.call_line(line))
     });
     assert!(ours == plain, "{ours:?}");
-}
-
-#[test]
-fn pfcount_leaves_its_key_compressed() {
-    let server = Server::start(Kind::Balas, &[DEBUG, "value-compression yes"]);
-    for line in ["PFADD h a b c", "PFDEBUG TODENSE h", "DEBUG RELOAD"] {
-        assert!(!server.client().call_line(line).is_error());
-    }
-    wait_for(&server, "compression_strings", "1");
-    assert_eq!(server.ask_line("PFCOUNT h"), "3");
-    assert_eq!(server.info_number("compression_strings"), 1);
 }
 
 #[test]
@@ -220,6 +209,40 @@ fn a_backup_fits_only_into_a_node_that_compresses() {
     target.ok(&["CONFIG", "SET", "value-compression", "yes"]);
     assert_output(balas(&["restore", &backup, &target.address()]), 0, "The restore is complete");
     assert_fits(&target, &digest);
+}
+
+#[test]
+fn a_restore_that_does_not_fit_deletes_nothing() {
+    let source = Server::start(Kind::Balas, &[LIMITED[5]]);
+    let (mut client, mut rng) = (source.client(), Rng::with_seed(1));
+    for number in 0..500 {
+        // Only the beginning is compressible.
+        let mut value = vec![b'a'; 40_000];
+        rng.fill(&mut value[17_000..]);
+        client.ok(&[&b"SET"[..], key(number).as_bytes(), &value]);
+    }
+    source.ok(&["SAVE"]);
+    let target = Server::start(Kind::Balas, &LIMITED);
+    target.ok(&["SET", "old", "value"]);
+    let restore =
+        || balas(&["restore", &source.folder.file("dump.rdb"), &target.address(), "--replace", "--yes"]);
+    assert_output(restore(), 1, "free (maxmemory)");
+    assert_eq!(target.ask_line("GET old"), "value");
+    target.ok(&["CONFIG", "SET", "maxmemory", "15mb"]);
+    assert_output(restore(), 0, "The restore is complete");
+}
+
+#[test]
+fn balas_memory_evicts_nothing_for_long_strings() {
+    for kind in balas_tests::server::both() {
+        let server = Server::start(kind, &["maxmemory-policy allkeys-lru", "latency-tracking no"]);
+        let mut client = server.client();
+        (0..150).for_each(|number| client.ok(&["SET", &key(number), &"a".repeat(60_000)]));
+        let limit_bytes = server.info_number("used_memory") + (512 << 10);
+        server.ok(&["CONFIG", "SET", "maxmemory", &limit_bytes.to_string()]);
+        assert_output(balas(&["memory", &server.address()]), 0, "Balas would save about");
+        assert_eq!(server.info_number("evicted_keys"), 0);
+    }
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! The memory that a server uses, reports and returns.
 
 mod compression;
+mod compression_commands;
+mod compression_footprint;
 mod container;
 mod defragmentation;
 mod eviction;

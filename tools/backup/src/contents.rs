@@ -7,6 +7,7 @@ use client::printable;
 use common::progress;
 use indicatif::ProgressBar;
 use keyspace::Type;
+use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::{Body, Checksum, Footprint, Large, RawForm, library};
@@ -32,6 +33,8 @@ pub(crate) struct SlotUse {
     /// The size of the largest value that has no parts, and that of the largest stream. Small ones do not count.
     pub whole_bytes: u64,
     pub stream_bytes: u64,
+    /// The number of the last file with keys of this slot.
+    pub file: usize,
 }
 
 /// Unless a field says otherwise, it is about the selected keys that have not expired.
@@ -58,6 +61,8 @@ pub(crate) struct Contents {
     pub has_stock_indexes: bool,
     /// The large values of each file, selected or not.
     pub large: Vec<Vec<Large>>,
+    /// The dictionaries of `value-compression`, by the numbers of their files.
+    pub dictionaries: BTreeMap<usize, DictionaryContent>,
     /// The checksum of each file.
     pub sha256s: Vec<String>,
     /// What the user should know about the files.
@@ -101,6 +106,9 @@ impl Contents {
                 }
                 Record::Library(code) => self.add_library(code),
                 Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
+                Record::Dictionary(encoded) => {
+                    self.dictionaries.extend(DictionaryContent::decode(&encoded).map(|valid| (number, valid)))
+                }
                 Record::UnfinishedRestore => {
                     self.notes.insert("A file was saved during a restore and may be missing keys.".into());
                 }
@@ -162,6 +170,7 @@ impl Contents {
         };
         let slot = &mut self.slots[key.slot.index()];
         slot.keys += 1;
+        slot.file = number;
         slot.expiring_keys += u64::from(raw.expire_at_ms.is_some());
         slot.memory.include(memory);
         match raw.body {

@@ -53,6 +53,8 @@ impl Memory {
             info.numbered("db").filter_map(|(_, line)| attribute(line, ',', "expires")?.parse::<f64>().ok());
         let (volatile_keys, dataset_bytes) = (volatile.sum::<f64>(), number("used_memory_dataset"));
         let policy = client::printable(planned("maxmemory-policy").unwrap_or(info.text("maxmemory_policy")));
+        let compresses =
+            planned("value-compression").map_or(number("compression_enabled") == 1, |value| value == "yes");
         let is_mixed = (1.0..info.keys() as f64).contains(&volatile_keys);
         let volatile_share = match is_mixed && evicted_by.unwrap_or(&policy).starts_with("volatile") {
             true => load::volatile_bytes(member, &info)? as f64 / dataset_bytes.max(1) as f64,
@@ -63,7 +65,7 @@ impl Memory {
             free_bytes: limits.min().map_or(u64::MAX, |limit| limit.saturating_sub(used)),
             dataset_bytes,
             volatile_share,
-            compresses: number("compression_enabled") == 1,
+            compresses,
             plain_factor: 1.0 + number("compression_saved_bytes") as f64 / dataset_bytes.max(1) as f64,
         })
     }

@@ -1,7 +1,7 @@
 //! Reads the keys and functions of an RDB file, and tells which keys are wanted.
 
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::format::RESTORE_FIELD;
+use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
 use persistence::rdb::{Checksum, Event, Pass, RawKey, RdbError, Scanned, Scanner};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
@@ -35,6 +35,8 @@ pub enum Record<'k> {
     Library(Vec<u8>),
     /// The definitions of the search indexes.
     Indexes(Catalog),
+    /// The encoded dictionary of `value-compression`.
+    Dictionary(Vec<u8>),
     /// The name of a module with data that belongs to no key.
     ModuleData(String),
     /// The file was saved during a restore.
@@ -107,6 +109,9 @@ pub fn read(
             }
             Scanned::Other(Event::Aux { name, .. }) if name == RESTORE_FIELD => {
                 visit(Record::UnfinishedRestore)?
+            }
+            Scanned::Other(Event::Aux { name, value }) if name == DICTIONARY_FIELD => {
+                visit(Record::Dictionary(value))?
             }
             Scanned::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
             Scanned::Other(Event::SlotImport { ranges, .. }) => {

@@ -3,6 +3,7 @@
 use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::exec::rights;
+use keyspace::compression::DictionaryContent;
 use os::log;
 use persistence::aof::wrapped;
 use protocol::ArgVec;
@@ -10,6 +11,8 @@ use session::ClientMode;
 use store::{Restore, Unsaved};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
+const NOT_CLAIMED: ReplyError =
+    ReplyError::fixed("ERR The restore was abandoned, or this client has not claimed it");
 
 fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
     Some(args.bytes()?)
@@ -52,12 +55,25 @@ fn claim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (note, restore) = (text(args)?, cx.server.data.restore());
     if !cx.session.must_obey() && !restore.is_claimed_by(cx.session.id()) {
-        return Err(ReplyError::fixed("ERR The restore was abandoned, or this client has not claimed it"));
+        return Err(NOT_CLAIMED);
     }
     if restore.set_note(note) && !cx.session.is(SessionFlags::AOF_REPLAY) {
         log::notice("A restore has started. Backups are rejected until it finishes.");
     }
     propagate(cx, Some(note));
+    cx.reply.ok();
+    Ok(())
+}
+
+fn dictionary(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let data = &cx.server.data;
+    if !data.restore().is_claimed_by(cx.session.id()) {
+        return Err(NOT_CLAIMED);
+    }
+    let dictionary =
+        DictionaryContent::decode(args.bytes()?).ok_or(ReplyError::fixed("ERR Invalid dictionary"))?;
+    data.restore().note_dictionary();
+    data.keyspace().compression().set_dictionary(dictionary);
     cx.reply.ok();
     Ok(())
 }
@@ -117,6 +133,8 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "    Locks out other restores, and lets this connection exceed maxmemory instead of evicting.",
             "SET <note>",
             "    Marks the dataset as being restored, after CLAIM.",
+            "DICTIONARY <dictionary>",
+            "    Sets the dictionary of value-compression for the restored keys, after CLAIM.",
             "END",
             "    Ends or abandons the restore, and saves the dataset if the settings require it.",
         ],
@@ -142,6 +160,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Marks the dataset as being restored.")
         .complexity("O(1)")
         .syntax("note"),
+    row::server("dictionary", 3, flags!(ADMIN | NOSCRIPT), dictionary)
+        .all_keys(key!(UPDATE))
+        .since("8.2.0")
+        .summary("Sets the compression dictionary for a restore.")
+        .complexity("O(1)")
+        .syntax("dictionary"),
     row::server("end", 2, flags!(WRITE | ADMIN | NOSCRIPT | EXCLUSIVE), end)
         .all_keys(key!(UPDATE))
         .since("8.2.0")

@@ -80,6 +80,10 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
+    // A session has one request. Commands like AUTH need it, and so do writes that wait for indexes.
+    let may_await_indexes = multi.flags().contains(Flags::WRITE) && cx.server.data.indexes().is_any();
+    cx.transaction_takes_strings =
+        !may_await_indexes && !multi.flags().intersects(Flags::NOSCRIPT | Flags::ADMIN);
     cx.keys.effects().share_large_arguments(Some(multi.queue().large_arguments()));
     cx.reply.array(multi.queue().len());
     let outer = cx.command;
@@ -110,7 +114,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
             // The replay ends here. After a failed SELECT, the other commands would change the wrong database.
             break;
         }
-        let reply = cx.reply.out.len().saturating_sub(start);
+        let reply = cx.reply.out.len().saturating_sub(start) + cx.session.string_bytes_after(start);
         if reply >= cx.settings.large_command_bytes {
             // The request was recorded when it was queued.
             usage::log_if_large(cx.server, cx.session, (command, argv), Sizes { request: 0, reply });

@@ -89,6 +89,14 @@ pub(super) fn admit(
             return Break(Outcome::Stalled);
         }
         match check(server, batch, session, found, argv, out) {
+            Ok(is_out_of_memory)
+                if needs_room(session, &found, is_out_of_memory) && server.data.must_await_compression() =>
+            {
+                return Break(Outcome::Compression);
+            }
+            Err(error) if error.code() == b"OOM" && may_fit_after_compression(&server.data) => {
+                return Break(Outcome::Compression);
+            }
             Ok(is_out_of_memory) => found.is_out_of_memory = is_out_of_memory,
             // Until FAILOVER has ended, the new master would send the client back.
             Err(error)
@@ -152,6 +160,20 @@ pub(super) fn admit(
     }
     replies.show_keys |= found.shows_keys();
     Continue(found)
+}
+
+/// Whether a command that has passed its checks still needs memory below the limit. The writes of a script would fail, and a
+/// restore would use up its allowance.
+#[inline]
+fn needs_room(session: &Session, found: &Found, is_out_of_memory: bool) -> bool {
+    is_out_of_memory && found.flags.contains(Flags::RUNS_SCRIPT) && !found.flags.contains(Flags::READONLY)
+        || session.is(SessionFlags::RESTORES) && found.flags.contains(Flags::DENYOOM)
+}
+
+/// Whether a command that lacks memory gets another attempt. Compression may also have freed memory since the check.
+#[cold]
+fn may_fit_after_compression(data: &store::Dataset) -> bool {
+    data.keyspace().compression().is_on() && (data.is_compression_pending() || !data.exceeds_memory_limit())
 }
 
 /// The error for invalid arguments, with the command if its name is valid.

@@ -43,6 +43,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     let stats = &cx.stats.commands[command.id];
     if let Err(error) = result {
         cx.reply.out.truncate(start);
+        cx.session.discard_strings_after(start);
         cx.keys.unchanged();
         if error.kind() == ErrorKind::NeedsExclusive {
             cx.wait = Some(Wait::Exclusive);

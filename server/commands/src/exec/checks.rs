@@ -256,11 +256,9 @@ fn enough_memory(c: &Checked<'_>) -> Result<(), ReplyError> {
     }
     let mut evicted = Invalidations::default();
     let out_of_memory = if c.session.is(SessionFlags::RESTORES) {
-        c.server.data.compress_for_room(0, store::Helper::Bulk);
         !c.server.data.has_room_for_restore(&c.batch.settings)
     } else {
         !store::make_room(&c.server.data, &c.batch.settings, c.batch.now_ms, &mut evicted)
-            && !compression_makes_room(c)
     };
     if !evicted.is_empty() {
         c.evicted.set(Some(Box::new(evicted)));
@@ -272,13 +270,6 @@ fn enough_memory(c: &Checked<'_>) -> Result<(), ReplyError> {
         return Err(ReplyError::OOM);
     }
     Ok(())
-}
-
-/// A command that may need memory helps with pending compression, instead of failing.
-#[cold]
-fn compression_makes_room(c: &Checked<'_>) -> bool {
-    (c.does(Flags::DENYOOM) || c.does(Flags::RUNS_SCRIPT) || queue::takes(c.session, c.command))
-        && c.server.data.compress_for_room(0, store::Helper::Client)
 }
 
 /// PING fails like a write, so that monitoring tools notice the problem.

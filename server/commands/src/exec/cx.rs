@@ -40,6 +40,8 @@ pub(crate) struct Cx<'a> {
     pub wait: Option<Wait>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
+    /// No command of the running transaction conflicts with `Request::SendStrings`.
+    pub transaction_takes_strings: bool,
     /// The command was blocked and runs again, because one of its keys may be ready.
     pub is_retry: bool,
     /// A script has called the command.
@@ -120,12 +122,17 @@ impl<'a> Cx<'a> {
 
     /// Whether the connection can send strings itself (`Request::SendStrings`). Otherwise, the reply must contain them.
     pub(crate) fn takes_strings(&self) -> bool {
+        !self.in_transaction && self.takes_compressed_strings()
+    }
+
+    /// Like [`Cx::takes_strings`], for compressed strings. An edit never has to copy them, so transactions send them, too.
+    pub(crate) fn takes_compressed_strings(&self) -> bool {
         const OTHERS: SessionFlags = SessionFlags::MASTER
             .union(SessionFlags::REPLICA)
             .union(SessionFlags::AOF_REPLAY)
             .union(SessionFlags::REPLY_OFF)
             .union(SessionFlags::REPLY_SKIP);
-        !self.in_transaction
+        (!self.in_transaction || self.transaction_takes_strings)
             && !self.in_script
             && !self.batch.is(Conditions::BUSY)
             && !self.session.is_any(OTHERS)

@@ -76,6 +76,8 @@ pub enum Outcome {
     SlotHeld,
     /// The command must be called again when another thread has indexed what it would search. It has not changed anything.
     Backlog,
+    /// The command must be called again when compression has freed memory, or cannot. It has not changed anything.
+    Compression,
 }
 
 /// Runs the commands of one thread.
@@ -312,6 +314,7 @@ impl Executor {
                 },
                 wait: None,
                 in_transaction: false,
+                transaction_takes_strings: false,
                 is_retry: false,
                 in_script: false,
                 frozen_time_us: None,

@@ -231,6 +231,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         let mut replies = Replies::default();
         let mut batch = Batch::begin(self.server);
         let (mut seal, mut prefetcher) = (None, Prefetcher::default());
+        let mut dictionaries = persistence::aof::dictionary::DictionaryReader::default();
         loop {
             let start = reader.offset();
             if let Some(db) = self.server.data.keyspace().db(session.db()) {
@@ -241,6 +242,9 @@ impl<'a, S: Storage> Loader<'a, S> {
                 Ok(Some(Record::Annotation(line))) => {
                     self.json.borrow_mut().pass_annotation(path, start, line);
                     Seal::read(&mut seal, line, start, session.db());
+                    if let Some(dictionary) = dictionaries.read(line) {
+                        self.server.data.load_dictionary(self.server.data.keyspace(), dictionary);
+                    }
                     continue;
                 }
                 Ok(Some(Record::Command(command))) => command.iter().collect::<ArgVec>(),
@@ -298,7 +302,11 @@ impl<'a, S: Storage> Loader<'a, S> {
                 seal.iter_mut().for_each(Seal::note_write);
             }
             self.server.data.defrag().wait_while_urgent();
-            if self.server.data.compress_while_loading(self.server.data.keyspace()) {
+            if self
+                .server
+                .data
+                .compress_while_loading(self.server.data.keyspace(), store::LoadedItem::Command)
+            {
                 self.server.data.review_loaded(self.server.data.keyspace());
             }
             self.json.borrow_mut().prepare(&mut session, argv, &self.storage, (path, start))?;

@@ -54,6 +54,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 exclusive: None,
                 wait: None,
                 in_transaction: false,
+                transaction_takes_strings: false,
                 is_retry: true,
                 in_script: false,
                 frozen_time_us: None,

@@ -132,7 +132,7 @@ figures! {
         /// The stored size of all compressed strings.
         compression_stored_bytes: u64 = compressed.stored_bytes => gauge("balas_compression_stored_bytes");
         /// The additional memory that the dataset would need without compression.
-        compression_saved_bytes: u64 = compressed.saved_bytes() => gauge("balas_compression_saved_bytes");
+        compression_saved_bytes: u64 = compressed.saved_bytes => gauge("balas_compression_saved_bytes");
         /// Compression dictionaries in memory.
         compression_dictionaries: u64 = compressed.dictionaries => gauge("balas_compression_dictionaries");
         /// Compression dictionaries adopted since startup.

@@ -109,6 +109,7 @@ impl Eval {
             exclusive: Some(&mut exclusive),
             wait: None,
             in_transaction: false,
+            transaction_takes_strings: false,
             is_retry: false,
             in_script: false,
             frozen_time_us: None,

@@ -3,6 +3,7 @@
 use super::seal::Sealer;
 use super::{Aof, aof_names};
 use config::{AppendFsync, Settings, strerror};
+use keyspace::compression::DictionaryContent;
 use keyspace::types::counted;
 use os::work_memory::{Charge, QUEUED};
 use os::{clock, log};
@@ -62,6 +63,8 @@ pub(super) struct Core {
     is_whole: bool,
     /// The time of the last timestamp annotation, in seconds.
     noted_s: i64,
+    /// The compression dictionary as of the last write.
+    dictionary: Option<DictionaryContent>,
     /// The log offset after the last written byte.
     written_offset: u64,
     sync_began: Instant,
@@ -120,6 +123,7 @@ impl Aof {
             is_pending_whole: true,
             is_whole: true,
             noted_s: 0,
+            dictionary: None,
             written_offset: end,
             sync_began: clock::monotonic(),
             unsynced_since: None,
@@ -351,6 +355,7 @@ impl Core {
             debug_assert!(moved.is_ok(), "the log keeps what the AOF has not read");
             let moved = moved.map_err(|_| io::Error::other("the log was truncated before it was written"))?;
             self.is_pending_whole = moved < most_bytes;
+            self.note_dictionary(aof);
             aof.data.set_aof_offset(Some(self.cursor.get()));
         }
         let history = aof.data.history();
@@ -396,6 +401,16 @@ impl Core {
         let most_bytes = (aof.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
         self.sealer.is_due(&self.writer, history)
             || history.is_shared() && self.sealer.unsealed_bytes(self.cursor.get()) > most_bytes
+    }
+
+    /// Appends the compression dictionary to the pending commands if it has changed.
+    fn note_dictionary(&mut self, aof: &Aof) {
+        let dictionary = aof.data.keyspace().compression().dictionary();
+        if self.is_pending_whole && dictionary != self.dictionary {
+            dictionary.iter().for_each(|new| persistence::aof::dictionary::write(&mut self.pending, new));
+            self.pending_memory.set(counted(self.pending.capacity()));
+            self.dictionary = dictionary;
+        }
     }
 
     /// Writes a timestamp annotation if `aof-timestamp-enabled` is on: once a second, between commands.

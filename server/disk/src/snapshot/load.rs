@@ -4,10 +4,11 @@ use super::inserter::Inserter;
 use crate::{Disk, EntryError, LoadError};
 use config::VersionCheck;
 use keyspace::Keyspace;
+use keyspace::compression::DictionaryContent;
 use keyspace::evict::Policy;
 use os::{clock, data_clock, log};
 use persistence::index_catalog::{self, Catalog};
-use persistence::rdb::format::RESTORE_FIELD;
+use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
 use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
 use scripting::LibrarySet;
 use std::fs::File;
@@ -15,7 +16,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::SlotImports;
+use store::{LoadedItem, SlotImports};
 use threads::SoleAccess;
 
 /// Stores the keys of an RDB file in a keyspace.
@@ -171,7 +172,7 @@ impl Sink for Loading<'_, '_, '_, '_> {
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));
         self.keyspace.compression().convert(&mut made);
         self.inserter.add(db, made)?;
-        if loader.disk.data.compress_while_loading(self.keyspace) {
+        if loader.disk.data.compress_while_loading(self.keyspace, LoadedItem::Key) {
             self.inserter.finish()?;
             loader.disk.data.review_loaded(self.keyspace);
         }
@@ -225,6 +226,10 @@ impl Sink for Loading<'_, '_, '_, '_> {
                 log::warning("The RDB was saved during a restore, so it can lack keys");
                 self.loader.restore_note = Some(value.to_vec());
             }
+            DICTIONARY_FIELD => match DictionaryContent::decode(value) {
+                Some(dictionary) => self.loader.disk.data.load_dictionary(self.keyspace, dictionary),
+                None => log::warning("Skipping the compression dictionary, which is invalid"),
+            },
             b"ctime" => {
                 let saved_s = text.parse().unwrap_or(0);
                 log::notice(&format!(

@@ -5,11 +5,12 @@
 use super::Encoding;
 use crate::warn_if_ambiguous;
 use config::Settings;
+use keyspace::compression::DictionaryContent;
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
-use persistence::aof::commands;
+use persistence::aof::{self, commands};
 use persistence::pieces::Pieces;
-use persistence::rdb::format::RESTORE_FIELD;
+use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
 use persistence::rdb::{Access, Dialect, EncodeOptions, Encoder, SavedBy, Writer};
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
@@ -116,6 +117,16 @@ impl<W: Write> SnapshotWriter<W> {
         match self {
             SnapshotWriter::Rdb(writer) => writer.aux(RESTORE_FIELD, note),
             SnapshotWriter::Commands(out) => write_commands(out, |bytes| commands::restore_note(bytes, note)),
+        }
+    }
+
+    /// Writes the dictionary of `value-compression`, which stock servers skip, too.
+    pub(super) fn dictionary(&mut self, dictionary: &DictionaryContent) -> io::Result<()> {
+        match self {
+            SnapshotWriter::Rdb(writer) => writer.aux(DICTIONARY_FIELD, &dictionary.encode()),
+            SnapshotWriter::Commands(out) => {
+                write_commands(out, |bytes| aof::dictionary::write(bytes, dictionary))
+            }
         }
     }
 

@@ -92,7 +92,7 @@ pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()
         && match conn.wait() {
-            Some(Wait::Indexing) => false,
+            Some(Wait::Indexing | Wait::Compression) => false,
             Some(Wait::Search | Wait::Backlog) => idle_ms > SEARCH_LINGER_MS,
             Some(Wait::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
                 usage.is_at_connection_limit()

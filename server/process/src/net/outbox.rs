@@ -347,7 +347,10 @@ impl Outbox {
     fn handle_write_error(&mut self, conn: &mut Conn) -> Result<(), Closed> {
         let wait = conn.wait();
         if !conn.is_interrupted()
-            && !matches!(wait, Some(Wait::Delayed | Wait::Indexing | Wait::Search | Wait::Backlog))
+            && !matches!(
+                wait,
+                Some(Wait::Delayed | Wait::Indexing | Wait::Search | Wait::Backlog | Wait::Compression)
+            )
         {
             return Err(Closed);
         }

@@ -173,6 +173,7 @@ pub(super) fn write_reply(
         Wait::Unpaused
         | Wait::Stalled
         | Wait::SlotHeld { .. }
+        | Wait::Compression
         | Wait::Exclusive
         | Wait::Delayed
         | Wait::HandedOver
@@ -217,6 +218,7 @@ impl<'s> WaitCheck<'s> {
             }
             Wait::Unpaused => is_pause_over(&server.data),
             Wait::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
+            Wait::Compression => !server.data.must_await_compression(),
             Wait::Stalled => {
                 server.stalls.service() == Service::Normal
                     && server.data.paused() != PauseScope::Keys

@@ -346,6 +346,7 @@ impl Worker {
             Outcome::SlotHeld => {
                 conn.start_waiting(Wait::SlotHeld { changes: turn.server.data.holds().slot_changes() })
             }
+            Outcome::Compression => conn.start_waiting(Wait::Compression),
             Outcome::Backlog => conn.start_waiting(Wait::Backlog),
             Outcome::Wait(wait) => conn.start_waiting(wait),
             Outcome::NeedsFirstThread => {
@@ -363,6 +364,7 @@ impl Worker {
                 | Outcome::Stalled
                 | Outcome::SlotHeld
                 | Outcome::Backlog
+                | Outcome::Compression
                 | Outcome::NeedsFirstThread
         )
     }

@@ -18,6 +18,7 @@ impl Conn {
     /// Returns the output buffer, for appending. Only the connection sends from it.
     #[inline]
     pub fn output_mut(&mut self) -> &mut Output {
+        self.session.has_queued_output = true;
         &mut self.output
     }
 
@@ -94,6 +95,7 @@ impl Conn {
     pub fn send(&mut self, replies: &mut Vec<u8>, max_bytes: usize, now_ms: i64) -> io::Result<usize> {
         debug_assert!(self.held_until == 0, "output leaves before its writes are in the AOF");
         let written = self.write(replies, max_bytes.min(self.uncommitted.free_bytes()))?;
+        self.session.has_queued_output = !self.output.is_empty();
         self.uncommitted.note_sent(written);
         self.session.totals.out_bytes += written as u64;
         // The idle time of the master shows when it was last heard from.

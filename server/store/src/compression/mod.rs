@@ -1,51 +1,52 @@
 //! Keeps the [compression](keyspace::compression) of strings fit for the data: reviews the dictionary, and converts the keys.
 //!
-//! The `compression` thread does this beside the commands. But a writer can be faster than that thread. So a loader does the
-//! work itself, and a writer that would fail for lack of memory first helps.
+//! The `compression` thread does this concurrently with commands. A writer can be faster than that thread, so a write that would
+//! fail for lack of memory first waits for it, without blocking its IO thread. A loader does the work itself.
 //!
-//! **Invariant:** who has the lock of an [`Upkeep`] waits for nothing but slots, and for those only briefly.
+//! **Invariant:** a thread with the lock of an [`Upkeep`] waits only for slots, and only briefly.
 
+mod edits;
+mod loading;
 mod schedule;
+
+pub use loading::LoadedItem;
 
 use crate::{Dataset, Throttle, exceeds};
 use config::container::{Container, system_memory_bytes};
 use keyspace::Keyspace;
-use keyspace::compression::{Conversion, Preference, Totals, Verdict};
+use keyspace::compression::{Conversion, DictionaryContent, Preference, Totals, Verdict};
 use keyspace::defrag::Progress;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use parking_lot::{Mutex, MutexGuard};
 use schedule::{Figures, Schedule};
-use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use threads::Loading;
+use threads::{Bell, Loading};
 
 /// The time between two looks of the `compression` thread, while keys are written and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest wait of a writer for a review that another thread makes.
-const REVIEW_PATIENCE: Duration = Duration::from_secs(1);
-/// A loader looks at the memory after so many keys or commands.
-const LOADED_PER_LOOK: u32 = 16;
-/// A loader converts for so long at each look. A master gives up a replica that reads nothing, or confirms nothing after its load.
-const LOADER_TURN: Duration = Duration::from_millis(10);
-const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
-/// If a loaded dataset exceeds `maxmemory` by up to an eighth, so many more dictionaries are tried.
-const FURTHER_ATTEMPTS: usize = 4;
+/// Writes stop waiting for a conversion that has left memory above the limit for so many steps in a row.
+const AWAITED_STEPS: usize = 4096;
 
 #[derive(Default)]
 pub struct CompressionWork {
     upkeep: Mutex<Option<Upkeep>>,
     /// For a dataset that a replica loads beside its own.
     staged: Mutex<Option<Upkeep>>,
-    is_converting: AtomicBool,
+    /// Has its own lock, because `upkeep` is locked throughout a review.
+    status: Mutex<Option<Status>>,
+    /// A client waits until the status changes or memory is freed.
+    has_waiters: AtomicBool,
+    bell: Bell,
+    edits: edits::EditedStrings,
     trainings: AtomicU64,
 }
 
 impl CompressionWork {
     pub fn is_converting(&self) -> bool {
-        self.is_converting.load(Relaxed)
+        self.status.lock().is_some_and(|status| status.is_converting)
     }
 
     /// Returns how often a new dictionary was taken.
@@ -54,22 +55,13 @@ impl CompressionWork {
     }
 }
 
-/// How long a writer helps with a conversion before it gives up.
+/// The part of an [`Upkeep`] that commands read.
 #[derive(Clone, Copy)]
-pub enum Helper {
-    /// One refused write is no disaster, and the reads of other clients wait meanwhile.
-    Client,
-    /// A restore or an import, which would fail as a whole.
-    Bulk,
-}
-
-impl Helper {
-    fn patience(self) -> Duration {
-        Duration::from_millis(match self {
-            Helper::Client => 2,
-            Helper::Bulk => 100,
-        })
-    }
+struct Status {
+    generation: u64,
+    schedule: Schedule,
+    is_converting: bool,
+    steps_over_limit: usize,
 }
 
 /// The work for one [generation](keyspace::compression::Compression::generation) of a keyspace.
@@ -80,6 +72,10 @@ struct Upkeep {
     conversion: Option<(Conversion, Duration)>,
     /// The keys may be from before compression was turned on. A sample can miss those that gain most.
     has_unvisited_keys: bool,
+    /// The consecutive steps of the conversion after which memory was still above the limit.
+    steps_over_limit: usize,
+    /// The last dictionary in the files that are being loaded.
+    loaded_dictionary: Option<DictionaryContent>,
     rng: fastrand::Rng,
 }
 
@@ -94,15 +90,14 @@ impl<'a> Worker<'a> {
     fn new(data: &'a Dataset, keyspace: &'a Keyspace, upkeep: &'a mut Option<Upkeep>) -> Worker<'a> {
         let generation = keyspace.compression().generation();
         upkeep.take_if(|upkeep| upkeep.generation != generation);
-        let upkeep = upkeep.get_or_insert_with(|| {
-            data.compression.is_converting.store(false, Relaxed);
-            Upkeep {
-                generation,
-                schedule: Schedule::new(data.compression_figures(keyspace)),
-                conversion: None,
-                has_unvisited_keys: !keyspace.is_empty(),
-                rng: fastrand::Rng::with_seed(os::random::seed()),
-            }
+        let upkeep = upkeep.get_or_insert_with(|| Upkeep {
+            generation,
+            schedule: Schedule::new(data.compression_figures(keyspace)),
+            conversion: None,
+            has_unvisited_keys: !keyspace.is_empty(),
+            steps_over_limit: 0,
+            loaded_dictionary: None,
+            rng: fastrand::Rng::with_seed(os::random::seed()),
         });
         Worker { data, keyspace, upkeep }
     }
@@ -124,13 +119,28 @@ impl<'a> Worker<'a> {
         let verdict =
             self.keyspace.compression().review(self.keyspace, preference, &mut self.upkeep.rng, &mut pace);
         let now_ms = clock::steady_ms();
-        let is_renewed = verdict == Verdict::Replaced || preference == Preference::New;
+        let is_renewed = matches!(verdict, Verdict::Replaced(_)) || preference == Preference::New;
         self.upkeep.schedule.note_review(Figures { now_ms, ..before }, now_ms - before.now_ms, is_renewed);
-        self.data.compression.trainings.fetch_add(u64::from(verdict == Verdict::Replaced), Relaxed);
-        if std::mem::take(&mut self.upkeep.has_unvisited_keys) || is_renewed || verdict == Verdict::Convert {
-            self.upkeep.conversion = Some(Default::default());
-            self.data.compression.is_converting.store(true, Relaxed);
+        match verdict {
+            Verdict::Replaced(conversion) => {
+                self.data.compression.trainings.fetch_add(1, Relaxed);
+                self.begin_conversion(conversion);
+            }
+            Verdict::Unchanged if !self.upkeep.has_unvisited_keys && !is_renewed => {}
+            Verdict::Unchanged | Verdict::Convert => self.begin_conversion(Conversion::default()),
         }
+    }
+
+    fn begin_conversion(&mut self, conversion: Conversion) {
+        self.upkeep.conversion = Some((conversion, Duration::ZERO));
+        (self.upkeep.has_unvisited_keys, self.upkeep.steps_over_limit) = (false, 0);
+    }
+
+    fn publish_status(&self) {
+        let Upkeep { generation, schedule, steps_over_limit, .. } = *self.upkeep;
+        let is_converting = self.upkeep.conversion.is_some();
+        *self.data.compression.status.lock() =
+            Some(Status { generation, schedule, is_converting, steps_over_limit });
     }
 
     /// Makes a step of the running conversion.
@@ -141,29 +151,26 @@ impl<'a> Worker<'a> {
         if progress != Progress::Blocked {
             *took += began.elapsed();
         }
+        self.upkeep.steps_over_limit =
+            if self.data.exceeds_memory_limit() { self.upkeep.steps_over_limit + 1 } else { 0 };
         if progress == Progress::Complete {
-            let took_ms = took.as_millis() as i64;
-            self.upkeep.schedule.note_conversion(self.data.compression_figures(self.keyspace), took_ms);
+            let figures = self.data.compression_figures(self.keyspace);
+            self.upkeep.schedule.note_conversion(figures, took.as_millis() as i64, conversion.freed_bytes());
             self.upkeep.conversion = None;
-            self.data.compression.is_converting.store(false, Relaxed);
         }
         progress
-    }
-
-    /// Continues the conversion while `continues` returns true. Returns whether none is left.
-    fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
-        while self.upkeep.conversion.is_some() && continues() {
-            self.convert();
-        }
-        self.upkeep.conversion.is_none()
     }
 }
 
 impl Dataset {
-    fn compression_figures(&self, keyspace: &Keyspace) -> Figures {
+    fn smallest_limit_bytes(&self) -> u64 {
         let container_bytes = Container::own().last_limit_bytes().unwrap_or(0);
         let limits = [self.config.settings().maxmemory_bytes, container_bytes, system_memory_bytes()];
-        let limit_bytes = limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX);
+        limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX)
+    }
+
+    fn compression_figures(&self, keyspace: &Keyspace) -> Figures {
+        let limit_bytes = self.smallest_limit_bytes();
         let (now_ms, used_bytes) = (clock::steady_ms(), self.counted_bytes());
         Figures { now_ms, used_bytes, limit_bytes, keys: keyspace.len(), changes: self.changes() }
     }
@@ -172,11 +179,8 @@ impl Dataset {
     pub fn set_compression(&self, is_on: bool) {
         self.keyspace.compression().set_on(is_on);
         self.limits.outdate();
-        let plain_bytes = self.counted_bytes() + Totals::now().saved_bytes();
-        if !is_on
-            && Totals::now().strings > 0
-            && plain_bytes > self.compression_figures(&self.keyspace).limit_bytes
-        {
+        let plain_bytes = self.counted_bytes() + Totals::now().saved_bytes;
+        if !is_on && Totals::now().strings > 0 && plain_bytes > self.smallest_limit_bytes() {
             log::warning(&format!(
                 "WARNING: value-compression is off. The dataset needs about {plain_bytes} bytes when its strings are written or \
                  loaded again, which is more than the memory limit."
@@ -190,118 +194,104 @@ impl Dataset {
         let (compression, mut changes) = (self.keyspace.compression(), 0);
         loop {
             if !compression.is_on() {
+                *self.compression.upkeep.lock() = None;
+                *self.compression.status.lock() = None;
+                self.compress_edited_strings(clock::steady_ms());
                 compression.drop_unused_dictionary();
-                self.compression.is_converting.store(false, Relaxed);
             }
             let mut throttle = Throttle::new(self.gate.threads());
-            while compression.is_on()
-                && self.loading.get() == Loading::No
-                && self.compress_some(&mut throttle)
-            {
+            while compression.is_on() && self.compress_some(&mut throttle) {
+                self.wake_waiting_writers();
                 throttle.pause_if_due();
             }
+            self.wake_waiting_writers();
             let is_written = std::mem::replace(&mut changes, self.changes()) != changes;
-            std::thread::sleep(if is_written && compression.is_on() { BUSY_INTERVAL } else { IDLE_INTERVAL });
+            self.compression.bell.wait(if is_written && compression.is_on() {
+                BUSY_INTERVAL
+            } else {
+                IDLE_INTERVAL
+            });
         }
     }
 
-    /// Returns whether more can be done at once.
+    /// Returns whether more can be done immediately.
     fn compress_some(&self, throttle: &mut Throttle) -> bool {
-        let mut guard = self.compression.upkeep.lock();
+        let mut guard = self.upkeep_of(&self.keyspace);
+        if self.loading.get() != Loading::No {
+            return false;
+        }
+        if guard.as_ref().is_some_and(|upkeep| upkeep.loaded_dictionary.is_some()) {
+            drop(guard);
+            self.forget_loaded_dictionary();
+            return true;
+        }
+        let has_more_edits = self.compress_edited_string(clock::steady_ms());
         let mut worker = Worker::new(self, &self.keyspace, &mut guard);
         let continues = match worker.convert() {
+            // A review would see only the keys that have been restored so far.
+            Progress::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
             Progress::Complete => {
                 let due = worker.upkeep.schedule.due(&worker.figures());
                 due.map(|preference| worker.review(preference, || _ = throttle.pause_if_due())).is_some()
             }
-            progress => progress == Progress::Continues,
+            Progress::Blocked => self.compression.has_waiters.load(Relaxed),
+            Progress::Continues => true,
         };
+        worker.publish_status();
         MutexGuard::unlock_fair(guard);
-        continues
-    }
-
-    /// Helps with pending compression while so many more bytes would exceed `maxmemory` or the container's ceiling. Returns
-    /// whether they fit afterwards, and false at once if compression is off.
-    ///
-    /// Requires: no slot is locked.
-    #[cold]
-    pub fn compress_for_room(&self, bytes: u64, helper: Helper) -> bool {
-        let has_room = || {
-            !exceeds(
-                self.certainly_counted_bytes().saturating_add(bytes),
-                self.config.settings().maxmemory_bytes,
-            ) && !self.lacks_room_for(bytes)
-        };
-        if !self.keyspace.compression().is_on() {
-            return false;
-        }
-        if has_room() {
-            return true;
-        }
-        clock::note_wait();
-        let Some(mut guard) = self.compression.upkeep.try_lock_for(REVIEW_PATIENCE) else { return false };
-        let mut worker = Worker::new(self, &self.keyspace, &mut guard);
-        if worker.upkeep.conversion.is_none() && worker.is_outgrown() {
-            worker.review(Preference::Current, || ());
-        }
-        let began = clock::monotonic();
-        worker.convert_while(|| !has_room() && began.elapsed() < helper.patience());
-        has_room()
+        continues || has_more_edits
     }
 
     fn upkeep_of(&self, keyspace: &Keyspace) -> MutexGuard<'_, Option<Upkeep>> {
         let CompressionWork { upkeep, staged, .. } = &self.compression;
-        if std::ptr::eq(keyspace, &self.keyspace) { upkeep.lock() } else { staged.lock() }
+        if !std::ptr::eq(keyspace, &self.keyspace) {
+            return staged.lock();
+        }
+        let mut guard = upkeep.lock();
+        // A staged dataset has replaced this one, or its load has failed.
+        if self.loading.get() == Loading::No
+            && let Some(staged) = staged.lock().take()
+            && staged.generation == keyspace.compression().generation()
+        {
+            *guard = Some(staged);
+        }
+        guard
     }
 
-    /// Must be called for each key or command that is loaded into `keyspace`. Continues a conversion. If it returns true, the loader
-    /// calls [`Dataset::review_loaded`] with all its keys in the keyspace.
-    ///
-    /// Requires: no slot is locked.
-    #[inline]
-    pub fn compress_while_loading(&self, keyspace: &Keyspace) -> bool {
-        thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
-        if !keyspace.compression().is_on()
-            || !CALLS.replace(CALLS.get().wrapping_add(1)).is_multiple_of(LOADED_PER_LOOK)
-        {
+    /// Whether memory exceeds `maxmemory` or the container's ceiling. Ignores the allowance of a restore.
+    pub fn exceeds_memory_limit(&self) -> bool {
+        exceeds(self.certainly_counted_bytes(), self.config.settings().maxmemory_bytes)
+            || self.lacks_room_for(0)
+    }
+
+    /// Whether the `compression` thread has work left that is likely to free memory.
+    pub fn is_compression_pending(&self) -> bool {
+        let compression = self.keyspace.compression();
+        if !compression.is_on() || self.loading.get() != Loading::No {
             return false;
         }
-        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
-        let mut worker = Worker::new(self, keyspace, &mut guard);
-        worker.convert_while(|| began.elapsed() < LOADER_TURN) && worker.is_outgrown()
+        let status =
+            self.compression.status.lock().filter(|status| status.generation == compression.generation());
+        match status {
+            None => true,
+            Some(status) if status.is_converting => status.steps_over_limit < AWAITED_STEPS,
+            Some(status) => status.schedule.is_outgrown(&self.compression_figures(&self.keyspace)),
+        }
     }
 
-    /// Requires: no slot is locked.
-    pub fn review_loaded(&self, keyspace: &Keyspace) {
-        Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).review(Preference::Current, || ());
+    /// Whether a write must wait for compression to free memory. If so, the IO threads are woken when this changes.
+    pub fn must_await_compression(&self) -> bool {
+        let must_wait = self.exceeds_memory_limit() && self.is_compression_pending();
+        if must_wait && !self.compression.has_waiters.swap(true, Relaxed) {
+            self.compression.bell.ring();
+        }
+        must_wait
     }
 
-    /// Makes the loaded keys as small as it can, before commands may evict them. Far from the limit, it leaves the work to the
-    /// `compression` thread.
-    ///
-    /// Requires: no slot is locked.
-    pub fn finish_compressing_loaded(&self, keyspace: &Keyspace) {
-        if !keyspace.compression().is_on() {
-            return;
-        }
-        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
-        let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
-        let mut worker = Worker::new(self, keyspace, &mut guard);
-        let figures = worker.figures();
-        if !figures.is_tight()
-            || !worker.convert_while(has_time)
-            || !worker.upkeep.schedule.has_changed(&figures)
-        {
-            return;
-        }
-        worker.review(Preference::Current, || ());
-        // Each sample gives another dictionary, and the node that had these keys may have had a good one.
-        let mut attempts = 0..FURTHER_ATTEMPTS;
-        while worker.convert_while(has_time)
-            && worker.figures().is_just_over_limit()
-            && attempts.next().is_some()
-        {
-            worker.review(Preference::Better, || ());
+    fn wake_waiting_writers(&self) {
+        if self.compression.has_waiters.load(Relaxed) && !self.must_await_compression() {
+            self.compression.has_waiters.store(false, Relaxed);
+            self.mailboxes.wake_all();
         }
     }
 }

@@ -31,12 +31,12 @@ impl Figures {
         self.used_bytes > self.limit_bytes / 2
     }
 
-    /// Whether a better dictionary may decide if the dataset fits.
-    pub(super) fn is_just_over_limit(&self) -> bool {
-        (1..=self.limit_bytes / 8).contains(&self.used_bytes.saturating_sub(self.limit_bytes))
+    pub(super) fn is_over_limit(&self) -> bool {
+        self.used_bytes > self.limit_bytes
     }
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Schedule {
     /// When the last review, or its conversion, has ended.
     last: Figures,
@@ -87,10 +87,10 @@ impl Schedule {
         }
     }
 
-    /// Keys that were written meanwhile were not in the sample, so they still count as changes.
-    pub(super) fn note_conversion(&mut self, figures: Figures, took_ms: i64) {
+    /// Keys that were written meanwhile were not in the sample, so they still count as changes and as growth.
+    pub(super) fn note_conversion(&mut self, figures: Figures, took_ms: i64, freed_bytes: u64) {
         self.last.now_ms = figures.now_ms;
-        self.last.used_bytes = self.last.used_bytes.min(figures.used_bytes);
+        self.last.used_bytes = self.last.used_bytes.saturating_sub(freed_bytes).min(figures.used_bytes);
         self.rest_ms += took_ms * CONVERSION_REST_FACTOR;
     }
 }
@@ -114,6 +114,15 @@ mod tests {
         assert_eq!([is_due(3200, 10_000), is_due(3201, 10_000)], [false, true]);
         assert_eq!([is_due(1700, 2000), is_due(1701, 2000)], [false, true]);
         assert_eq!([1599, 1600].map(|keys| due(Figures { keys, ..REVIEWED }).is_some()), [false, true]);
+    }
+
+    #[test]
+    fn keys_that_fill_the_room_of_a_conversion_count_as_growth() {
+        let (full, mut schedule) = (Figures { limit_bytes: 1600, ..REVIEWED }, Schedule::new(REVIEWED));
+        schedule.note_review(full, 30, true);
+        assert!(!schedule.is_outgrown(&full));
+        schedule.note_conversion(full, 30, 500);
+        assert!(schedule.is_outgrown(&full));
     }
 
     #[test]

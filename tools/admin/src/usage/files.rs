@@ -16,7 +16,7 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
     let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
-    let (mut tally, mut estimator) = (Tally::new(&args.separators), Estimator::new(0));
+    let (mut tally, mut estimator) = (Tally::new(&args.separators), Estimator::default());
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {
         let source = &printable(file.path.display().to_string());
@@ -24,10 +24,13 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
             if let Record::Key(key) = record
                 && let Some(memory) = check_value(file, &key)?
             {
-                key.raw.add_to(&mut estimator)?;
                 let has_expiry = key.raw.expire_at_ms.is_some();
+                let name = &key.raw.key;
+                key.raw.with_compressible(|text| {
+                    estimator.add_text((key.db, name), name.len(), has_expiry, text)
+                })?;
                 tally.add(&Key {
-                    name: &key.raw.key,
+                    name,
                     type_name: key.raw.form.value_type().map_or("other", |known| known.name()),
                     bytes: memory.bytes.saturating_add(u64::from(has_expiry) * EXPIRY_BYTES),
                     has_expiry,
@@ -40,7 +43,6 @@ pub(super) fn measure(args: &Memory) -> Result<Report, Error> {
         })?;
     }
     let method = "Every key was counted, including keys that have since expired. Sizes are estimates of what Balas would use.";
-    let compression =
-        Compression { saved_bytes: 0, possible_saving_bytes: Some(estimator.finish().saved_bytes()) };
+    let compression = Compression { saved_bytes: 0, possible_saving_bytes: Some(estimator.saved_bytes()) };
     Ok(Report { notes: vec![archive.description(), method.to_owned()], compression, ..tally.finish(Some(0)) })
 }

@@ -76,7 +76,7 @@ impl Definitions {
                 self.indexes.gap = Some("Balas cannot read them from a Redis or Valkey file".into());
             }
             Record::ModuleData(name) => drop(self.modules.insert(name)),
-            Record::Key(_) | Record::UnfinishedRestore => {}
+            Record::Key(_) | Record::Dictionary(_) | Record::UnfinishedRestore => {}
         }
     }
 }

@@ -1,24 +1,136 @@
-//! Estimates the memory that masters with `value-compression` save, by compressing a sample of the strings that each gets.
+//! Chooses the dictionary for each master with `value-compression`, and measures the strings with it.
 
 use super::Job;
-use super::target::Target;
-use keyspace::compression::Estimator;
+use super::target::{Master, Target};
+use keyspace::compression::{DictionaryContent, Meter, Reservoir, TRAINING_BYTES, train};
+use keyspace::types::allocated;
+use keyspace::{Entry, NewValue};
+use records::Key;
 use std::collections::BTreeMap;
 use survey::Error;
 
-/// Returns the saved memory by the first slot of each master that compresses.
-pub(super) fn savings(target: &Target, job: &Job) -> Result<BTreeMap<u16, u64>, Error> {
-    let compressing =
-        target.masters.iter().filter(|master| master.info.number("compression_enabled") == Some(1));
-    let mut estimators = Vec::from_iter(compressing.map(|master| (&master.slots, Estimator::new(0))));
-    if !estimators.is_empty() {
-        job.for_each_saved_key(|key, is_restored| {
-            let found = estimators.iter_mut().find(|(slots, _)| is_restored && slots.contains(key.slot));
-            Ok(found.map_or(Ok(()), |(_, estimator)| key.raw.add_to(estimator))?)
-        })?;
+/// The memory for the training samples of all masters, and the minimum for each.
+const SAMPLES_BYTES: usize = 64 << 20;
+const MIN_SAMPLE_BYTES: usize = 1 << 20;
+
+/// The compressible strings that one master gets.
+#[derive(Clone, Default)]
+pub(super) struct Measurement {
+    dictionary: DictionaryContent,
+    /// Their share of [`SlotUse::memory`](crate::contents::SlotUse::memory), and of its rounding.
+    pub plain_bytes: u64,
+    pub rounding_bytes: u64,
+    /// Their exact memory with the dictionary, apart from expiry times.
+    pub compressed_bytes: u64,
+}
+
+/// By the first slot of each master that compresses.
+#[derive(Default)]
+pub(super) struct Measurements(BTreeMap<u16, Measurement>);
+
+impl Measurements {
+    pub(super) fn of(&self, master: &Master) -> Option<&Measurement> {
+        self.0.get(&master.slots.numbers().next()?)
     }
-    let saving = |(slots, estimator): (&protocol::slot_set::SlotSet, Estimator)| {
-        Some((slots.numbers().next()?, estimator.finish().saved_bytes()))
+}
+
+fn is_enabled(master: &Master) -> bool {
+    master.is_claimed && master.info.number("compression_enabled") == Some(1)
+}
+
+/// Returns the dictionary of the file that has the most data for a master.
+fn saved_dictionary<'j>(master: &Master, job: &'j Job) -> Option<&'j DictionaryContent> {
+    let mut bytes_by_file = BTreeMap::<usize, u64>::new();
+    for slot in master.slots.iter().map(|slot| &job.contents.slots[slot.index()]) {
+        *bytes_by_file.entry(slot.file).or_default() += slot.memory.bytes;
+    }
+    let (file, _) = bytes_by_file.into_iter().max_by_key(|(_, bytes)| *bytes)?;
+    job.contents.dictionaries.get(&file)
+}
+
+/// The dictionaries that [`measure`] compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Candidates {
+    Saved,
+    /// A saved dictionary can be missing, or unsuitable for the selected keys.
+    SavedAndTrained,
+}
+
+fn train_dictionaries(masters: &[&Master], job: &Job) -> Result<Vec<DictionaryContent>, Error> {
+    let sample_bytes = (SAMPLES_BYTES / masters.len().max(1)).clamp(MIN_SAMPLE_BYTES, TRAINING_BYTES);
+    let mut samples = Vec::from_iter(masters.iter().map(|_| Reservoir::new(sample_bytes)));
+    for_each_string(masters, job, |master, key, text| {
+        samples[master].add((key.db, &key.raw.key), 1.0, text.len(), || text.to_vec());
+    })?;
+    Ok(samples.iter().map(|sample| train(sample.items())).collect())
+}
+
+/// Compresses every string with each candidate. Returns the best result for each master, or `None` without any candidate.
+pub(super) fn measure(
+    target: &Target,
+    job: &Job,
+    candidates: Candidates,
+) -> Result<Option<Measurements>, Error> {
+    let trains = candidates == Candidates::SavedAndTrained;
+    let has_candidate =
+        |master: &&Master| is_enabled(master) && (trains || saved_dictionary(master, job).is_some());
+    let masters = Vec::from_iter(target.masters.iter().filter(has_candidate));
+    if masters.is_empty() {
+        return Ok(None);
+    }
+    let mut trained = if trains { train_dictionaries(&masters, job)? } else { Vec::new() }.into_iter();
+    let candidate = |dictionary: DictionaryContent| {
+        (Meter::new(dictionary.clone()), Measurement { dictionary, ..Measurement::default() })
     };
-    Ok(estimators.into_iter().filter_map(saving).collect())
+    let mut candidates = Vec::from_iter(masters.iter().map(|master| {
+        let saved = saved_dictionary(master, job).cloned();
+        Vec::from_iter(saved.into_iter().chain(trained.next()).map(candidate))
+    }));
+    for_each_string(&masters, job, |master, key, text| {
+        let plain_bytes = Entry::new(&key.raw.key, NewValue::Plain(text), None).memory_bytes();
+        let expires = key.raw.expire_at_ms.is_some();
+        for (meter, sums) in &mut candidates[master] {
+            let compressed_bytes = meter.memory_bytes(key.raw.key.len(), expires, text);
+            sums.plain_bytes += plain_bytes as u64;
+            sums.rounding_bytes += (allocated(plain_bytes) - plain_bytes) as u64;
+            sums.compressed_bytes += (compressed_bytes - usize::from(expires) * size_of::<i64>()) as u64;
+        }
+    })?;
+    let best = masters.iter().zip(candidates).filter_map(|(master, candidates)| {
+        let (_, best) = candidates.into_iter().min_by_key(|(_, sums)| sums.compressed_bytes)?;
+        Some((master.slots.numbers().next()?, best))
+    });
+    Ok(Some(Measurements(best.collect())))
+}
+
+/// Visits the compressible strings that are restored to `masters`, with the index of their master.
+fn for_each_string(
+    masters: &[&Master],
+    job: &Job,
+    mut visit: impl FnMut(usize, &Key<'_>, &[u8]),
+) -> Result<(), Error> {
+    job.for_each_saved_key(|key, is_restored| {
+        if let Some(master) = masters.iter().position(|master| is_restored && master.slots.contains(key.slot))
+        {
+            key.raw.with_compressible(|text| visit(master, &key, text))?;
+        }
+        Ok(())
+    })
+}
+
+/// Sends the measured or saved dictionary to each master that keeps no keys of its own.
+pub(super) fn send_dictionaries(target: &mut Target, job: &Job) -> Result<(), Error> {
+    let Target { masters, room, .. } = target;
+    for master in
+        masters.iter_mut().filter(|master| is_enabled(master) && master.has_state() && room.empties(master))
+    {
+        let measured = room.measurements.of(master).map(|measured| &measured.dictionary);
+        let Some(dictionary) = measured.or_else(|| saved_dictionary(master, job)) else { continue };
+        match master.client.request(&[&b"RESTORE-STATE"[..], b"DICTIONARY", &dictionary.encode()]) {
+            // An older release trains its own.
+            Err(error) if error.cause.is_unavailable() => {}
+            reply => drop(reply?),
+        }
+    }
+    Ok(())
 }

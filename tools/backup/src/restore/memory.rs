@@ -2,6 +2,7 @@
 
 use super::changes::Changes;
 use super::checkpoint::Checkpoint;
+use super::compression::{Candidates, Measurements};
 use super::large::BUFFERED_BYTES_MAX;
 use super::target::{Master, Target};
 use super::{Job, Mode, compression, index_size};
@@ -23,6 +24,8 @@ const BUFFER_BYTES: u64 = 4 << 20;
 const QUERY_BYTES: u64 = 256 << 10;
 /// MEMORY USAGE omits a key's share of its table.
 const TABLE_BYTES_PER_KEY: u64 = 18;
+/// A restore succeeds if its keys exceed `maxmemory` by up to this fraction.
+const EXCESS_DIVISOR: u64 = 32;
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
 /// How far the masters may exceed `maxmemory` during a restore.
@@ -35,6 +38,8 @@ pub(super) struct Room {
     is_unchecked: bool,
     /// A larger stream is sent in parts.
     pub stream_bytes_max: u64,
+    /// Empty if the keys fit without compression.
+    pub measurements: Measurements,
 }
 
 impl Room {
@@ -43,7 +48,7 @@ impl Room {
         self.value_bytes.saturating_add(limit.map_or(0, overshoot_bytes))
     }
 
-    fn empties(&self, master: &Master) -> bool {
+    pub(super) fn empties(&self, master: &Master) -> bool {
         master.slots.without(&self.emptied).is_empty()
     }
 }
@@ -61,9 +66,31 @@ pub(super) fn check(
 ) -> Result<Room, Error> {
     let indexes =
         if is_unchecked { Default::default() } else { index_size::measure(target, job, &changes.indexes)? };
-    let savings = if is_unchecked { Default::default() } else { compression::savings(target, job)? };
+    let mut room = find_room(target, job, changes, &indexes, Measurements::default(), is_unchecked);
+    for candidates in [Candidates::Saved, Candidates::SavedAndTrained] {
+        if matches!(room, Err(Error::Usage(_)))
+            && let Some(measurements) = compression::measure(target, job, candidates)?
+        {
+            // Measuring can take long.
+            target.reconnect()?;
+            room = find_room(target, job, changes, &indexes, measurements, is_unchecked);
+        }
+    }
+    room
+}
+
+/// Fails with [`Error::Usage`] if a master lacks memory. `indexes` has the sizes of the search indexes by slot.
+fn find_room(
+    target: &mut Target,
+    job: &Job,
+    changes: &Changes,
+    indexes: &BTreeMap<u16, u64>,
+    measurements: Measurements,
+    is_unchecked: bool,
+) -> Result<Room, Error> {
     let has_checkpoint = Checkpoint::in_key(target)?.is_some();
-    let mut room = Room { is_unchecked, stream_bytes_max: BUFFERED_BYTES_MAX, ..Room::default() };
+    let mut room =
+        Room { is_unchecked, measurements, stream_bytes_max: BUFFERED_BYTES_MAX, ..Room::default() };
     for master in &mut target.masters {
         let (name, limit) = lowest_limit(&master.info, &LIMITS).unwrap_or(("", u64::MAX));
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
@@ -72,12 +99,14 @@ pub(super) fn check(
         // Balas tells the freed memory of single keys without the rounding, so those that replace them count alike.
         let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != Recipient::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
-        let added = slots
+        let measured = room.measurements.of(master).cloned().unwrap_or_default();
+        let estimated = slots
             .iter()
             .map(|slot| needed_bytes(slot, master, is_rounded))
             .chain(master.slots.numbers().filter_map(|slot| indexes.get(&slot).copied()).map(allocated))
             .fold(0, u64::saturating_add)
-            .saturating_sub(master.slots.numbers().filter_map(|slot| savings.get(&slot)).sum());
+            .saturating_sub(measured.plain_bytes + if is_rounded { measured.rounding_bytes } else { 0 });
+        let added = estimated.saturating_add(measured.compressed_bytes);
         let used = master.info.counted_bytes();
         let all = used.saturating_sub(master.info.number("used_memory_startup").unwrap_or(0));
         let (freed, margin) = match job.mode {
@@ -92,8 +121,9 @@ pub(super) fn check(
         let whole = slots.iter().map(|slot| slot.whole_bytes).max().unwrap_or(0);
         let arriving = if keeps_keys { whole.saturating_sub(claimable) } else { 0 };
         let needed = added.saturating_add(added.min(margin)).saturating_add(arriving);
-        // The estimate can be too high by an eighth.
-        let may_overshoot = !keeps_keys && added - added / 8 <= free;
+        // The estimate can be too high by an eighth. The keys of a full cache can exceed the limit slightly.
+        let tolerance = estimated / 8 + measured.compressed_bytes / EXCESS_DIVISOR;
+        let may_overshoot = !keeps_keys && added - tolerance <= free;
         let spare = if may_overshoot { overshoot_bytes(limit).min(claimable) } else { 0 };
         if needed > free.saturating_add(spare) && !is_unchecked {
             return Err(Error::Usage(format!(
@@ -121,7 +151,7 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
         let limit = master.info.number("maxmemory").unwrap_or(0);
         let excess = master.info.counted_bytes().saturating_sub(limit);
-        if limit > 0 && excess > limit / 32 + BUFFER_BYTES / 2 {
+        if limit > 0 && excess > limit / EXCESS_DIVISOR + BUFFER_BYTES / 2 {
             let (node, excess) = (master.address(), table::bytes(excess));
             return Err(Error::Unhealthy(format!(
                 "{node} needs {excess} more than its maxmemory, so it evicts keys or rejects writes"

@@ -337,6 +337,7 @@ impl Run {
                     clear::run(target, job, checkpoint, !changes.indexes.forbid_flush, approval)
                 })?;
             }
+            target.retry(|target| compression::send_dictionaries(target, job))?;
             target.retry(|target| changes.indexes.create(target, job, approval))?;
             checkpoint.masters = masters;
         }

@@ -38,13 +38,15 @@ fn change_bits<T>(
 ) -> HandlerResult {
     let min_len = (last_changed / 8) as usize + 1;
     let changes = if cx.keys.exists(key) {
-        let mut entry = cx.keys.get_mut(key).ok_or(ReplyError::WRONG_TYPE)?;
-        let len = len_of(Some(entry.value()))?;
-        let changes = steps.into_iter().map(|(bits, step)| match bytes_of(bits, len.max(min_len)) {
-            range if range.is_empty() => Some(change(step, &mut [])),
-            range => entry.edit_string(range, |bytes| change(step, bytes)),
+        let changes = cx.keys.edit_string(key, |entry| {
+            let len = len_of(Some(entry.value())).ok()?;
+            let changes = steps.into_iter().map(|(bits, step)| match bytes_of(bits, len.max(min_len)) {
+                range if range.is_empty() => Some(change(step, &mut [])),
+                range => entry.edit_string(range, |bytes| change(step, bytes)),
+            });
+            Some(changes.sum::<Option<usize>>()?.max(usize::from(len < min_len)))
         });
-        changes.sum::<Option<usize>>().ok_or(ReplyError::WRONG_TYPE)?.max(usize::from(len < min_len))
+        changes.flatten().ok_or(ReplyError::WRONG_TYPE)?
     } else {
         let mut bytes = keyspace::types::string::zeros(min_len);
         let changes = steps.into_iter().map(|(bits, step)| change(step, &mut bytes[bytes_of(bits, min_len)]));

@@ -21,7 +21,7 @@ fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, Encoding), ReplyError> {
 }
 
 /// Changes the bytes of a HyperLogLog.
-fn change<R>(mut entry: EntryMut<'_>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Result<R, ReplyError> {
+fn change<R>(entry: &mut EntryMut<'_>, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Result<R, ReplyError> {
     bytes(entry.value())?;
     entry.string_mut(edit).ok_or(ReplyError::WRONG_TYPE)
 }
@@ -40,8 +40,8 @@ fn pfadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         (changes, corrupt_at)
     };
-    let (changes, corrupt_at) = match cx.keys.get_mut(key) {
-        Some(entry) => change(entry, |hll| add_all(hll, 0))?,
+    let (changes, corrupt_at) = match cx.keys.edit_string(key, |entry| change(entry, |hll| add_all(hll, 0))) {
+        Some(added) => added?,
         None => {
             let mut hll = hll::empty();
             // Creating the key counts as a change.
@@ -101,13 +101,8 @@ fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// Stores the cardinality in the value. This makes PFCOUNT a write, which is logged, so that replicas store
 /// it too.
 fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerResult {
-    if let Some(entry) = cx.keys.get_mut(key) {
-        let was_compressed = entry.is_compressed();
-        change(entry, |hll| hll::keep_cardinality(hll, cardinality))?;
-        // For its client, this is a read, which must not make the node evict keys.
-        if was_compressed && let Some(mut entry) = cx.keys.get_mut(key) {
-            entry.compress(cx.server.data.keyspace().compression());
-        }
+    let store = |hll: &mut Vec<u8>| hll::keep_cardinality(hll, cardinality);
+    if cx.keys.edit_string(key, |entry| change(entry, store)).transpose()?.is_some() {
         cx.keys.count_changes(1);
     }
     Ok(())
@@ -143,8 +138,8 @@ fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let target = args.key()?;
     cx.keys.begin_next_use();
-    match cx.keys.get_mut(target) {
-        Some(entry) => change(entry, write)??,
+    match cx.keys.edit_string(target, |entry| change(entry, write)) {
+        Some(written) => written??,
         None => {
             let mut hll = hll::empty();
             write(&mut hll)?;
@@ -160,11 +155,11 @@ fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (word, key) = (args.bytes()?, args.key()?);
-    let Some(entry) = cx.keys.get_mut(key) else {
+    let Some(mut entry) = cx.keys.get_mut(key) else {
         return Err(ReplyError::of_state("ERR The specified key does not exist"));
     };
     // As in Redis, PFDEBUG converts the string to the encoding `raw`.
-    let held = change(entry, |hll| hll.clone())?;
+    let held = change(&mut entry, |hll| hll.clone())?;
     cx.keys.unchanged();
     let (hll, encoding) = bytes(ValueRef::String(held[..].into()))?;
     match &word.to_ascii_lowercase()[..] {
@@ -202,8 +197,8 @@ fn describe(run: hll::Run) -> String {
 
 /// Converts the HyperLogLog at `key` to the dense encoding. Returns whether it was sparse.
 fn make_dense(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
-    let Some(entry) = cx.keys.get_mut(key) else { return Ok(false) };
-    let changed = change(entry, hll::make_dense)?.map_err(|_| CORRUPT)?;
+    let Some(mut entry) = cx.keys.get_mut(key) else { return Ok(false) };
+    let changed = change(&mut entry, hll::make_dense)?.map_err(|_| CORRUPT)?;
     cx.keys.changed_quietly(usize::from(changed));
     Ok(changed)
 }

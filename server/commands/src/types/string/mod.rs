@@ -23,6 +23,10 @@ use std::ops::Range;
 
 /// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
+/// A reference to a shorter compressed string would need about as much memory as its bytes.
+const DEFERRED_MIN_BYTES: usize = 256;
+/// Up to this size of unsent replies, compressed strings are decoded immediately, which is faster.
+const DECODED_REPLIES_BYTES: usize = 64 * 1024;
 
 /// Replies with the string at `key`, or null. Returns whether the key exists.
 pub(super) fn reply_value(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
@@ -32,6 +36,7 @@ pub(super) fn reply_value(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyErro
 /// Like [`reply_value`]. If `sends_directly` is set, the connection sends a large string itself.
 #[inline]
 fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bool, ReplyError> {
+    let takes_compressed = sends_directly || cx.takes_compressed_strings();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let Some(entry) = keys.get(key) else {
         reply.null();
@@ -49,7 +54,13 @@ fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bo
                     reply_in_pieces(reply, cx.session, string, sends_directly);
                     settle(cx, key);
                 }
-                None => reply_copy(reply, string),
+                None => match takes_compressed
+                    .then(|| compressed_part(entry, reply, cx.session, |len| 0..len))
+                    .flatten()
+                {
+                    Some(string) => send_directly(reply, cx.session, string),
+                    None => reply_copy(reply, string),
+                },
             },
         },
         ValueRef::Int(n) => reply.bulk_integer(n),
@@ -65,6 +76,22 @@ pub(super) fn large_part(
     range: impl FnOnce(usize) -> Range<usize>,
 ) -> Option<SharedString> {
     large_part_of(entry.object_arc()?, session, range)
+}
+
+/// Returns a part of a compressed string if its reply may have to wait. Decoded, it would displace several keys meanwhile.
+pub(super) fn compressed_part(
+    entry: &Entry,
+    reply: &Reply<'_>,
+    session: &Session,
+    range: impl FnOnce(usize) -> Range<usize>,
+) -> Option<SharedString> {
+    let len = entry.compressible()?.len();
+    let range = range(len);
+    let may_wait = session.has_queued_output() || reply.out.len() + range.len() > DECODED_REPLIES_BYTES;
+    if !may_wait || range.len() < DEFERRED_MIN_BYTES.max(len / SENT_DIRECTLY_DIVISOR) {
+        return None;
+    }
+    Some(SharedString { object: entry.share_compressed()?, range })
 }
 
 fn large_part_of(

@@ -1,6 +1,6 @@
 //! The commands for the length and the parts of a string.
 
-use super::{large_part, len_of, send_directly, with_range};
+use super::{compressed_part, large_part, len_of, send_directly, with_range};
 use crate::common::prelude::*;
 use session::{SessionFlags, has_memory_limit};
 use std::ops::Range;
@@ -20,8 +20,7 @@ fn append(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (present, len) = (old.is_some(), len_of(old)?);
     check_length(cx, len, more.len())?;
     if present {
-        let mut entry = cx.keys.get_mut(key).ok_or(ReplyError::WRONG_TYPE)?;
-        entry.append(more);
+        cx.keys.edit_string(key, |entry| entry.append(more)).ok_or(ReplyError::WRONG_TYPE)?;
     } else {
         cx.keys.insert(key, NewValue::Str(more), None);
     }
@@ -48,9 +47,9 @@ fn setrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     check_length(cx, offset, patch.len())?;
     let end = offset + patch.len();
     if present {
-        let mut entry = cx.keys.get_mut(key).ok_or(ReplyError::WRONG_TYPE)?;
-        let written = entry.edit_string(offset..end, |bytes| bytes.copy_from_slice(patch));
-        written.ok_or(ReplyError::WRONG_TYPE)?;
+        let write = |bytes: &mut [u8]| bytes.copy_from_slice(patch);
+        let written = cx.keys.edit_string(key, |entry| entry.edit_string(offset..end, write));
+        written.flatten().ok_or(ReplyError::WRONG_TYPE)?;
     } else {
         let mut bytes = keyspace::types::string::zeros(end);
         bytes[offset..].copy_from_slice(patch);
@@ -65,10 +64,15 @@ fn getrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
     // Sending directly keeps the whole string in memory, so the client's limits would count the wrong size.
     let sends_directly = cx.takes_strings() && !has_memory_limit(cx.session, cx.settings);
+    let takes_compressed = cx.takes_compressed_strings();
     let entry = if cx.session.is(SessionFlags::PEEKS) { cx.keys.peek(key) } else { cx.keys.get(key) };
     let reply = &mut cx.reply;
     let range = |len| range_of(len, start, end);
-    if sends_directly && let Some(string) = entry.and_then(|entry| large_part(entry, cx.session, range)) {
+    let shared = entry.and_then(|entry| match entry.is_compressed() {
+        true => takes_compressed.then(|| compressed_part(entry, reply, cx.session, range))?,
+        false => sends_directly.then(|| large_part(entry, cx.session, range))?,
+    });
+    if let Some(string) = shared {
         send_directly(reply, cx.session, string);
         return Ok(());
     }

@@ -1,0 +1,155 @@
+//! Predicts the memory of compressed strings outside of a server, for the tools.
+
+use super::train::{TRAINING_BYTES, TRAINING_STRINGS, train};
+use crate::compressor::{Codec, Shape};
+use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+const MEASURED_BYTES: usize = 48 << 20;
+
+/// Measures strings exactly as a server with this dictionary would store them.
+pub struct Meter(Codec);
+
+impl Meter {
+    pub fn new(dictionary: DictionaryContent) -> Meter {
+        Meter(Codec::new(Dictionary::for_measuring(dictionary)))
+    }
+
+    /// Returns the memory of a key and its string, including allocator rounding.
+    pub fn memory_bytes(&self, key_len: usize, expires: bool, text: &[u8]) -> usize {
+        self.0.memory_bytes(Shape { key_len, expires }, text)
+    }
+}
+
+/// A weighted random sample of limited size (Efraimidis-Spirakis).
+pub struct Reservoir<T> {
+    /// Items and their sizes, by a random rank that tends to be lower for a greater weight.
+    items: BTreeMap<u64, (T, usize)>,
+    bytes: usize,
+    max_bytes: usize,
+    /// The lowest rank that did not fit.
+    cutoff: f64,
+}
+
+impl<T> Reservoir<T> {
+    pub fn new(max_bytes: usize) -> Self {
+        Reservoir { items: BTreeMap::new(), bytes: 0, max_bytes, cutoff: f64::INFINITY }
+    }
+
+    /// Offers an item. The hash of `id` is its random number, so the same keys always yield the same sample.
+    pub fn add(&mut self, id: impl Hash, weight: f64, bytes: usize, item: impl FnOnce() -> T) {
+        let mut hasher = DefaultHasher::new();
+        id.hash(&mut hasher);
+        let rank = (u64::MAX as f64 / hasher.finish() as f64).ln() / weight;
+        if rank >= self.cutoff {
+            return;
+        }
+        self.bytes += bytes;
+        // Positive floats have the order of their bits.
+        self.bytes -= self.items.insert(rank.to_bits(), (item(), bytes)).map_or(0, |(_, bytes)| bytes);
+        while (self.bytes > self.max_bytes || self.items.len() > TRAINING_STRINGS)
+            && let Some((rank, (_, bytes))) = self.items.pop_last()
+        {
+            self.bytes -= bytes;
+            self.cutoff = f64::from_bits(rank);
+        }
+    }
+
+    /// Returns the items in random order.
+    pub fn items(&self) -> impl Iterator<Item = &T> {
+        self.items.values().map(|(item, _)| item)
+    }
+
+    /// Returns the probability that an item of this weight is in the sample.
+    fn probability(&self, weight: f64) -> f64 {
+        -(-self.cutoff * weight).exp_m1()
+    }
+}
+
+/// What an [`Estimator`] knows about a string before it is read.
+#[derive(Clone, Copy)]
+pub struct SampledString {
+    pub key_len: usize,
+    pub expires: bool,
+    /// Its approximate size.
+    pub bytes: usize,
+    /// The number of keys that it represents.
+    pub weight: f64,
+}
+
+impl SampledString {
+    fn weighted_bytes(self) -> f64 {
+        self.weight * self.bytes as f64
+    }
+}
+
+/// Estimates the savings of compression. Trains on a sample of the keys, and measures a sample of the bytes. A `T` is a string
+/// or the place from which to read it.
+pub struct Estimator<T> {
+    training: Reservoir<T>,
+    measured: Reservoir<(SampledString, T)>,
+    total_bytes: f64,
+}
+
+impl<T> Default for Estimator<T> {
+    fn default() -> Self {
+        Estimator {
+            training: Reservoir::new(TRAINING_BYTES),
+            measured: Reservoir::new(MEASURED_BYTES),
+            total_bytes: 0.0,
+        }
+    }
+}
+
+impl<T> Estimator<T> {
+    /// `id` must differ between keys.
+    pub fn add(&mut self, id: impl Hash, string: SampledString, item: impl Fn() -> T) {
+        self.total_bytes += string.weighted_bytes();
+        self.training.add((&id, 0), string.weight, string.bytes, &item);
+        self.measured.add((&id, 1), string.weighted_bytes(), string.bytes, || (string, item()));
+    }
+
+    /// Returns the memory that compression would save. `read` passes the index and the string of each item to its second
+    /// argument, in any order. Items that it omits save nothing.
+    pub fn read_saved_bytes<E>(
+        &self,
+        mut read: impl FnMut(&[&T], &mut dyn FnMut(usize, &[u8])) -> Result<(), E>,
+    ) -> Result<u64, E> {
+        let mut texts = BTreeMap::new();
+        read(&Vec::from_iter(self.training.items()), &mut |index, text| {
+            texts.extend(LENGTHS.contains(&text.len()).then(|| (index, text.to_vec())));
+        })?;
+        let (meter, mut saved_bytes) = (Meter::new(train(texts.into_values())), 0.0);
+        let (strings, items): (Vec<_>, Vec<_>) =
+            self.measured.items().map(|(string, item)| (*string, item)).unzip();
+        let keys_like =
+            |string: SampledString| string.weight / self.measured.probability(string.weighted_bytes());
+        read(&items, &mut |index, text| {
+            let string @ SampledString { key_len, expires, .. } = strings[index];
+            let plain_bytes = Shape { key_len, expires }.memory_bytes(text.len());
+            saved_bytes +=
+                keys_like(string) * (plain_bytes - meter.memory_bytes(key_len, expires, text)) as f64;
+        })?;
+        // The total is known, so only the ratio is taken from the sample.
+        let sampled_bytes: f64 = strings.iter().map(|string| keys_like(*string) * string.bytes as f64).sum();
+        Ok((saved_bytes * self.total_bytes / sampled_bytes.max(1.0)) as u64)
+    }
+}
+
+impl Estimator<Vec<u8>> {
+    pub fn add_text(&mut self, id: impl Hash, key_len: usize, expires: bool, text: &[u8]) {
+        let bytes = Shape { key_len, expires }.memory_bytes(text.len());
+        self.add(id, SampledString { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());
+    }
+
+    /// Returns the memory that compression would save.
+    pub fn saved_bytes(&self) -> u64 {
+        let Ok(bytes) = self.read_saved_bytes::<Infallible>(|texts, take| {
+            texts.iter().enumerate().for_each(|(index, text)| take(index, text));
+            Ok(())
+        });
+        bytes
+    }
+}

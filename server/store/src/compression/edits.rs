@@ -1,0 +1,111 @@
+//! Compresses strings again after commands have edited them in place.
+//!
+//! An edit decodes a compressed string. The string then stays plain for a moment, so that further edits are fast. The additional
+//! memory is work in progress: it has a budget, and evicts no keys. Beyond the budget, the command compresses the string itself.
+
+use crate::Dataset;
+use keyspace::compression::convert_key;
+use keyspace::table::Item;
+use keyspace::{Entry, EntryMut};
+use os::clock;
+use os::work_memory::{Charge, QUEUED};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+
+const PLAIN_MS: i64 = 1000;
+/// The budget is this fraction of the memory limit, up to [`MAX_BUDGET_BYTES`].
+const BUDGET_DIVISOR: u64 = 16;
+const MAX_BUDGET_BYTES: u64 = 64 << 20;
+
+#[derive(Default)]
+pub(super) struct EditedStrings(Mutex<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    strings: VecDeque<Edited>,
+    /// The sum of their charges.
+    bytes: usize,
+}
+
+struct Edited {
+    db: usize,
+    key: Box<[u8]>,
+    due_ms: i64,
+    charge: Charge,
+}
+
+impl EditedStrings {
+    /// Returns false if the string exceeds the budget.
+    fn push(&self, string: Edited, budget_bytes: u64) -> bool {
+        let mut queue = self.0.lock();
+        let fits = (queue.bytes + string.charge.bytes()) as u64 <= budget_bytes;
+        if fits {
+            queue.bytes += string.charge.bytes();
+            queue.strings.push_back(string);
+        }
+        fits
+    }
+
+    fn pop_due(&self, now_ms: i64) -> Option<Edited> {
+        let Queue { strings, bytes } = &mut *self.0.lock();
+        strings.front().filter(|string| string.due_ms <= now_ms)?;
+        let string = strings.pop_front()?;
+        *bytes -= string.charge.bytes();
+        if strings.len() < strings.capacity() / 4 {
+            strings.shrink_to_fit();
+        }
+        Some(string)
+    }
+}
+
+impl Dataset {
+    /// Runs an edit of the string in `entry`, and ensures that it is compressed afterward. Requires: compression is on.
+    #[inline(never)]
+    pub(crate) fn edit_and_compress<R>(
+        &self,
+        db: usize,
+        entry: &mut EntryMut<'_>,
+        edit: impl FnOnce(&mut EntryMut<'_>) -> R,
+    ) -> R {
+        let length_class = |entry: &Entry| entry.compressible().map(|string| string.len().ilog2());
+        let (old_class, compressed_bytes) =
+            (length_class(entry), entry.is_compressed().then(|| entry.unshared_bytes()));
+        let result = edit(entry);
+        let must_compress = match (compressed_bytes, length_class(entry)) {
+            (_, None) => false,
+            (Some(compressed_bytes), _) => !self.compress_later(db, entry, compressed_bytes),
+            // A growing string is tried whenever its length has doubled.
+            (None, new_class) => new_class != old_class,
+        };
+        if must_compress {
+            entry.compress(self.keyspace.compression());
+        }
+        result
+    }
+
+    /// Returns false if the budget is used up.
+    fn compress_later(&self, db: usize, entry: &Entry, compressed_bytes: usize) -> bool {
+        let (key, due_ms) = (entry.key(), clock::steady_ms() + PLAIN_MS);
+        let plain_bytes = entry.unshared_bytes();
+        let charge =
+            QUEUED.charge(plain_bytes.saturating_sub(compressed_bytes) + size_of::<Edited>() + key.len());
+        let budget_bytes = MAX_BUDGET_BYTES.min(self.smallest_limit_bytes() / BUDGET_DIVISOR);
+        self.compression.edits.push(Edited { db, key: key.into(), due_ms, charge }, budget_bytes)
+    }
+
+    /// Compresses one string that is due at `now_ms`. Returns false if there is none, or its slot is busy.
+    ///
+    /// Requires: no slot is locked.
+    pub(super) fn compress_edited_string(&self, now_ms: i64) -> bool {
+        let Some(string) = self.compression.edits.pop_due(now_ms) else { return false };
+        let is_done = convert_key(&self.keyspace, string.db, &string.key);
+        if !is_done {
+            self.compression.edits.push(string, u64::MAX);
+        }
+        is_done
+    }
+
+    pub(super) fn compress_edited_strings(&self, now_ms: i64) {
+        while self.compress_edited_string(now_ms) {}
+    }
+}

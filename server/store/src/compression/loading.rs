@@ -1,0 +1,115 @@
+//! Compression while a dataset is loaded. The loader adopts the dictionary that was saved with the keys. Without one, it trains
+//! as the keys arrive, so that a dataset that fits only when compressed can be loaded.
+//!
+//! All methods require that no slot is locked.
+
+use super::Worker;
+use crate::Dataset;
+use keyspace::Keyspace;
+use keyspace::compression::{DictionaryContent, Preference};
+use os::clock;
+use std::cell::Cell;
+use std::time::Duration;
+use threads::Loading;
+
+/// A loader checks its memory after so many keys or commands.
+const ITEMS_PER_CHECK: u32 = 16;
+/// A loader converts for so long at each check. A master disconnects a replica that reads nothing, or confirms nothing after its load.
+const LOADER_TURN: Duration = Duration::from_millis(10);
+const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LoadedItem {
+    /// A key of an RDB file.
+    Key,
+    /// A command of an AOF. It may have been appended by a server that saves no dictionary.
+    Command,
+}
+
+impl Worker<'_> {
+    /// Continues the conversion while `continues` returns true. Returns whether none is left.
+    fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
+        while self.upkeep.conversion.is_some() && continues() {
+            self.convert();
+        }
+        self.upkeep.conversion.is_none()
+    }
+
+    /// Converts all keys to the loaded dictionary, unless the current one is better.
+    fn try_loaded_dictionary(&mut self) {
+        let Some(dictionary) = self.upkeep.loaded_dictionary.clone() else { return };
+        self.convert_while(|| true);
+        if let Some(conversion) = self.keyspace.compression().try_dictionary(dictionary) {
+            self.begin_conversion(conversion);
+            self.convert_while(|| true);
+        }
+    }
+}
+
+impl Dataset {
+    /// Must be called for each dictionary in the files that are loaded into `keyspace`.
+    pub fn load_dictionary(&self, keyspace: &Keyspace, dictionary: DictionaryContent) {
+        if keyspace.compression().is_on() {
+            let mut guard = self.upkeep_of(keyspace);
+            let mut worker = Worker::new(self, keyspace, &mut guard);
+            worker.upkeep.loaded_dictionary = Some(dictionary);
+            worker.try_loaded_dictionary();
+        }
+    }
+
+    /// Must be called for each item that is loaded into `keyspace`. Continues a conversion. If it returns true, the loader calls
+    /// [`Dataset::review_loaded`] with all its keys in the keyspace.
+    #[inline]
+    pub fn compress_while_loading(&self, keyspace: &Keyspace, item: LoadedItem) -> bool {
+        thread_local!(static CALLS: Cell<u32> = const { Cell::new(0) });
+        if !keyspace.compression().is_on()
+            || !CALLS.replace(CALLS.get().wrapping_add(1)).is_multiple_of(ITEMS_PER_CHECK)
+        {
+            return false;
+        }
+        self.compress_edited_strings(clock::steady_ms());
+        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let mut worker = Worker::new(self, keyspace, &mut guard);
+        let may_train = worker.upkeep.loaded_dictionary.is_none()
+            || item == LoadedItem::Command && worker.figures().is_tight();
+        worker.convert_while(|| began.elapsed() < LOADER_TURN) && may_train && worker.is_outgrown()
+    }
+
+    /// Ends the preference for the loaded dictionary. Waits for DEBUG RELOAD, which loads with exclusive access.
+    pub(super) fn forget_loaded_dictionary(&self) {
+        let _background = self.gate.enter_background();
+        if self.loading.get() == Loading::No
+            && let Some(upkeep) = &mut *self.compression.upkeep.lock()
+        {
+            upkeep.loaded_dictionary = None;
+        }
+    }
+
+    pub fn review_loaded(&self, keyspace: &Keyspace) {
+        Worker::new(self, keyspace, &mut self.upkeep_of(keyspace)).review(Preference::Current, || ());
+    }
+
+    /// Finishes the work that must be done before commands may evict the loaded keys.
+    pub fn finish_compressing_loaded(&self, keyspace: &Keyspace) {
+        if !keyspace.compression().is_on() {
+            return;
+        }
+        self.compress_edited_strings(i64::MAX);
+        let (mut guard, began) = (self.upkeep_of(keyspace), clock::monotonic());
+        let has_time = || !self.is_replica() || began.elapsed() < REPLICA_PATIENCE;
+        let mut worker = Worker::new(self, keyspace, &mut guard);
+        worker.try_loaded_dictionary();
+        let (figures, has_dictionary) = (worker.figures(), worker.upkeep.loaded_dictionary.is_some());
+        if has_dictionary && !figures.is_over_limit() {
+            // The node that saved these keys has reviewed them.
+            worker.upkeep.schedule.note_review(figures, 0, false);
+        } else if figures.is_tight()
+            && worker.convert_while(has_time)
+            && worker.upkeep.schedule.has_changed(&figures)
+        {
+            let needs_any_gain = !has_dictionary && figures.is_over_limit();
+            worker.review(if needs_any_gain { Preference::New } else { Preference::Current }, || ());
+            worker.convert_while(has_time);
+        }
+    }
+}
