@@ -6,10 +6,12 @@
 //!
 //! | the base is from | the tail is from |
 //! |---|---|
-//! | Redis or Valkey, and there is no boundary | that server |
+//! | Redis or Valkey, and there is no boundary | probably that server |
 //! | a release of Balas without marks, or the last boundary is its shutdown | Balas |
 //! | Balas in a directory of Redis | Balas |
 //! | anything else | an unknown server, because Balas marks its own writes there |
+//!
+//! Balas 0.3 has no marks, and its first base can look exactly like a stock server's. [`Hints`] decide between the two.
 
 use crate::aof::{AofReader, Record};
 use crate::rdb::{Dialect, Event, Fork, Reader};
@@ -26,6 +28,17 @@ pub const FINAL_SEAL: &str = "#balas-repl:";
 /// A position in an AOF: the number of a file in the order of loading, and an offset in it.
 pub type Place = (usize, u64);
 
+/// Evidence of who wrote a base, apart from its contents.
+#[derive(Clone, Copy, Debug)]
+pub struct Hints {
+    /// The AOF was never rewritten.
+    pub is_first_base: bool,
+    /// The dialect that the configuration selects for a new directory, unless it is the default.
+    pub configured_dialect: Option<Dialect>,
+    /// The configuration is meant for Valkey, or for a server that replaces it.
+    pub is_configured_as_valkey: bool,
+}
+
 /// What the base of an AOF tells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Base {
@@ -33,22 +46,27 @@ pub struct Base {
     pub writer: Writer,
     /// Balas must mark its own JSON writes in this AOF.
     pub needs_marks: bool,
+    /// Balas 0.3 is a likely writer, although the base does not show it.
+    may_be_balas: bool,
 }
 
 /// A base that consists of commands.
 impl Default for Base {
     fn default() -> Base {
-        Base { writer: Writer::Unknown, needs_marks: true }
+        Base { writer: Writer::Unknown, needs_marks: true, may_be_balas: true }
     }
 }
 
 impl Base {
     /// Reads the AUX fields at the beginning of an RDB base.
-    pub fn of_rdb(reader: &mut Reader<'_>) -> Base {
+    pub fn of_rdb(reader: &mut Reader<'_>, hints: Hints) -> Base {
         let mut fields = Vec::new();
-        while let Ok(Event::Aux { name, value }) = reader.next() {
-            fields.push((name, value));
-        }
+        let is_empty = loop {
+            match reader.next() {
+                Ok(Event::Aux { name, value }) => fields.push((name, value)),
+                other => break !matches!(other, Ok(Event::SelectDb(_) | Event::Function(_))),
+            }
+        };
         let field = |wanted: &str| {
             fields.iter().find(|(name, _)| name == wanted.as_bytes()).map(|(_, value)| &value[..])
         };
@@ -60,17 +78,23 @@ impl Base {
         if field("aof-base") == Some(b"0") && !is_valkey {
             return Base::default();
         }
-        // Stock servers write no replication ID to a base. Balas gives a new directory one of two versions.
+        let is_written_as_base = field("aof-base") == Some(b"1");
+        // Stock servers write no replication ID to a base.
         let is_balas = has_sign
-            || field("aof-base") == Some(b"1") && field("repl-id").is_some()
-            || is_named(producer) && matches!(producer, Dialect::Redis72 | Dialect::Valkey8);
+            || is_written_as_base && field("repl-id").is_some()
+            || is_named(producer) && producer == Dialect::Redis72;
+        // Balas 0.3 takes the dialect of its first base from the configuration, or from the dump that it starts with.
+        let is_expected = hints.configured_dialect == Some(producer) || hints.is_first_base && !is_empty;
+        let lacks_evidence = hints.is_first_base && is_valkey && !hints.is_configured_as_valkey;
+        let may_be_balas = is_written_as_base && is_named(producer) && (is_expected || lacks_evidence);
         let writer = match (is_balas, is_valkey) {
             (true, true) if has_sign => Writer::Unknown,
             (true, _) => Writer::Balas,
+            (false, true) if may_be_balas => Writer::Unknown,
             (false, true) => Writer::Valkey,
             (false, false) => writer_of_redis(producer),
         };
-        Base { writer, needs_marks: is_valkey || !is_balas }
+        Base { writer, needs_marks: is_valkey || !is_balas, may_be_balas }
     }
 
     /// Takes the writer from a JSON.SET in a base that a rewrite has made of commands. Each server spells the root in one way.
@@ -86,7 +110,34 @@ pub fn writer_of_redis(dialect: Dialect) -> Writer {
 
 /// Returns the annotation which says that the commands since the last boundary have these rules.
 pub fn note(rules: Rules) -> String {
-    format!("{NOTE}{}\r\n", if rules == Rules::Valkey { "valkey" } else { "redis" })
+    format!("{NOTE}{}\r\n", name_of(rules))
+}
+
+/// Returns the name of the rules in annotations and in `json-log-rules`.
+pub fn name_of(rules: Rules) -> &'static str {
+    if rules == Rules::Valkey { "valkey" } else { "redis" }
+}
+
+/// One way to replay the tail. [`Writer::Unknown`] uses Redis' rules, as Balas 0.3 did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Attempt {
+    /// The files or `json-log-rules` name the writer.
+    Certain(Writer),
+    /// Ends at the first command that this writer cannot have logged.
+    Strict(Writer),
+    /// Skips commands that do not fit the data, as Balas 0.3 did.
+    Lenient(Writer),
+}
+
+impl Attempt {
+    pub fn writer(self) -> Writer {
+        let (Attempt::Certain(writer) | Attempt::Strict(writer) | Attempt::Lenient(writer)) = self;
+        writer
+    }
+
+    pub fn rules(self) -> Rules {
+        if self.writer() == Writer::Valkey { Rules::Valkey } else { Rules::Redis }
+    }
 }
 
 /// The boundaries of an AOF.
@@ -137,7 +188,22 @@ impl Boundaries {
         self.ends.get(self.ends.partition_point(|(end, _)| *end < place)).map(|(_, rules)| *rules)
     }
 
-    pub fn writer_of_tail(&self, base: Base) -> Writer {
+    /// Returns the ways to replay the tail, starting with the most likely one.
+    pub fn attempts(&self, base: Base) -> Vec<Attempt> {
+        match self.writer_of_tail(base) {
+            Writer::Balas => vec![Attempt::Certain(Writer::Balas)],
+            Writer::Valkey => vec![Attempt::Strict(Writer::Valkey), Attempt::Strict(Writer::Unknown)],
+            Writer::Unknown => vec![
+                Attempt::Strict(Writer::Unknown),
+                Attempt::Strict(Writer::Valkey),
+                Attempt::Lenient(Writer::Unknown),
+            ],
+            redis if base.may_be_balas => vec![Attempt::Lenient(redis)],
+            redis => vec![Attempt::Strict(redis)],
+        }
+    }
+
+    fn writer_of_tail(&self, base: Base) -> Writer {
         match self.ends.last() {
             None => base.writer,
             Some(_) if self.is_last_unsigned || !base.needs_marks => Writer::Balas,

@@ -53,7 +53,7 @@ pub use output::{Output, SharedString};
 pub use queue::{Multi, Queue, Queued};
 pub use receipt::{Receipt, Receipts};
 pub use request::{ReplicaHandshake, Request};
-pub use session::{ClientMode, Failure, ReplyMode, Session, SessionFlags, Waiter};
+pub use session::{ClientMode, Failure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
 pub use tracking::{TrackingOpt, TrackingOptions};
 pub use uncommitted::Ticket;

@@ -130,6 +130,7 @@ pub struct Session {
     pub(crate) totals: Totals,
     /// The server that has logged the JSON writes which this session repeats.
     json_writer: Writer,
+    pub json_evidence: JsonEvidence,
     /// For each JSON write of the master that is not in the log yet, the mark that it gets there.
     json_marks: Vec<Option<Mark>>,
     pub(crate) multi: Option<Box<Multi>>,
@@ -188,6 +189,15 @@ pub(crate) struct Totals {
     pub commands: u64,
     /// The running time of the commands that were slow enough for the slow log.
     pub slow_micros: u64,
+}
+
+/// What the JSON writes that were just replayed from an AOF show about their assumed writer.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct JsonEvidence {
+    /// Another server may have produced a different document.
+    pub is_ambiguous: bool,
+    /// The assumed writer would not have logged one of them.
+    pub contradicts_writer: bool,
 }
 
 impl Session {

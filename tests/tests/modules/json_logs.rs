@@ -1,117 +1,36 @@
 //! JSON writes in the AOF, the replication stream and slot migrations get the rules of the server that has run them.
 //!
-//! Most tests need no module: DEBUG REPLICATE lets a stock master send any command, and others are appended to its AOF.
+//! The tests need no module: they use recordings, or DEBUG REPLICATE, which lets a stock master send any command.
 
-use super::valkey_json::{AS_VALKEY, documents, module, random};
+use super::recorded_valkey::{Documents, RecordedValkey, random};
+use super::valkey_json::{AS_VALKEY, documents, normalized};
 use balas_tests::cluster::Cluster;
 use balas_tests::generate::json::JsonGenerator;
-use balas_tests::resp::{Client, encode, split_line};
+use balas_tests::resp::{Client, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use persistence::aof::{AofReader, Record};
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::PathBuf;
 
 /// Without syncs, no reply is ahead of the file.
-const AOF: &str = "appendonly yes\nappendfsync no";
+pub(super) const AOF: &str = "appendonly yes\nappendfsync no";
 /// Each of these has another result in Redis than in Valkey.
-const WRITES: [&str; 3] =
+pub(super) const WRITES: [&str; 3] =
     [r#"JSON.SET k $ {"s":"x","a":[1,2]}"#, "JSON.CLEAR k $.s", "JSON.ARRTRIM k $.a -1 5"];
-const IN_VALKEY: &str = r#"{"s":"","a":[1,2]}"#;
-const IN_REDIS: &str = r#"{"s":"x","a":[2]}"#;
-const EMPTYING: [&str; 3] =
+pub(super) const IN_VALKEY: &str = r#"{"s":"","a":[1,2]}"#;
+pub(super) const IN_REDIS: &str = r#"{"s":"x","a":[2]}"#;
+pub(super) const EMPTYING: [&str; 3] =
     [r#"JSON.SET cart $ {"apple":1}"#, "JSON.DEL cart $.apple", "JSON.SET cart $.pear 2"];
 
-fn increment(server: &Server) -> PathBuf {
+pub(super) fn increment(server: &Server) -> PathBuf {
     let files = fs::read_dir(server.folder.join("appendonlydir")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.to_string_lossy().ends_with(".incr.aof")).max().unwrap()
 }
 
-/// Appends commands, and annotations as they are, to the AOF of a server that is not running.
-fn append(server: &Server, lines: &[&str]) {
-    let mut bytes = Vec::new();
-    for line in lines {
-        if line.starts_with('#') {
-            bytes.extend(format!("{line}\r\n").bytes());
-        } else {
-            encode(&split_line(line), &mut bytes);
-        }
-    }
-    File::options().append(true).open(increment(server)).unwrap().write_all(&bytes).unwrap();
-}
-
-/// Returns a Balas server, not started yet, in the directory of a server that has logged these commands.
-fn after(kind: Kind, directives: &[&str], lines: &[&str]) -> Server {
-    let mut server = Server::start(kind, &[&[AOF], directives].concat());
-    server.kill();
-    append(&server, lines);
-    server.kind = Kind::Balas;
-    server
-}
-
-fn run(server: &Server, lines: &[&str]) {
+pub(super) fn run(server: &Server, lines: &[&str]) {
     let mut client = server.client();
     lines.iter().for_each(|line| assert!(!client.call_line(line).is_error(), "{line}"));
-}
-
-#[track_caller]
-fn assert_refuses(server: &mut Server) {
-    server.launch();
-    assert_eq!(server.wait_for_exit(), Some(1));
-    assert!(server.log().contains("BGREWRITEAOF") && server.log().contains("json-log-rules valkey"));
-}
-
-#[test]
-fn an_aof_that_valkey_has_begun_keeps_its_rules_when_balas_continues_it() {
-    let mut server = after(Kind::Valkey9, &[], &[&WRITES[..], &["MULTI"], &EMPTYING, &["EXEC"]].concat());
-    server.restart();
-    run(&server, &WRITES.map(|line| line.replace(" k ", " own ")).each_ref().map(String::as_str));
-    for is_killed in [true, false, false] {
-        let found = ["k", "cart", "own"].map(|key| server.ask(&["JSON.GET", key]));
-        assert_eq!(found, [IN_VALKEY, r#"{"pear":2}"#, IN_REDIS]);
-        if is_killed {
-            server.kill();
-        }
-        server.restart_with(&[AS_VALKEY]);
-    }
-    // Valkey may have continued it again, or an earlier release.
-    server.terminate();
-    append(&server, &WRITES);
-    assert_refuses(&mut server);
-}
-
-#[test]
-fn an_unknown_writer_stops_the_start_only_if_the_rules_differ() {
-    const COMMANDS: &str = "aof-use-rdb-preamble no";
-    let alike = [WRITES[0], "JSON.ARRAPPEND k $.a 3", "JSON.MERGE k $.n 1", "JSON.DEL k $.s"];
-    let mut server = after(Kind::Balas, &[COMMANDS], &alike);
-    server.restart();
-    assert_eq!(server.ask_line("JSON.GET k"), r#"{"n":1,"a":[1,2,3]}"#);
-    for (rules, expected) in [("json-log-rules valkey", IN_VALKEY), ("json-log-rules redis", IN_REDIS)] {
-        let mut server = after(Kind::Balas, &[COMMANDS], &WRITES);
-        assert_refuses(&mut server);
-        for directives in [&[rules][..], &[]] {
-            server.restart_with(directives);
-            assert_eq!(server.ask_line("JSON.GET k"), expected);
-            server.kill();
-        }
-    }
-}
-
-#[test]
-fn the_base_of_a_valkey_replica_does_not_show_the_writer() {
-    let master = Server::start(Kind::Balas, &[]);
-    let mut server = Server::start(Kind::Valkey9, &[AOF]);
-    master.ok(&["SET", "copied", "1"]);
-    server.replicate(master.port);
-    server.wait_until_in_sync(&master);
-    server.ok(&["REPLICAOF", "NO", "ONE"]);
-    server.terminate();
-    assert!(server.log().contains("as AOF base file"));
-    append(&server, &WRITES);
-    server.kind = Kind::Balas;
-    assert_refuses(&mut server);
 }
 
 #[test]
@@ -128,29 +47,6 @@ fn a_document_that_is_not_utf8_is_named() {
     server.launch();
     assert_eq!(server.wait_for_exit(), Some(1));
     assert!(server.log().contains("'latin'") && server.log().contains("not UTF-8"));
-}
-
-#[test]
-fn writes_of_earlier_releases_keep_the_rules_of_redis() {
-    let seal = format!("#balas-repl:{} 0 0", "1".repeat(40));
-    for lines in [[&WRITES[..], &[&seal]].concat(), [&[&*seal][..], &WRITES].concat()] {
-        let mut server = after(Kind::Valkey9, &[], &lines);
-        server.restart_with(&[AS_VALKEY]);
-        assert_eq!(server.ask_line("JSON.GET k"), IN_REDIS);
-    }
-}
-
-#[test]
-fn a_write_of_a_stock_server_is_never_skipped_or_guessed() {
-    let nested = [r#"JSON.SET k $ [[1,[2,3]]]"#, "JSON.ARRPOP k $..* 0"];
-    assert_refuses(&mut after(Kind::Valkey9, &[], &nested));
-    assert_refuses(&mut after(Kind::Valkey9, &[], &[WRITES[0], "JSON.MERGE k $.n 1"]));
-    assert_refuses(&mut after(Kind::Valkey9, &[], &EMPTYING[2..]));
-    assert_refuses(&mut after(Kind::Redis74, &[], &EMPTYING[..2]));
-    assert_refuses(&mut after(Kind::Redis8, &[], &EMPTYING));
-    let mut server = after(Kind::Redis8, &[], &[&WRITES[..], &EMPTYING[..2]].concat());
-    server.restart_with(&[AS_VALKEY]);
-    assert_eq!([server.ask_line("JSON.GET k"), server.ask_line("DBSIZE")], [IN_REDIS, "1"]);
 }
 
 fn replicate(master: &Server, lines: &[&str]) {
@@ -223,14 +119,12 @@ fn a_replica_of_redis_has_its_rules_under_any_identity() {
 #[test]
 fn random_writes_under_both_identities_reach_replicas_and_the_aof() {
     let mut master = Server::start_for_replication(Kind::Balas, &[AOF, AS_VALKEY]);
-    let mut replicas = vec![Server::start_for_replication(Kind::Balas, &[])];
-    replicas.extend(module().map(|module| Server::start_for_replication(Kind::Valkey9, &[&module])));
-    for replica in &replicas {
-        replica.replicate(master.port);
-        replica.wait_until_linked();
-    }
-    let (mut client, (mut generator, count)) = (master.client(), random());
-    let mut readers = Vec::from_iter(replicas.iter().map(Server::client));
+    let replica = Server::start_for_replication(Kind::Balas, &[]);
+    replica.replicate(master.port);
+    replica.wait_until_linked();
+    let (mut valkey, mut stream) = (RecordedValkey::open("replica"), follow(&master, "version 9.1.0"));
+    let (mut client, mut reader, (mut generator, count)) =
+        (master.client(), replica.client(), valkey.random());
     for round in 0..count / 10 {
         client.ok(&[
             "CONFIG",
@@ -243,14 +137,22 @@ fn random_writes_under_both_identities_reach_replicas_and_the_aof() {
             let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(str::to_owned);
             client.call(&[if round.is_multiple_of(5) { &script[..] } else { &[] }, command].concat());
         }
-        client.call(&["WAIT", &readers.len().to_string(), "0"]);
-        let expected = documents(&mut client);
-        assert_eq!(documents(&mut readers[0]), expected, "{commands:?}");
-        if let Some(valkey) = readers.get_mut(1) {
-            assert_eq!(unordered(documents(valkey)), unordered(expected), "{commands:?}");
+        client.ok(&["SET", "round", "ended"]);
+        client.call(&["WAIT", "1", "0"]);
+        loop {
+            let command = stream.receive().texts();
+            match &*command[0].to_uppercase() {
+                "SET" => break,
+                "PING" | "REPLCONF" | "SELECT" | "MULTI" | "EXEC" => {}
+                _ => assert!(!valkey.call(&command).starts_with('-'), "{command:?}"),
+            }
         }
+        stream.send(&["REPLCONF", "ACK", "0"]);
+        let expected = documents(&mut client);
+        assert_eq!(documents(&mut reader), expected, "{commands:?}");
+        assert_eq!(unordered(normalized(&valkey.documents)), unordered(expected), "{commands:?}");
     }
-    assert_eq!(master.syncs(), (replicas.len() as i64, 0));
+    assert_eq!(master.syncs(), (1, 1));
     let expected = documents(&mut client);
     master.kill();
     master.restart();
@@ -258,11 +160,11 @@ fn random_writes_under_both_identities_reach_replicas_and_the_aof() {
 }
 
 /// Sorts the characters of each document, which hides the order of its members.
-fn unordered(documents: [(String, String); 3]) -> [(Vec<char>, String); 3] {
-    documents.map(|(text, expiry)| {
+fn unordered(documents: Documents) -> [Vec<char>; 3] {
+    documents.map(|text| {
         let mut characters = Vec::from_iter(text.chars());
         characters.sort_unstable();
-        (characters, expiry)
+        characters
     })
 }
 
@@ -302,23 +204,23 @@ fn a_large_object_keeps_its_order_without_being_logged() {
 }
 
 /// Sends random writes, several in a transaction, and returns them.
-fn write(client: &mut Client, generator: &mut JsonGenerator, count: usize) -> Vec<Vec<String>> {
+fn write(valkey: &mut RecordedValkey, generator: &mut JsonGenerator, count: usize) -> Vec<Vec<String>> {
     let commands = Vec::from_iter((0..count).map(|_| generator.write()));
     let replies = if count > 1 {
-        client.ok(&["MULTI"]);
-        commands.iter().for_each(|command| drop(client.call(command)));
-        client.call(&["EXEC"]).items().to_vec()
+        valkey.call(&["MULTI"]);
+        commands.iter().for_each(|command| drop(valkey.call(command)));
+        valkey.call(&["EXEC"])
     } else {
-        vec![client.call(&commands[0])]
+        valkey.call(&commands[0])
     };
-    for (command, reply) in commands.iter().zip(replies) {
+    for command in &commands {
         // Valkey can fail after changing some of the matches, and does not log that.
-        let is_partial = match &*command[0] {
-            "JSON.ARRINSERT" => reply.to_string().starts_with("-OUTOFBOUNDARIES"),
-            _ => reply.to_string().starts_with("-OVERFLOW"),
+        let may_be_partial = match &*command[0] {
+            "JSON.ARRINSERT" => replies.contains("-OUTOFBOUNDARIES"),
+            _ => replies.contains("-OVERFLOW"),
         };
-        if is_partial {
-            client.ok(&generator.reset(&command[1]));
+        if may_be_partial {
+            valkey.call(&generator.reset(&command[1]));
         }
     }
     commands
@@ -326,28 +228,37 @@ fn write(client: &mut Client, generator: &mut JsonGenerator, count: usize) -> Ve
 
 #[test]
 fn random_writes_to_valkey_leave_equal_documents_on_replicas_and_from_its_aof() {
-    let Some(module) = module() else { return };
-    let mut master = Server::start_for_replication(Kind::Valkey9, &[&module, AOF]);
+    let mut valkey = RecordedValkey::open("master");
     let [mut replica, next] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &[AOF]));
-    for (server, port) in [(&replica, master.port), (&next, replica.port)] {
-        server.replicate(port);
-        server.wait_until_linked();
-    }
-    let (mut client, mut reader, (mut generator, count)) = (master.client(), replica.client(), random());
+    let (base, mut log) = (valkey.base(), String::new());
+    let mut link = replica.replicate_test(&base, b"");
+    replica.wait_until_linked();
+    next.replicate(replica.port);
+    next.wait_until_linked();
+    let (mut reader, (mut generator, count)) = (replica.client(), valkey.random());
     for round in 0..count / 5 {
-        let commands = write(&mut client, &mut generator, if round.is_multiple_of(2) { 1 } else { 9 });
-        client.call(&["WAIT", "1", "0"]);
-        assert_eq!(documents(&mut reader), documents(&mut client), "{commands:?}");
+        let commands = write(&mut valkey, &mut generator, if round.is_multiple_of(2) { 1 } else { 9 });
+        let logged = valkey.take_log();
+        link.send_bytes(logged.as_bytes());
+        log += &logged;
+        wait_until("the writes have arrived", SOON, || {
+            replica.info_number("master_repl_offset") == log.len() as i64
+        });
+        assert_eq!(documents(&mut reader), normalized(&valkey.documents), "{commands:?}");
     }
-    let expected = documents(&mut client);
-    next.wait_until_in_sync(&master);
-    assert_eq!([master.syncs(), replica.syncs()], [(1, 0); 2]);
-    master.terminate();
+    next.wait_until_in_sync(&replica);
+    assert_eq!(replica.syncs(), (1, 0));
+    wait_until("the replica's AOF is complete", SOON, || replica.info("aof_rewrite_in_progress") == "0");
     replica.kill();
     replica.restart();
-    master.restart_as(Kind::Balas);
-    for server in [&master, &replica, &next] {
-        assert_eq!(documents(&mut server.client()), expected);
+
+    let mut successor = Server::start(Kind::Balas, &[AOF]);
+    successor.kill();
+    fs::write(successor.folder.join("appendonlydir/appendonly.aof.1.base.rdb"), base).unwrap();
+    fs::write(increment(&successor), log).unwrap();
+    successor.restart();
+    for server in [&successor, &replica, &next] {
+        assert_eq!(documents(&mut server.client()), normalized(&valkey.documents));
     }
 }
 

@@ -3,9 +3,11 @@
 
 mod bloom;
 mod json;
+mod json_aof;
 mod json_logs;
 mod peers;
 mod presence;
+mod recorded_valkey;
 mod valkey_json;
 mod values;
 

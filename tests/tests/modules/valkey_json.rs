@@ -1,29 +1,12 @@
-//! JSON commands with `server-identity valkey`, compared with Valkey's module where that is installed.
+//! JSON commands with `server-identity valkey`, compared with the recorded replies of Valkey's module.
 
 use super::assert_replies;
-use balas_tests::generate::json::{JsonGenerator, KEYS};
-use balas_tests::missing;
+use super::recorded_valkey::{Documents, RecordedValkey, read_documents, real_server};
+use balas_tests::generate::json::KEYS;
 use balas_tests::resp::Client;
-use balas_tests::server::{Kind, Server, peers};
+use balas_tests::server::{Kind, Server};
 
 pub(super) const AS_VALKEY: &str = "server-identity valkey";
-
-/// Returns the directive that loads valkey-json. No registry has it.
-pub(super) fn module() -> Option<String> {
-    let path = peers().join("valkey-json/libjson.so");
-    if !path.exists() {
-        missing::leave_out_anywhere("valkey-json");
-    }
-    (path.exists() && Kind::Valkey9.is_installed()).then(|| format!("loadmodule {}", path.display()))
-}
-
-/// Returns the generator, and the number of commands.
-pub(super) fn random() -> (JsonGenerator, u64) {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let seed = number("BALAS_DIFF_SEED", 1);
-    println!("seed {seed}");
-    (JsonGenerator::new(seed), number("BALAS_JSON_COMMANDS", 500))
-}
 
 /// Writes each double in one form. Valkey keeps the text of a double, and its type if it is whole.
 fn with_plain_doubles(text: &str) -> String {
@@ -46,8 +29,12 @@ fn with_plain_doubles(text: &str) -> String {
 }
 
 /// Returns the documents with their order of members, and their times of expiry.
-pub(super) fn documents(client: &mut Client) -> [(String, String); KEYS.len()] {
-    KEYS.map(|key| (with_plain_doubles(&client.ask(&["JSON.GET", key])), client.ask(&["PEXPIRETIME", key])))
+pub(super) fn documents(client: &mut Client) -> Documents {
+    normalized(&read_documents(client))
+}
+
+pub(super) fn normalized(documents: &Documents) -> Documents {
+    documents.each_ref().map(|text| with_plain_doubles(text))
 }
 
 #[test]
@@ -101,8 +88,8 @@ fn commands_reply_as_in_valkey() {
         JSON.TOGGLE k => $"false"
         SET k text => +OK
         JSON.GET k => -WRONGTYPE Not a JSON document key"#;
-    if let Some(module) = module() {
-        assert_replies(&Server::start(Kind::Valkey9, &[&module]), LINES);
+    if let Some(valkey) = real_server() {
+        assert_replies(&valkey, LINES);
     }
     assert_replies(&Server::start(Kind::Balas, &[AS_VALKEY]), LINES);
 }
@@ -150,9 +137,8 @@ fn paths_and_copies_have_limits() {
 
 #[test]
 fn random_commands_have_the_results_of_valkey() {
-    let Some(module) = module() else { return };
-    let servers = [Server::start(Kind::Valkey9, &[&module]), Server::start(Kind::Balas, &[AS_VALKEY])];
-    let (mut clients, (mut generator, count)) = (servers.each_ref().map(Server::client), random());
+    let (mut valkey, server) = (RecordedValkey::open("commands"), Server::start(Kind::Balas, &[AS_VALKEY]));
+    let (mut client, (mut generator, count)) = (server.client(), valkey.random());
     let as_redis = Server::start(Kind::Balas, &[]);
     as_redis.ok(&["JSON.SET", "k", "$", "{}"]);
     let is_filter_of_redis =
@@ -160,9 +146,9 @@ fn random_commands_have_the_results_of_valkey() {
     for _ in 0..count {
         let (write, read) = (generator.write(), generator.read());
         for command in [write, read.clone()] {
-            let before = documents(&mut clients[0]);
-            let replies =
-                clients.each_mut().map(|client| with_plain_doubles(&format!("{:?}", client.call(&command))));
+            let before = normalized(&valkey.documents);
+            let replies = [valkey.call(&command), format!("{:?}", client.call(&command))];
+            let replies = replies.map(|reply| with_plain_doubles(&reply));
             // JSON.RESP shows the type of a whole double.
             let replies = replies.map(|reply| {
                 if command[0] == "JSON.RESP" { reply.replace(['$', '"', ':'], "") } else { reply }
@@ -171,7 +157,8 @@ fn random_commands_have_the_results_of_valkey() {
             if is_rejected == [true, false] && command.iter().any(is_filter_of_redis) {
                 // A filter that only Redis has keeps working, so a write may have changed any document.
                 for reset in KEYS.map(|key| generator.reset(key)) {
-                    clients.iter_mut().for_each(|client| client.ok(&reset));
+                    valkey.call(&reset);
+                    client.ok(&reset);
                 }
                 continue;
             }
@@ -180,13 +167,13 @@ fn random_commands_have_the_results_of_valkey() {
             if !is_limited && is_rejected != [true, true] {
                 assert_eq!(replies[1], replies[0], "{command:?} for {before:?}");
             }
-            if replies[0].starts_with('-') && documents(&mut clients[0]) != before {
+            if replies[0].starts_with('-') && normalized(&valkey.documents) != before {
                 // Valkey has failed after changing some of the matches.
                 let reset = generator.reset(&command[1]);
-                clients.iter_mut().for_each(|client| client.ok(&reset));
+                valkey.call(&reset);
+                client.ok(&reset);
             }
-            let [expected, found] = clients.each_mut().map(documents);
-            assert_eq!(found, expected, "{command:?} for {before:?}");
+            assert_eq!(documents(&mut client), normalized(&valkey.documents), "{command:?} for {before:?}");
         }
     }
 }

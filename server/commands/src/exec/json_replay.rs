@@ -1,11 +1,15 @@
 //! Tells the replay of an AOF [who has logged](persistence::json_writers) each JSON write.
+//!
+//! If the writer is not certain, the loader makes up to three [attempts](Attempt).
 
+use command_table::Command;
+use config::Identity;
 use disk::{LoadError, aof_names};
 use node::Server;
 use os::log;
 use persistence::aof::PlannedFile;
-use persistence::json_writers::{Base, Boundaries, Place, note};
-use persistence::rdb::{Reader, has_magic};
+use persistence::json_writers::{Attempt, Base, Boundaries, Hints, Place, name_of, note};
+use persistence::rdb::{Dialect, Reader, has_magic};
 use persistence::storage::Storage;
 use protocol::json_rules::{self, Mark, Rules, Writer};
 use protocol::{Argv, ErrorKind};
@@ -24,8 +28,19 @@ pub(super) struct JsonReplay {
     boundaries: Boundaries,
     /// `boundaries` has all of them, not only those that the replay has passed. They are searched at the first JSON write.
     has_searched: bool,
-    /// The writer of the tail, if that has a JSON write without a mark.
-    tail: Option<Writer>,
+    /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write without a mark.
+    attempts: Vec<Attempt>,
+    progress: Progress,
+}
+
+/// What the current attempt has found.
+#[derive(Default)]
+struct Progress {
+    is_in_tail: bool,
+    /// A command has ruled out the attempt's writer.
+    is_ruled_out: bool,
+    /// The file and offset of the first command whose result depends on an unproven choice of rules.
+    first_ambiguous: Option<(String, u64)>,
 }
 
 impl JsonReplay {
@@ -33,14 +48,18 @@ impl JsonReplay {
     pub(super) fn new(server: &Server, storage: &impl Storage, files: &[PlannedFile]) -> JsonReplay {
         let settings = server.settings();
         let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();
+        let has_valkey_identity = settings.identity == Identity::Valkey;
+        let hints = Hints {
+            is_first_base: files.first().is_some_and(|file| file.name.ends_with(".1.base.rdb")),
+            configured_dialect: settings.rdb_dialect.or(has_valkey_identity.then_some(Dialect::Valkey8)),
+            is_configured_as_valkey: has_valkey_identity,
+        };
         // The loader reports a file that cannot be read.
         let base = paths.first().and_then(|path| {
             let (mut file, mut head) = (storage.read(path).ok()?, [0; 9]);
             file.read_exact(&mut head).ok().filter(|()| has_magic(&head))?;
-            Some(Base::of_rdb(&mut Reader::new(
-                io::Cursor::new(head).chain(file),
-                server.disk.read_options(),
-            )))
+            let mut reader = Reader::new(io::Cursor::new(head).chain(file), server.disk.read_options());
+            Some(Base::of_rdb(&mut reader, hints))
         });
         let base = base.unwrap_or_default();
         if base.needs_marks && !files.is_empty() {
@@ -65,11 +84,13 @@ impl JsonReplay {
     pub(super) fn prepare(
         &mut self,
         session: &mut Session,
+        command: Option<&Command>,
         argv: Argv<'_>,
         storage: &impl Storage,
         (path, offset): (&str, u64),
     ) -> io::Result<()> {
-        if !json_rules::is_write(argv.name()) || Mark::of(argv.name()).is_some() {
+        // The logged name can be one from `rename-command`.
+        if !command.is_some_and(is_json_write) || Mark::of(argv.name()).is_some() {
             return Ok(());
         }
         let place = self.place(path, offset);
@@ -81,12 +102,21 @@ impl JsonReplay {
         }
         let writer = match self.boundaries.rules_at(place) {
             Some(rules) => Writer::with(rules),
-            None => {
-                *self.tail.insert(self.given.map_or(self.boundaries.writer_of_tail(self.base), Writer::with))
-            }
+            None => self.enter_tail().writer(),
         };
         session.set_json_writer(writer);
         Ok(())
+    }
+
+    fn enter_tail(&mut self) -> Attempt {
+        if self.attempts.is_empty() {
+            self.attempts = match self.given {
+                Some(rules) => vec![Attempt::Certain(Writer::with(rules))],
+                None => self.boundaries.attempts(self.base),
+            };
+        }
+        self.progress.is_in_tail = true;
+        self.attempts[0]
     }
 
     #[cold]
@@ -100,27 +130,70 @@ impl JsonReplay {
         Ok(())
     }
 
-    /// Fails if a JSON write of another server has failed. That server has logged none that failed, so it had other rules.
+    /// Records what the last command has shown about the writer. Fails if that ends the current attempt.
+    #[inline]
     pub(super) fn check(
-        &self,
-        failure: &Failure,
+        &mut self,
+        session: &mut Session,
+        failures: &[Failure],
         argv: Argv<'_>,
-        file: &PlannedFile,
-        offset: u64,
+        (file, offset): (&PlannedFile, u64),
     ) -> Result<(), LoadError> {
-        let is_foreign = self.given.is_none() && self.tail.is_some_and(|writer| writer != Writer::Balas);
-        let command = failure.command_name(argv);
-        if is_foreign && json_rules::is_write(command.as_bytes()) && failure.error.kind() != ErrorKind::Memory
-        {
-            let error = log::error_reply(failure.error.as_bytes()).to_string();
-            return Err(LoadError::ForeignJson { file: file.name.clone(), offset, command, error });
+        let evidence = std::mem::take(&mut session.json_evidence);
+        let Some(&attempt) = self.attempts.first().filter(|_| self.progress.is_in_tail) else {
+            return Ok(());
+        };
+        let lacks_memory = failures.iter().any(|failure| failure.error.kind() == ErrorKind::Memory);
+        if lacks_memory || matches!(attempt, Attempt::Certain(_)) {
+            return Ok(());
         }
-        Ok(())
+        let failure = failures.iter().find(|failure| failure.command.is_some_and(is_json_write));
+        if evidence.is_ambiguous || failure.is_some() {
+            self.progress.first_ambiguous.get_or_insert_with(|| (file.name.clone(), offset));
+        }
+        if matches!(attempt, Attempt::Lenient(_)) || failure.is_none() && !evidence.contradicts_writer {
+            return Ok(());
+        }
+        // Valkey does log writes with an undefined result, which Balas refuses to replay.
+        self.progress.is_ruled_out = evidence.contradicts_writer || attempt.rules() == Rules::Redis;
+        let (command, error) = match failure {
+            Some(failure) => {
+                (failure.command_name(argv), log::error_reply(failure.error.as_bytes()).to_string())
+            }
+            None => (argv.name().escape_ascii().to_string(), "the write has no effect".to_owned()),
+        };
+        Err(LoadError::ForeignJson { file: file.name.clone(), offset, command, error })
+    }
+
+    /// Switches to the next attempt if the current one was ruled out. Returns whether the AOF must be loaded again.
+    pub(super) fn next_attempt(&mut self) -> bool {
+        if !self.progress.is_ruled_out || self.attempts.len() < 2 {
+            return false;
+        }
+        let rules = name_of(self.attempts.remove(0).rules());
+        log::notice(&format!("The JSON writes in the AOF do not fit the '{rules}' rules. Loading it again."));
+        self.progress = Progress::default();
+        true
+    }
+
+    /// Returns a warning if a document may depend on an unproven choice of rules.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (file, offset) = self.progress.first_ambiguous.as_ref()?;
+        Some(format!(
+            "WARNING: The AOF does not prove which server logged its JSON writes, and some results depend on that \
+             (first in {file}, at offset {offset}). They were replayed as with 'json-log-rules {}'. The right value is \
+             'valkey' for valkey-json, and 'redis' for Redis and Balas 0.3.",
+            name_of(self.attempts.first()?.rules())
+        ))
     }
 
     /// Returns the annotation that must follow the tail, so that later starts give it the same rules.
     pub(super) fn note(&self) -> Option<String> {
-        let writer = self.tail.filter(|&writer| writer != Writer::Balas || self.given.is_some())?;
-        Some(note(if writer == Writer::Valkey { Rules::Valkey } else { Rules::Redis }))
+        let attempt = self.attempts.first()?;
+        (attempt.writer() != Writer::Balas || self.given.is_some()).then(|| note(attempt.rules()))
     }
+}
+
+fn is_json_write(command: &Command) -> bool {
+    json_rules::is_write(command.full_name.as_bytes())
 }

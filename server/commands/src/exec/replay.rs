@@ -4,7 +4,7 @@ use super::json_replay::JsonReplay;
 use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
 use command_table::{Command, Flags, table};
 use config::Settings;
-use disk::{DatasetLoader, LoadError, Seal, SyncMark, aof_names};
+use disk::{BACKUP_MARK, DatasetLoader, LoadError, Seal, SyncMark, Worth, aof_names};
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use store::{Files, Position};
+use store::{Files, Position, SlotImports};
 use threads::{ExclusiveProof, SoleAccess};
 
 /// Loads the files of the working directory into the dataset. A check passes a storage that does not change them.
@@ -63,12 +63,13 @@ impl<'a, S: Storage> Loader<'a, S> {
             return self.begin(found, None).map(|_| files).map_err(LoadError::AofStart);
         }
         let started = clock::monotonic();
-        let (mut seal, mut is_in_last_file) = (None, false);
-        for file in &found.files {
-            let own = self.load_file(file, None)?;
-            is_in_last_file = own.is_some() && !file.is_base;
-            seal = own.or(seal);
-        }
+        let (seal, is_in_last_file) = loop {
+            match self.load_files(&found.files) {
+                Err(_) if self.json.borrow_mut().next_attempt() => self.discard_loaded(),
+                result => break result?,
+            }
+        };
+        self.json.borrow().warning().inspect(|warning| log::warning(warning));
         // The base may consist of commands, which show no dialect.
         self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
@@ -81,6 +82,47 @@ impl<'a, S: Storage> Loader<'a, S> {
             quiet,
             is_damaged: is_cut || end == End::Edited,
         })
+    }
+
+    /// Loads the files of an AOF. Returns the last seal, and whether it is in the last increment.
+    fn load_files(&self, files: &[PlannedFile]) -> Result<(Option<Seal>, bool), LoadError> {
+        let (mut seal, mut is_in_last_file) = (None, false);
+        for file in files {
+            let own = self.load_file(file, None)?;
+            is_in_last_file = own.is_some() && !file.is_base;
+            seal = own.or(seal);
+        }
+        Ok((seal, is_in_last_file))
+    }
+
+    fn discard_loaded(&self) {
+        self.server.data.empty(self.sole);
+        self.server.data.imports().replace(SlotImports::default());
+        self.server.scripts.libraries.replace(self.sole, Default::default());
+    }
+
+    /// Records in the AOF which rules its JSON writes were replayed with. If that choice may be wrong, preserves the files first.
+    fn record_json_rules(&self, proof: ExclusiveProof<'_>, writer: &mut AofWriter<Disk>) -> io::Result<()> {
+        let json = self.json.borrow();
+        let Some(note) = json.note() else { return Ok(()) };
+        let explain = |error| {
+            io::Error::other(format!(
+                "can't preserve its files: {error}. To start without that, set json-log-rules"
+            ))
+        };
+        if json.warning().is_some()
+            && let Some(path) = self.server.disk.keep_old_files(proof, Worth::Unique).map_err(explain)?
+        {
+            log::warning(&format!(
+                "The original files are kept in {}. To load them again, create the file {BACKUP_MARK} there, and restart \
+                 with json-log-rules set.",
+                path.display()
+            ));
+        }
+        // Preserved files are hard links, so the loaded increment must not change.
+        writer.rotate(None)?;
+        writer.write(note.as_bytes())?;
+        writer.sync()
     }
 
     /// Begins a new AOF with the RDB file. Requires: the AOF is open, and has no data.
@@ -136,10 +178,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             _ => End::Open,
         };
         let is_cut = SyncMark::shows_cut(&self.settings, &writer);
-        self.json
-            .borrow()
-            .note()
-            .map_or(Ok(()), |note| writer.write(note.as_bytes()).and_then(|()| writer.sync()))?;
+        self.record_json_rules(exclusive.proof(), &mut writer)?;
         let manifest = writer.manifest();
         if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
             log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -301,7 +340,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             if self.server.data.compress_while_loading(self.server.data.keyspace()) {
                 self.server.data.review_loaded(self.server.data.keyspace());
             }
-            self.json.borrow_mut().prepare(&mut session, argv, &self.storage, (path, start))?;
+            self.json.borrow_mut().prepare(&mut session, command, argv, &self.storage, (path, start))?;
             replies.bytes.clear();
             // A `match` is necessary because of the lifetimes.
             let is_exclusive: Option<&mut dyn ExclusiveAccess> = match &mut exclusive {
@@ -317,7 +356,7 @@ impl<'a, S: Storage> Loader<'a, S> {
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
             let failures = session.take_failures(0);
-            failures.iter().try_for_each(|failure| self.json.borrow().check(failure, argv, file, start))?;
+            self.json.borrow_mut().check(&mut session, &failures, argv, (file, start))?;
             failures.iter().try_for_each(|failure| check_failure(failure, argv, file, start))?;
         }
     }

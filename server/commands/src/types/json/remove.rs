@@ -15,6 +15,7 @@ const MAY_BE_KEPT: ReplyError = ReplyError::fixed(
 fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
     let is_in_doubt = matches!(rules::writer(cx, args.argv().name()), Writer::EarlierRedis | Writer::Unknown);
+    let is_from_file = rules::is_from_file(cx);
     let (mut removed, mut is_gone) = (0, false);
     if let Some(mut document) = document_mut(&mut cx.keys, key)? {
         let (root, path) = (document.root_mut(), parse_path(path)?);
@@ -24,7 +25,11 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
             Location::keep_outermost(&mut locations);
             if is_in_doubt && Location::empty_the_root(&locations, root) {
-                return Err(MAY_BE_KEPT);
+                // A replica can get the right result from a full sync.
+                if !is_from_file {
+                    return Err(MAY_BE_KEPT);
+                }
+                cx.session.json_evidence.is_ambiguous = true;
             }
             removed = locations.iter().filter(|location| root.remove(location)).count();
             is_gone = removed > 0 && root.view().cleared().is_none();

@@ -13,9 +13,6 @@ use keyspace::types::json::JsonValue;
 use protocol::Argv;
 use protocol::json_rules::{self, Mark, Rules, Writer};
 
-const UNKNOWN_WRITER: ReplyError = ReplyError::fixed(
-    "ERR this JSON write may have different results in Redis and Valkey, and it is unknown which server logged it",
-);
 const NOT_IN_VALKEY: ReplyError =
     ReplyError::fixed("ERR this JSON write is attributed to Valkey, whose module does not support it");
 
@@ -34,10 +31,14 @@ pub(super) fn read(
     if of_clients(cx, args.argv()) == Rules::Valkey { in_valkey(cx, args) } else { in_redis(cx, args) }
 }
 
+/// Whether the running command is replayed from an AOF.
+pub(super) fn is_from_file(cx: &Cx<'_>) -> bool {
+    cx.session.must_obey() && !cx.session.is_any(SessionFlags::MASTER | SessionFlags::IMPORT)
+}
+
 /// Returns the mark of a logged command. One from a stock server's connection has none, however it is spelled.
 fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<Mark> {
-    let is_from_file = !cx.session.is_any(SessionFlags::MASTER | SessionFlags::IMPORT);
-    let counts = cx.session.must_obey() && (is_from_file || cx.session.json_writer() == Writer::Balas);
+    let counts = is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == Writer::Balas;
     counts.then(|| Mark::of(name))?
 }
 
@@ -56,6 +57,11 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
         (None, Writer::Valkey) => Rules::Valkey,
         (None, _) => Rules::Redis,
     };
+    if rules == Rules::Valkey && given.is_none() && is_from_file(cx) {
+        let verdict = valkey::compare(cx, argv, parse);
+        cx.session.json_evidence.is_ambiguous |= verdict == Verdict::Runs(Agreement::None);
+        cx.session.json_evidence.contradicts_writer |= verdict == Verdict::Refuses;
+    }
     let (mark, result) =
         match (rules == Rules::Valkey).then(|| parse(&mut Args::new(argv, 1)).transpose()).flatten() {
             Some(request) => {
@@ -85,17 +91,19 @@ fn write_as_redis(
     let is_for_valkey = is_passed_on && cx.server.replication.has_valkey_reader();
     let is_unknown = writer(cx, argv.name()) == Writer::Unknown;
     let verdict = (is_for_valkey || is_unknown).then(|| valkey::compare(cx, argv, parse));
-    // Valkey has not logged a command that it refuses.
-    if is_unknown && verdict == Some(Verdict::Runs(Agreement::None)) {
-        return (None, Err(UNKNOWN_WRITER));
-    }
     let is_portable = matches!(verdict, Some(Verdict::Runs(Agreement::ExceptOrder | Agreement::Full)));
     let needs_mark = is_for_valkey
         || Mark::of(argv.name()).is_some()
         || cx.settings.json_log_rules.is_some()
         || cx.server.disk.saves().dialect().needs_json_marks();
     let (mark, result) = (needs_mark.then_some(Mark { rules: Rules::Redis, is_portable }), handler(cx, args));
-    if let Some(mark) = mark.filter(|_| cx.keys.is_logged() && cx.keys.changes() > changes_before) {
+    let has_changed = cx.keys.changes() > changes_before;
+    if is_unknown && verdict == Some(Verdict::Runs(Agreement::None)) {
+        cx.session.json_evidence.is_ambiguous = true;
+        // Balas logs only writes that change something.
+        cx.session.json_evidence.contradicts_writer |= !has_changed;
+    }
+    if let Some(mark) = mark.filter(|_| cx.keys.is_logged() && has_changed) {
         if is_for_valkey && !is_portable {
             let mut keys = Vec::new();
             let _ = cx.command.spec.each_key(argv, |at, _| keys.push(argv.get(at)));
