@@ -1,4 +1,4 @@
-"""Lets a build of Balas write tests/old_releases/NAME. Never change that folder afterwards, nor writes.txt.
+"""Lets a build of Balas write tests/old_releases/NAME. Never change its files afterwards, nor writes.txt.
 
 It needs redis-cli, and the right to create a network of its own, in which the usual ports are free.
 """
@@ -18,6 +18,25 @@ from harness.waiting import Failure, wait_until
 
 HERE = Path(__file__).resolve().parent
 WRITES = (HERE / "writes.txt").read_bytes()
+# The results of these commands differ between Redis' and Valkey's JSON modules.
+JSON_WRITES = b"""JSON.SET events $ [1,2,3,4,5]
+JSON.ARRTRIM events $ -3 -1
+JSON.SET session $ 1
+PEXPIREAT session 7258118400000
+JSON.SET session $ 2
+JSON.SET cart $ [1]
+JSON.DEL cart $[0]
+"""
+JSON_READS = ["JSON.GET events", "JSON.GET session", "PEXPIRETIME session", "EXISTS cart", "DBSIZE"]
+KILLED_SERVERS = {
+    "valkey-9": ["rdb-dialect valkey-9"],
+    "valkey-9-identity": ["rdb-dialect valkey-9", "server-identity valkey"],
+    "valkey-9-dump": ["server-identity valkey"],
+    "redis-7.4": ["rdb-dialect redis-7.4"],
+    "identity": ["server-identity valkey"],
+    "no-preamble": ["aof-use-rdb-preamble no", "aof-timestamp-enabled yes"],
+    "no-preamble-identity": ["aof-use-rdb-preamble no", "server-identity valkey"],
+}
 
 
 def cli(words: str, stdin: bytes = b"") -> str:
@@ -29,24 +48,25 @@ def wait_for(text: str, words: str) -> None:
 
 
 class Group(ExitStack):
-    """Servers that shut down at the end of a `with` block, the last one first."""
+    """Servers that shut down or are killed at the end of a `with` block, the last one first."""
 
     def __init__(self, balas: Path) -> None:
         super().__init__()
         self.balas = balas
 
-    def start(self, file: str, port: int, *lines: str) -> None:
+    def start(self, file: str, port: int, *lines: str, is_killed: bool = False) -> None:
         config = Path(file)
         config.parent.mkdir(parents=True, exist_ok=True)
         config.write_text("\n".join(["# A comment of the user", f"port {port}", *lines, ""]))
         server = Server(self, self.balas, config, port, *(["--sentinel"] if config.stem == "sentinel" else []))
-        self.callback(server.process.wait)
-        self.callback(cli, f"-p {port} shutdown")
+        if not is_killed:
+            self.callback(server.process.wait)
+            self.callback(cli, f"-p {port} shutdown")
 
 
 def server(group: Group) -> None:
     """Database 0 is in the base of the AOF, and database 1 in its increment. The dump has both."""
-    Path("server").mkdir()
+    Path("server").mkdir(exist_ok=True)
     Path("server/users.acl").touch()
     group.start("server/redis.conf", 6379, "appendonly yes", "aclfile users.acl", "list-max-listpack-size 4")
     for db in (0, 1):
@@ -117,17 +137,31 @@ def modules(group: Group) -> None:
     run(str(group.balas), "backup", "127.0.0.1:6379", "modules/backup")
 
 
+def killed(group: Group) -> None:
+    """Servers with other settings, killed before their first AOF rewrite. replies.txt has what each one last served."""
+    with Group(group.balas) as earlier:
+        earlier.start("killed/valkey-9-dump/redis.conf", 6379, "rdb-dialect valkey-9")
+        cli("set from-dump 1")
+    for port, (name, lines) in enumerate(KILLED_SERVERS.items(), 6379):
+        group.start(f"killed/{name}/redis.conf", port, "appendonly yes", "appendfsync always", *lines, is_killed=True)
+        cli(f"-p {port}", JSON_WRITES)
+        replies = [f"{line} => {cli(f'-p {port} {line}').strip()}\n" for line in JSON_READS]
+        Path(f"killed/{name}/replies.txt").write_text("".join(replies))
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/old_releases/make", description=__doc__)
     parser.add_argument("balas", type=lambda path: Path(path).resolve())
     parser.add_argument("name")
+    parts = {write.__name__: write for write in (server, cluster, sentinel, modules, killed)}
+    parser.add_argument("--only", choices=parts, help="add this part to an existing folder")
     options = parser.parse_args()
     if os.getpid() != 1:
         os.execvp(UNSHARE[0], [*UNSHARE, sys.executable, "-B", *sys.argv])
     run("ip", "link", "set", "lo", "up")
-    (HERE / options.name).mkdir()
+    (HERE / options.name / (options.only or "")).mkdir()
     os.chdir(HERE / options.name)
-    for write in (server, cluster, sentinel, modules):
+    for write in [parts[options.only]] if options.only else parts.values():
         with Group(options.balas) as servers:
             write(servers)
     # Rewritten files have absolute paths.

@@ -268,6 +268,25 @@ fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
 }
 
 #[test]
+fn a_killed_server_with_other_settings_keeps_its_documents() {
+    for entry in of_all_builds("killed").iter().flat_map(|folder| fs::read_dir(folder).expect("a folder")) {
+        let folder = entry.expect("an entry").path();
+        let mut server = server_with(&folder, "redis.conf");
+        let manifest = server.folder.file("appendonlydir/appendonly.aof.manifest");
+        assert_output(text(run_ours(&["check-aof", &manifest])), 0, "[move] Balas: yes");
+        // The second start reads what the first one has added to the AOF.
+        for _ in 0..2 {
+            server.restart();
+            for line in read(folder.join("replies.txt")).lines() {
+                let (command, reply) = line.split_once(" => ").expect("a command and its reply");
+                assert_eq!(server.ask_line(command), reply, "{command} in {}", folder.display());
+            }
+            server.kill();
+        }
+    }
+}
+
+#[test]
 fn old_backups_are_listed_restored_and_pruned_as_one_series() {
     let (server, backups) = (Server::start(Kind::Balas, &[]), of_all_builds("modules/backup"));
     let (node, series) = (server.address(), server.folder.file("series"));
