@@ -3,6 +3,7 @@
 //! **Invariant:** this crate opens no sockets, reads no clock and starts no threads.
 
 pub mod crc64;
+pub mod gzip;
 pub mod pieces;
 pub mod index_catalog;
 pub mod storage;

@@ -2,7 +2,7 @@
 
 import gzip
 
-from manual import section
+from manual import Block, section
 from support import KEYS, PEERS, Node, Protection, Recipe
 
 PAGE = "docs/tasks/managed-services.md"
@@ -26,22 +26,27 @@ class ManagedService(Recipe):
         self.variables["SOURCE"] = f"{scheme}://app:other@{node.address}"
         return node
 
+    def steps(self, heading: str) -> list[Block]:
+        """Returns the blocks of a section that connects to the service."""
+        has_tls = self.protection is Protection.ACL_AND_TLS
+        return [block if has_tls else block.replaced(" --verify-hostname", "") for block in section(PAGE, heading)]
+
     def test_both_ways_out(self) -> None:
         service, target = self.service(), self.prepare(1)
         self.start(target)
         self.assertIn("--scan", self.shell('balas backup "$SOURCE" refused')[1])
-        self.follow(*section(PAGE, "Copy with SCAN and DUMP"), *section(PAGE, "Verification and cutover"))
+        self.follow(*self.steps("Copy with SCAN and DUMP"), *self.steps("Verification and cutover"))
         self.assert_keys(target)
         self.assertEqual(self.must("balas cli -e fcall hello 0", target), "hi")
 
         self.must("balas cli -e flushall && balas cli -e function flush", target)
         (self.home / "export").mkdir()
         (self.home / "export/0001.rdb.gz").write_bytes(gzip.compress((service.directory / "dump.rdb").read_bytes()))
-        self.follow(*section(PAGE, "Alternative: import an RDB export"), *section(PAGE, "Verification and cutover"))
+        self.follow(*section(PAGE, "Alternative: import an RDB export"), *self.steps("Verification and cutover"))
         self.assert_keys(target)
 
         self.write(service, {"late": "write"})
-        code, output = self.shell(section(PAGE, "Verification and cutover")[0].commands[0])
+        code, output = self.shell(self.steps("Verification and cutover")[0].commands[0])
         self.assertEqual((code, "'late': only in A" in output), (1, True), output)
 
 

@@ -17,6 +17,7 @@ pub(super) struct Obstacles {
     /// For each type that Balas does not support: the number of its keys, and the first of them.
     unsupported: BTreeMap<String, (u64, Vec<Vec<u8>>)>,
     has_unsupported_module: bool,
+    pub(super) has_enterprise_opcode: bool,
     /// The modules that have data outside keys.
     modules: Vec<String>,
     /// For each module whose type Balas has: the first key with it.
@@ -124,7 +125,7 @@ impl Obstacles {
             return format!("no, the Bloom filter '{}' has the format of Redis", key.escape_ascii());
         }
         let fatal_stream = self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens);
-        if server.reads(written_in) && fatal_stream.is_none() {
+        if server.reads(written_in) && fatal_stream.is_none() && !self.has_enterprise_opcode {
             let needs_modules =
                 !self.modules.is_empty() || !self.module_keys.is_empty() || self.has_unsupported_module;
             return if needs_modules { "yes, if it has the modules" } else { "yes" }.to_owned();

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::destinations::Obstacles;
 use super::{EXIT_FAILURE, EXIT_OK, mapped};
 use crate::crc64::crc64;
+use crate::gzip;
 use crate::index_catalog;
 use crate::rdb::format::kind;
 use crate::rdb::{Checksum, Doing, Event, RdbError, ReadOptions, Reader};
@@ -15,7 +16,7 @@ use crate::rdb::{Checksum, Doing, Event, RdbError, ReadOptions, Reader};
 pub enum RdbMode {
     /// `redis-check-rdb`: whether the file is valid.
     Validity,
-    /// `balas check-rdb`: also to which servers it can move. The check fails if Balas is not among them.
+    /// `balas check-rdb`: also to which servers it can move. The check fails if Balas is not among them. Accepts gzip.
     Destinations,
 }
 
@@ -48,14 +49,35 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
     writeln!(out, "[offset 0] Checking RDB file {}", path.display())?;
     let Ok(file) = File::open(path) else { return Ok(EXIT_FAILURE) };
     let map = mapped::map(&file);
-    let mut check = match &map {
-        Some(map) => Check::new(&map[..], now_ms, out),
-        None => Check::new(&file, now_ms, out),
+    let mut input: Box<dyn Read> = match &map {
+        Some(map) => Box::new(&map[..]),
+        None => Box::new(&file),
+    };
+    let mut head = Vec::new();
+    // The check reports a file that cannot be read.
+    let _ = input.by_ref().take(gzip::MAGIC.len() as u64).read_to_end(&mut head);
+    let is_gzipped = mode == RdbMode::Destinations && head == gzip::MAGIC;
+    let input = io::Cursor::new(head).chain(input);
+    let mut check = if is_gzipped {
+        writeln!(
+            out,
+            "[info] The file is gzipped. Use 'balas restore', or decompress it before a server loads it."
+        )?;
+        Check::new(gzip::Decoder::new(input), now_ms, out)
+    } else {
+        Check::new(input, now_ms, out)
     };
     match check.run()? {
         Verdict::Valid if mode == RdbMode::Validity => return Ok(EXIT_OK),
         Verdict::Valid => {
-            check.obstacles.print(check.reader.dialect(), check.reader.producer(), check.out)?;
+            let (dialect, producer) = (check.reader.dialect(), check.reader.producer());
+            check.obstacles.has_enterprise_opcode = check.reader.has_enterprise_opcode;
+            // The gzip checksum follows the RDB data.
+            if is_gzipped && let Err(error) = io::copy(&mut check.reader.into_parts().1, &mut io::sink()) {
+                writeln!(check.out, "--- GZIP ERROR DETECTED ---\n{error}")?;
+                return Ok(EXIT_FAILURE);
+            }
+            check.obstacles.print(dialect, producer, check.out)?;
             return Ok(if check.obstacles.balas_can_load() { EXIT_OK } else { EXIT_FAILURE });
         }
         Verdict::UnknownVersion(version) => explain_version(version, map.as_deref(), check.out)?,

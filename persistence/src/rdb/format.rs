@@ -8,6 +8,10 @@ pub const COMPRESSED_MAGIC: &[u8] = b"VCS";
 
 /// The first byte of a record that is not a key.
 pub mod opcode {
+    /// Redis Enterprise: LRU information for the next key, in a database that uses flash storage.
+    pub const RAM_LRU: u8 = 107;
+    /// Redis Enterprise: a slot number.
+    pub const SLOT_NUMBER: u8 = 121;
     /// Redis 8.12: BLESS protects the next key from eviction.
     pub const NO_EVICT: u8 = 241;
     /// Redis 8.10: the names of fields that hashes share.

@@ -174,6 +174,8 @@ pub struct Reader<'r> {
     dialect: Dialect,
     /// The dialect that an AUX field has named.
     producer: Option<Dialect>,
+    /// The file has an opcode of Redis Enterprise, which stock servers reject.
+    pub(crate) has_enterprise_opcode: bool,
     doing: Doing,
     /// The key and the type of the value that is being read.
     key: Option<Vec<u8>>,
@@ -210,6 +212,7 @@ impl<'r> Reader<'r> {
             version: 0,
             dialect: Dialect::Redis70,
             producer: None,
+            has_enterprise_opcode: false,
             doing: Doing::Start,
             key: None,
             kind: None,
@@ -316,6 +319,10 @@ impl<'r> Reader<'r> {
             match code {
                 opcode::EXPIRETIME | opcode::EXPIRETIME_MS | opcode::FREQ | opcode::IDLE => {
                     self.attribute(code, &mut attributes)?;
+                }
+                opcode::RAM_LRU | opcode::SLOT_NUMBER => {
+                    self.has_enterprise_opcode = true;
+                    self.input.len()?;
                 }
                 opcode::SLOT_INFO => {
                     for _ in 0..3 {

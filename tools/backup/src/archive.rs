@@ -6,12 +6,13 @@ use crate::manifest::{self, Listed, Manifest, SCANNED};
 use crate::storage::{Location, OpenFile, Section, if_found};
 use client::{Address, printable};
 use common::progress::counted;
+use persistence::gzip::skip_padding;
 use persistence::rdb::{Large, Pass};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, End, ReadError, Record};
 use std::collections::VecDeque;
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::path::PathBuf;
 use survey::table::plural;
@@ -209,9 +210,14 @@ impl RdbFile {
         )))
     }
 
-    /// Fails if more data follows the end of the RDB file, such as the commands of an AOF.
+    /// Fails if more data follows the end of the RDB file, such as the commands of an AOF. Zero padding is accepted,
+    /// because Azure rounds the size of its exports up to whole pages.
     pub fn check_end(&self, end: &End) -> Result<(), Error> {
         if [0, EOF_MARK_BYTES].contains(&(self.bytes - end.offset)) {
+            return Ok(());
+        }
+        let mut rest = BufReader::new(self.section(end.offset..self.bytes));
+        if !skip_padding(&mut rest).map_err(|error| Error::file("read", &self.path, error))? {
             return Ok(());
         }
         Err(self.fault(format!("unexpected data follows the end of the RDB file at offset {}", end.offset)))

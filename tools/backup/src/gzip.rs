@@ -4,12 +4,14 @@
 
 use crate::storage::{Location, OpenFile};
 use common::progress;
-use flate2::read::MultiGzDecoder;
+use persistence::gzip::{Decoder, MAGIC};
+use std::fs::File;
 use std::io::{self, Read, Write};
-use survey::Error;
+use survey::{Error, table};
 
-const MAGIC: &[u8] = b"\x1f\x8b";
 const PIECE_BYTES: u64 = 256 << 10;
+/// Unpacking leaves this much space for other programs, or a twentieth of a small file system.
+const RESERVE_BYTES: u128 = 64 << 20;
 
 /// Returns any other file as it is.
 pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, Error> {
@@ -21,7 +23,7 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
     }
     let unwritable = |error| Error::file("use a temporary file in (TMPDIR)", std::env::temp_dir(), error);
     let bar = progress::of_bytes("unpacking", file.bytes);
-    let mut input = MultiGzDecoder::new(bar.wrap_read(file.section(0..file.bytes)));
+    let mut input = Decoder::new(bar.wrap_read(file.section(0..file.bytes)));
     let mut copy = tempfile::tempfile().map_err(unwritable)?;
     for number in 0.. {
         piece.clear();
@@ -37,7 +39,29 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
         if piece.is_empty() {
             break;
         }
-        copy.write_all(&piece).map_err(unwritable)?;
+        append(&mut copy, &piece).map_err(|error| {
+            let reason = format!(
+                "the temporary directory {} cannot hold it, after {}: {error}. Set TMPDIR to a directory with more \
+                 space, or decompress the file first",
+                std::env::temp_dir().display(),
+                table::bytes(number * PIECE_BYTES)
+            );
+            location.error("unpack", io::Error::other(reason))
+        })?;
     }
     OpenFile::local(copy).map_err(unwritable)
+}
+
+/// Fails before the file system is full, because a server may keep its data there. The size in a gzip file cannot be
+/// checked in advance: it wraps around at 4 GiB.
+fn append(file: &mut File, piece: &[u8]) -> io::Result<()> {
+    // Some file systems report no size.
+    if let Some(disk) = nix::sys::statvfs::fstatvfs(&*file).ok().filter(|disk| disk.blocks() > 0) {
+        let [free, total] = [disk.blocks_available(), disk.blocks()]
+            .map(|blocks| u128::from(blocks) * u128::from(disk.fragment_size()));
+        if free < piece.len() as u128 + RESERVE_BYTES.min(total / 20) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "it would become full"));
+        }
+    }
+    file.write_all(piece)
 }

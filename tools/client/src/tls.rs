@@ -1,8 +1,8 @@
 //! TLS for connections to nodes.
 
 use std::fmt;
-use std::io;
-use std::sync::Arc;
+use std::io::{self, Write};
+use std::sync::{Arc, Once};
 use transport::rustls::{AlertDescription, CertificateError, ClientConfig, Error as Fault};
 use transport::{Failure, ServerCheck, TlsContext, TlsError, TlsOptions, TlsSession};
 
@@ -10,7 +10,7 @@ use transport::{Failure, ServerCheck, TlsContext, TlsError, TlsOptions, TlsSessi
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ClientConfig>,
-    /// The host name that is sent to every node at the beginning of a connection (SNI).
+    /// The host name that is sent to every node at the beginning of a connection (SNI), instead of its own.
     server_name: Option<String>,
 }
 
@@ -49,7 +49,9 @@ pub struct TlsFlags {
 }
 
 impl TlsFlags {
+    /// Loads the files. Warns on standard error if any publicly issued certificate would be accepted.
     pub fn load(self) -> Result<Tls, TlsFlagsError> {
+        let uses_system_store = self.cacert.is_empty() && self.cacertdir.is_empty();
         let options = TlsOptions {
             cert_file: self.cert,
             key_file: self.key,
@@ -65,9 +67,24 @@ impl TlsFlags {
             (false, false) => ServerCheck::Issuer,
         };
         let mut config = TlsContext::for_client(&options, check).map_err(TlsFlagsError)?;
-        Arc::make_mut(&mut config).enable_sni = self.sni.is_some();
+        if uses_system_store && check == ServerCheck::Issuer {
+            warn_of_unverified_hostname();
+        }
+        // rustls sends only host names, never IP addresses.
+        Arc::make_mut(&mut config).enable_sni = true;
         Ok(Tls { config, server_name: self.sni })
     }
+}
+
+fn warn_of_unverified_hostname() {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        let _ = writeln!(
+            io::stderr(),
+            "Warning: the server's host name is not verified, so any certificate from a CA in the system trust store is \
+             accepted. Pass --verify-hostname."
+        );
+    });
 }
 
 /// An error whose text names the option, instead of the directive of redis.conf.

@@ -1,0 +1,52 @@
+//! The host name in the tools' TLS connections.
+
+use super::manager::balas;
+use balas_tests::certificates::Authority;
+use balas_tests::output::text;
+use balas_tests::server::{Kind, Server, free_port};
+use std::net::TcpListener;
+use std::process::Command;
+use transport::rustls::server::Acceptor;
+
+/// Returns the SNI name of the first connection.
+fn server_name(listener: TcpListener) -> Option<String> {
+    let (mut socket, mut acceptor) = (listener.accept().unwrap().0, Acceptor::default());
+    loop {
+        assert_ne!(acceptor.read_tls(&mut socket).unwrap(), 0);
+        if let Some(accepted) = acceptor.accept().unwrap() {
+            return accepted.client_hello().server_name().map(str::to_owned);
+        }
+    }
+}
+
+#[test]
+fn a_host_name_is_sent_as_sni() {
+    for (options, expected) in [
+        ("-h localhost", Some("localhost")),
+        ("-h localhost --sni cache.example", Some("cache.example")),
+        ("-h 127.0.0.1", None),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let name = std::thread::spawn(|| server_name(listener));
+        balas(&format!("cli --tls --insecure -p {port} {options} ping"));
+        assert_eq!(name.join().unwrap().as_deref(), expected);
+    }
+}
+
+#[test]
+fn the_system_trust_store_without_hostname_verification_causes_one_warning() {
+    let (authority, port) = (Authority::new(), free_port());
+    authority.issue_for("node", &["localhost"]);
+    let directives = [&authority.directives().join("\n"), &format!("tls-port {port}"), "tls-auth-clients no"];
+    let _server = Server::start(Kind::Balas, &directives);
+    let (ca, uri) = (authority.folder.file("ca.crt"), format!("rediss://localhost:{port}"));
+    for (options, warnings) in
+        [(&[][..], 1), (&["--verify-hostname"], 0), (&["--cacert", &ca], 0), (&["--insecure"], 0)]
+    {
+        let mut command = Command::new(Kind::Balas.program());
+        command.args(["memory", &uri]).args(options).env("SSL_CERT_FILE", &ca);
+        let (code, output) = text(command.output().unwrap());
+        assert_eq!((code, output.matches("--verify-hostname").count()), (Some(0), warnings), "{output}");
+    }
+}
