@@ -113,6 +113,17 @@ impl LoadError {
         matches!(self, LoadError::NotRehearsed { .. } | LoadError::NotApplied { kind: ErrorKind::Memory, .. })
     }
 
+    /// Whether the AOF may load with another `rename-command`, `json-log-rules` or `databases`.
+    pub fn may_depend_on_settings(&self) -> bool {
+        matches!(
+            self,
+            LoadError::UnknownCommand { .. }
+                | LoadError::ForeignJson { .. }
+                | LoadError::NotApplied { kind: ErrorKind::Database, .. }
+                | LoadError::Preamble { source: rdb::LoadError::Sink(EntryError::Database(_)), .. }
+        )
+    }
+
     /// Whether the input has ended or could not be read. Otherwise, its contents are to blame.
     pub fn is_of_input(&self) -> bool {
         use rdb::RdbError::{Eof, Io};

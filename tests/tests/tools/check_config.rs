@@ -122,7 +122,6 @@ fn the_repairs_of_a_start_are_only_rehearsed() {
 fn a_command_that_the_start_rejects_fails_both_checks() {
     for (lines, error) in [
         ("VADD trial VALUES 2 1 2 a; DEL trial", "key 'trial'"),
-        ("NO.SUCH command", "Unknown command 'NO.SUCH'"),
         ("SET a 1 NOSUCHOPTION", "Can't apply a command"),
     ] {
         let mut server = Server::start(Kind::Stock, &["appendonly yes"]);
@@ -136,6 +135,24 @@ fn a_command_that_the_start_rejects_fails_both_checks() {
             assert_output(check(&server, args), 1, error);
             assert_output(check(&server, args), 1, "Nothing was changed");
         }
+    }
+}
+
+#[test]
+fn check_aof_accepts_an_intact_file_that_needs_the_settings_of_its_server() {
+    for (directive, lines, error) in [
+        ("rename-command FLUSHDB wipe", "wipe", "Unknown command 'wipe'"),
+        ("databases 5000", "SELECT 4999; SET a 1", "out of range"),
+    ] {
+        let server = Server::new(Kind::Balas, &["appendonly yes"]);
+        append(&server, "appendonly.aof", lines, "");
+        assert_output(check(&server, "check-config redis.conf --load-data"), 1, error);
+        assert_output(
+            check(&server, &format!("check-config redis.conf --load-data --{directive}")),
+            0,
+            "The data loads",
+        );
+        assert_output(check(&server, "check-aof appendonly.aof"), 0, "[move] Balas: unknown");
     }
 }
 

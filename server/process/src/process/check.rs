@@ -125,7 +125,7 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
         std::env::set_current_dir(set)?;
     }
     let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
-    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, marked.is_some())?;
+    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, marked.is_some(), give_up)?;
     let source = match files {
         Files::Missing => {
             say!("There is no data to load in {}. Balas would start empty.", settings.dir.display());
@@ -193,8 +193,13 @@ struct Loaded {
     freed_bytes: u64,
 }
 
-/// Loads the dataset. Ends the process if the machine or the container runs short of memory.
-fn load_data(server: &Arc<Server>, view: View, is_marked: bool) -> Result<Loaded, Failure> {
+/// Loads the dataset. Calls `give_up` if the machine or the container runs short of memory.
+fn load_data(
+    server: &Arc<Server>,
+    view: View,
+    is_marked: bool,
+    give_up: fn(headroom::Room) -> !,
+) -> Result<Loaded, Failure> {
     let settings = server.settings();
     let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
     let thinning = Arc::new(Thinning::new(aof, server.disk.read_options()));

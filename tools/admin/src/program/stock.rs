@@ -46,7 +46,7 @@ fn check_config() -> Command {
 fn check_rdb() -> Command {
     Command::new("check-rdb")
         .about("Checks an RDB file, like redis-check-rdb")
-        .arg(file("The RDB file").required(true))
+        .arg(file("The RDB file, plain or gzipped").required(true))
         .after_help(
             "Prints the location of any corruption. For a valid file, prints the key count and the servers that \
              can load it.\nThe exit code is 0 if Balas can load the file.",
@@ -62,7 +62,7 @@ fn check_aof() -> Command {
         .arg(option("truncate-to-timestamp", "SECONDS", truncates).conflicts_with("fix"))
         .after_help(
             "Prints the location of any corruption. Without options, it then loads the AOF as the server does at \
-             startup.\nThe exit code is 0 if Balas can load it, 1 if not, and 2 if the check is incomplete.",
+             startup.\nThe exit code is 1 if the AOF is corrupt or uses a feature that Balas lacks, and otherwise 0.",
         )
 }
 

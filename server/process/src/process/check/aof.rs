@@ -1,5 +1,6 @@
 //! `balas check-aof` and `redis-check-aof`.
 
+use super::headroom::Room;
 use super::{EXIT_FAILURE, EXIT_OK, Failure, load_data, prepare, view_of_aof};
 use crate::process::cli::{self, Asked};
 use crate::process::config_file::Purpose;
@@ -22,18 +23,30 @@ pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
     let code =
         check_aof_command("redis-check-aof", args, now_ms, &mut io::stdin().lock(), &mut io::stdout())?;
     let ([path], EXIT_OK, true) = (args, code, is_balas) else { return Ok(code) };
-    match load(Path::new(path)) {
-        Ok(()) => say!("[move] Balas: yes"),
-        Err(failure) => {
-            let code = failure.exit_code();
-            say!("[move] Balas: {}: {}", if code == EXIT_FAILURE { "no" } else { "unknown" }, failure.text());
-            say!(
-                "This check has used default settings. To use those of the server, run 'balas check-config --load-data'."
-            );
-            return Ok(code);
-        }
+    let Err(failure) = load(Path::new(path)) else {
+        say!("[move] Balas: yes");
+        return Ok(EXIT_OK);
+    };
+    let (verdict, code) =
+        if fails_everywhere(&failure) { ("no", EXIT_FAILURE) } else { ("unknown", EXIT_OK) };
+    say!("[move] Balas: {verdict}: {}", failure.text());
+    say!(
+        "This check has used default settings. To use those of the server, run 'balas check-config --load-data'."
+    );
+    Ok(code)
+}
+
+/// Whether the load would also fail with the server's own settings and memory.
+fn fails_everywhere(failure: &Failure) -> bool {
+    match failure {
+        Failure::Start(_) | Failure::TooLarge(_) => false,
+        Failure::Load(error) => !error.is_of_check() && !error.may_depend_on_settings(),
     }
-    Ok(EXIT_OK)
+}
+
+fn give_up(shortage: Room) -> ! {
+    say!("[move] Balas: unknown: the load was stopped because {shortage}.");
+    std::process::exit(EXIT_OK)
 }
 
 /// Loads a manifest with its files, or a single file, as a server whose settings name it.
@@ -72,5 +85,5 @@ fn load(path: &Path) -> Result<(), Failure> {
     } else {
         view_of_aof(&server.settings())?
     };
-    load_data(&server, view, true).map(drop)
+    load_data(&server, view, true, give_up).map(drop)
 }
