@@ -72,6 +72,8 @@ pub struct Values {
     given_identity: Identity,
     pub included: Included,
     pub arguments: Arguments,
+    /// A `loadmodule` line names valkey-json.
+    pub loads_valkey_json: bool,
 }
 
 /// What the command line and standard input have set. At the next start, they override what CONFIG REWRITE has saved.
@@ -100,6 +102,7 @@ impl Default for Values {
             given_identity: Identity::Redis,
             included: Included::default(),
             arguments: Arguments::default(),
+            loads_valkey_json: false,
         }
     }
 }

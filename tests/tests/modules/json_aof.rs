@@ -121,6 +121,7 @@ fn the_configuration_decides_if_the_files_do_not() {
     for (directives, expected) in [
         (&[][..], TRIMMED_BY_REDIS),
         (&[AS_VALKEY], TRIMMED_BY_VALKEY),
+        (&["loadmodule /usr/lib/valkey/libjson.so"], TRIMMED_BY_VALKEY),
         (&[AS_VALKEY, VALKEY_DIALECT], TRIMMED_BY_REDIS),
     ] {
         assert_chooses(&mut after(Kind::Valkey9, &[], &TRIM), directives, expected);

@@ -52,7 +52,7 @@ impl JsonReplay {
         let hints = Hints {
             is_first_base: files.first().is_some_and(|file| file.name.ends_with(".1.base.rdb")),
             configured_dialect: settings.rdb_dialect.or(has_valkey_identity.then_some(Dialect::Valkey8)),
-            is_configured_as_valkey: has_valkey_identity,
+            is_configured_as_valkey: has_valkey_identity || server.config.values().loads_valkey_json,
         };
         // The loader reports a file that cannot be read.
         let base = paths.first().and_then(|path| {

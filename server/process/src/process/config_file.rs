@@ -264,6 +264,7 @@ impl Loaded {
 
     /// Applies a `loadmodule` line. No library is loaded: a module is a part of Balas, or is missing.
     fn load_module(&mut self, args: &[String]) -> Result<(), String> {
+        self.values.loads_valkey_json |= args.first().is_some_and(|path| path.contains("libjson."));
         let (path, options) = args.split_first().ok_or(BAD)?;
         match protocol::Module::of_library(path) {
             None => self.warnings.push(format!(
