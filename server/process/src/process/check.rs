@@ -130,7 +130,7 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
     }
     let view = if settings.appendonly { view_of_aof(&settings)? } else { View::of(Disk::new(".")) };
     let is_restore = has_marker || marked.is_some();
-    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore)?;
+    let Loaded { files, freed_keys, freed_bytes } = load_data(&server, view, is_restore, give_up)?;
     if is_restore && freed_keys == 0 {
         load::require_restored_data(&server)?;
     }
@@ -201,8 +201,13 @@ struct Loaded {
     freed_bytes: u64,
 }
 
-/// Loads the dataset. Ends the process if the machine or the container runs short of memory.
-fn load_data(server: &Arc<Server>, view: View, is_marked: bool) -> Result<Loaded, Failure> {
+/// Loads the dataset. Calls `give_up` if the machine or the container runs short of memory.
+fn load_data(
+    server: &Arc<Server>,
+    view: View,
+    is_marked: bool,
+    give_up: fn(headroom::Room) -> !,
+) -> Result<Loaded, Failure> {
     let settings = server.settings();
     let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
     let thinning = Arc::new(Thinning::new(aof, server.disk.read_options()));
