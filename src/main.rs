@@ -10,6 +10,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 use std::process::ExitCode;
+use std::thread;
 
 /// What `balas cli` needs for its help if no server answers.
 const BUILTIN: cli::Builtin = cli::Builtin {
@@ -26,15 +27,22 @@ const ABILITIES: admin::Abilities = admin::Abilities {
     review: process::review::review,
 };
 
-fn main() -> ExitCode {
-    // The stack of the first thread depends on `ulimit -s`, and may be too small for a save.
-    match std::thread::Builder::new().name("main".into()).spawn(run) {
-        Ok(main) => main.join().unwrap_or(ExitCode::FAILURE),
-        Err(_) => run(),
+/// Runs `task` on a new thread, because the stack of the first one depends on `ulimit -s`, and may be too small for a save.
+fn on_new_thread<T: Send>(task: impl FnOnce() -> T + Send) -> T {
+    let mut task = Some(task);
+    let mut run = || task.take().expect("the task runs once")();
+    let joined = thread::scope(|scope| {
+        thread::Builder::new().name("main".into()).spawn_scoped(scope, &mut run).map(|thread| thread.join())
+    });
+    match joined {
+        Ok(Ok(result)) => result,
+        Ok(Err(_panic)) => std::process::exit(1),
+        Err(_no_thread) => run(),
     }
 }
 
-fn run() -> ExitCode {
+/// **Invariant:** a server starts no thread before [`process::prepare`], which may fork.
+fn main() -> ExitCode {
     commands::register();
     secrets::note(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
     let mut args: Vec<String> = std::env::args_os().map(|arg| text_of(arg.as_encoded_bytes())).collect();
@@ -50,7 +58,7 @@ fn run() -> ExitCode {
     }
     let words: Vec<&str> = args.iter().map(String::as_str).collect();
     let rest = args.get(1..).unwrap_or_default();
-    let administer = || admin::run(&tool_args(&args), top::run, ABILITIES);
+    let administer = || on_new_thread(|| admin::run(&tool_args(&args), top::run, ABILITIES));
     match words[..] {
         [file, ..] if has_stock_name && role.is_none() && Path::new(file).is_file() => {
             serve(&args, Mode::Server)
@@ -65,15 +73,15 @@ fn run() -> ExitCode {
             administer()
         }
         ["version"] => serve(&["--version".into()], Mode::Server),
-        ["cli", ..] if has_stock_name => cli::run(tool_args(rest), BUILTIN),
-        ["cli", ..] => admin::run_cli(tool_args(rest), BUILTIN),
-        ["benchmark", ..] if has_stock_name => benchmark::run(tool_args(rest)),
-        ["benchmark", ..] => admin::run_benchmark(tool_args(rest)),
-        ["check-rdb", ..] => checked(process::check_rdb(rest, role.is_none())),
-        ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
+        ["cli", ..] if has_stock_name => on_new_thread(|| cli::run(tool_args(rest), BUILTIN)),
+        ["cli", ..] => on_new_thread(|| admin::run_cli(tool_args(rest), BUILTIN)),
+        ["benchmark", ..] if has_stock_name => on_new_thread(|| benchmark::run(tool_args(rest))),
+        ["benchmark", ..] => on_new_thread(|| admin::run_benchmark(tool_args(rest))),
+        ["check-rdb", ..] => checked(on_new_thread(|| process::check_rdb(rest, role.is_none()))),
+        ["check-aof", ..] => checked(on_new_thread(|| process::check_aof(rest, role.is_none()))),
         ["check-config", ..] => {
             let (args, mode) = (without_sentinel_flag(rest), mode_of(rest, Mode::Server));
-            checked(Ok(process::check_config(&args, mode, describe)))
+            checked(Ok(on_new_thread(|| process::check_config(&args, mode, describe))))
         }
         ["server", ..] => serve(rest, Mode::Server),
         ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
@@ -171,7 +179,9 @@ fn serve(args: &[String], mode: Mode) -> ExitCode {
         }
         Ok(server_args::Asked::TestMemory { megabytes }) => return process::memory_test::run(megabytes),
         Ok(server_args::Asked::CheckSystem) => return process::system_check::run(),
-        Ok(server_args::Asked::Serve(start)) => process::serve(*start),
+        Ok(server_args::Asked::Serve(start)) => {
+            process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared)))
+        }
         Err(error) => {
             complain!("{}", describe(&error));
             return ExitCode::FAILURE;

@@ -36,18 +36,27 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Starts a server and runs it until it is shut down. Returns the exit code of the process.
+/// Runs [`prepare`] and [`run`] on the calling thread.
 pub fn serve(start: Start) -> io::Result<i32> {
-    let Start { loaded, sentinel, file, stdin, configured, secret_args } = start;
+    run(prepare(start)?)
+}
+
+/// The final configuration of a process that is ready to [`run`].
+pub struct Prepared {
+    config: Config,
+    sentinel: Option<sentinel::Conf>,
+    /// The words of the `user` and `role` lines.
+    users: Vec<Vec<String>>,
+}
+
+/// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
+///
+/// Requires: the process has started no thread, because this may fork.
+pub fn prepare(start: Start) -> io::Result<Prepared> {
+    let Start { loaded, sentinel, file, configured, secret_args } = start;
     let mut values = loaded.values;
     let settings = Settings::from_values(&values);
-    let supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
-    if settings.daemonize && !supervised && !daemon::is_daemon() {
-        daemon::start(stdin.as_deref())?;
-        return Ok(0);
-    }
     let hidden = title::hide_args(&secret_args);
-    daemon::detach();
     enter_dir(&mut values)?;
     if settings.syslog_enabled {
         log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);
@@ -59,6 +68,14 @@ pub fn serve(start: Start) -> io::Result<i32> {
     log::configure(&settings);
     log::open(&PathBuf::from(&settings.logfile)).map_err(failed("Can't open the log file"))?;
     limit_databases_in_cluster(&settings, &mut values);
+    if sentinel.is_some() {
+        // Errors after the fork do not affect the exit code.
+        node::writable_sentinel_file(file.as_deref())?;
+    }
+    let is_supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
+    if settings.daemonize && !is_supervised {
+        daemon::detach().map_err(failed("Can't daemonize"))?;
+    }
     crash::report_panics(settings.use_exit_on_panic);
     if settings.disable_thp {
         huge_pages::disable();
@@ -76,7 +93,6 @@ pub fn serve(start: Start) -> io::Result<i32> {
     let possible = limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
     set(&mut values, "maxclients", &possible.to_string());
     values.normalise();
-    pidfile::write(&settings);
     let mut config = Config::new(values, file);
     config.is_sentinel = sentinel.is_some();
     let settings = config.settings_shared();
@@ -88,7 +104,7 @@ pub fn serve(start: Start) -> io::Result<i32> {
     if settings.set_proc_title {
         title::set(&settings, config.mode_name(), config.file.as_deref());
     }
-    run(config, sentinel, &loaded.users)
+    Ok(Prepared { config, sentinel, users: loaded.users })
 }
 
 /// Returns a function that puts `what` before the text of an error.
@@ -158,9 +174,13 @@ fn seed_hash(settings: &Settings) {
     assert!(keyspace::hash::set_hash_seed(seeds), "no key has been hashed yet");
 }
 
-/// Starts the threads. The calling thread waits for the shutdown.
-fn run(config: Config, sentinel_conf: Option<sentinel::Conf>, users: &[Vec<String>]) -> io::Result<i32> {
+/// Starts the threads, and waits for the shutdown. Returns the exit code of the process.
+pub fn run(prepared: Prepared) -> io::Result<i32> {
+    let Prepared { config, sentinel: sentinel_conf, users } = prepared;
     let settings = config.settings_shared();
+    // A script may send a signal as soon as the PID file exists.
+    let signals = signals::catch()?;
+    pidfile::write(&settings);
     seed_hash(&settings);
     let server = Arc::new(Server::new(config, sentinel_conf)?);
     let (listeners, poll) = Listeners::bind(&settings)?;
@@ -169,11 +189,11 @@ fn run(config: Config, sentinel_conf: Option<sentinel::Conf>, users: &[Vec<Strin
     assert!(server.listeners.set(listeners).is_ok(), "they are bound once");
     // An error is logged, but does not prevent the start.
     let _ = oom::adjust(&settings, false);
-    server.acl.load_at_start(&settings, users).map_err(io::Error::other)?;
+    server.acl.load_at_start(&settings, &users).map_err(io::Error::other)?;
     let audit = server.audit.open(server.gate.enter_exclusive().proof(), &settings.audit_log_file);
     audit.map_err(failed("Can't open the audit log file"))?;
     server.audit.started();
-    signals::handle(server.clone())?;
+    signals::handle(signals, server.clone())?;
     test_clock::start(server.clone()).map_err(failed("Can't start the test clock"))?;
     let pool = IoPool::start(&server)?;
     server.stats.startup_memory_bytes.store(memory::used_bytes(), Ordering::Relaxed);

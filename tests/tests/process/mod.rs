@@ -1,6 +1,7 @@
 //! The server as a process: its configuration, start, log and end.
 
 mod configuration;
+mod daemon;
 mod log;
 mod nesting;
 mod parameters;

@@ -80,7 +80,7 @@ impl Sentinel {
         tls: Arc<Tls>,
     ) -> io::Result<Sentinel> {
         let settings = shared.config.settings_shared();
-        let file = writable_file(&shared.config)?;
+        let file = writable_file(shared.config.file.as_deref())?;
         let (timing, mut hosts) = (Timing::default(), Hosts::default());
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
@@ -250,8 +250,8 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Returns the name of sentinel.conf. A Sentinel must be able to write it.
-fn writable_file(config: &Config) -> io::Result<PathBuf> {
-    let Some(file) = &config.file else {
+pub fn writable_file(file: Option<&Path>) -> io::Result<PathBuf> {
+    let Some(file) = file else {
         return Err(io::Error::other("Sentinel needs config file on disk to save state. Exiting..."));
     };
     std::fs::OpenOptions::new().append(true).open(file).map_err(|error| {
@@ -261,7 +261,7 @@ fn writable_file(config: &Config) -> io::Result<PathBuf> {
             format!("Sentinel config file {path} is not writable: {reason}. Exiting..."),
         )
     })?;
-    Ok(file.clone())
+    Ok(file.to_owned())
 }
 
 /// Returns the port that other Sentinels are told.

@@ -26,8 +26,6 @@ pub struct Start {
     /// The `sentinel` lines. `None` starts a server.
     pub sentinel: Option<sentinel::Conf>,
     pub file: Option<PathBuf>,
-    /// The text that was read from standard input.
-    pub stdin: Option<String>,
     /// There were arguments on the command line.
     pub configured: bool,
     /// The arguments that contain passwords.
@@ -64,17 +62,18 @@ pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result
         start.file = Some(std::path::absolute(first).unwrap_or_else(|_| PathBuf::from(first)));
         rest = &args[1..];
     }
+    let mut stdin = None;
     if rest.first().is_some_and(|arg| arg == "-") {
-        start.stdin = Some(standard_input());
+        stdin = Some(standard_input());
         rest = &rest[1..];
     } else if rest.last().is_some_and(|arg| arg == "-") {
-        start.stdin = Some(standard_input());
+        stdin = Some(standard_input());
         rest = &rest[..rest.len() - 1];
     }
     if let Some(file) = &start.file {
         start.loaded.read_file(file)?;
     }
-    if let Some(text) = &start.stdin {
+    if let Some(text) = &stdin {
         start.loaded.read_text(text, "(standard input)")?;
     }
     start.loaded.read_args(rest)?;

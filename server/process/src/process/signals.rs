@@ -4,15 +4,19 @@
 use config::Settings;
 use node::Server;
 use os::{Shutdown, ShutdownOptions, log};
-use signal_hook::consts::{SIGABRT, SIGALRM, SIGHUP, SIGINT, SIGPIPE, SIGTERM, SIGUSR1, SIGXFSZ};
+use signal_hook::consts::{SIGABRT, SIGALRM, SIGHUP, SIGINT, SIGPIPE, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ};
 use signal_hook::iterator::Signals;
 use std::io;
 use std::sync::Arc;
 
-/// Handles signals on a thread of its own until the process ends.
-pub(super) fn handle(server: Arc<Server>) -> io::Result<()> {
+/// Replaces the default actions of the signals, and queues them for [`handle`].
+pub(super) fn catch() -> io::Result<Signals> {
     // A signal is ignored if its handler does nothing. Without SIGXFSZ, a write beyond `ulimit -f` fails like any other.
-    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGALRM, SIGABRT, SIGXFSZ])?;
+    Signals::new([SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGUSR1, SIGUSR2, SIGALRM, SIGABRT, SIGXFSZ])
+}
+
+/// Handles signals on a thread of its own until the process ends.
+pub(super) fn handle(mut signals: Signals, server: Arc<Server>) -> io::Result<()> {
     std::thread::Builder::new().name("signals".into()).spawn(move || {
         for signal in signals.forever() {
             match signal {

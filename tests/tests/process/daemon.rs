@@ -1,0 +1,112 @@
+//! `daemonize yes`, as init scripts use it.
+
+use balas_tests::folder::TempFolder;
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, free_port, signal};
+use balas_tests::wait::{SOON, wait_until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, getsid};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// A directory with a configuration file, `conf`, and symlinks to the server.
+struct Installation {
+    folder: TempFolder,
+    port: u16,
+}
+
+impl Installation {
+    fn new(kind: Kind) -> Installation {
+        let folder = TempFolder::new();
+        let port = free_port();
+        for name in ["redis-server", "redis-sentinel"] {
+            std::os::unix::fs::symlink(kind.program(), folder.join(name)).unwrap();
+        }
+        fs::create_dir(folder.join("data")).unwrap();
+        let conf = format!(
+            "port {port}\nbind 127.0.0.1\ndaemonize yes\ndir data\npidfile pid\nrequirepass secret\n"
+        );
+        fs::write(folder.join("conf"), conf).unwrap();
+        Installation { folder, port }
+    }
+
+    /// Returns the exit code of a script, once the daemon has closed the script's output.
+    fn run(&self, script: &str) -> Option<i32> {
+        Command::new("bash").args(["-c", script]).current_dir(&self.folder).output().unwrap().status.code()
+    }
+
+    fn pid(&self) -> Option<u32> {
+        fs::read_to_string(self.folder.join("data/pid")).ok()?.trim().parse().ok()
+    }
+
+    fn wait_for_pid(&self) -> u32 {
+        wait_until("the PID file is written", SOON, || self.pid().is_some());
+        self.pid().unwrap()
+    }
+
+    fn wait_for_noauth(&self) {
+        wait_until("the daemon asks for its password", SOON, || {
+            let reply = Client::connect(self.port).and_then(|mut client| client.try_call(&["PING"]));
+            reply.is_ok_and(|reply| reply.to_string().contains("NOAUTH"))
+        });
+    }
+}
+
+impl Drop for Installation {
+    fn drop(&mut self) {
+        if let Some(pid) = self.pid() {
+            let _ = kill(Pid::from_raw(pid as i32), Signal::SIGKILL);
+        }
+    }
+}
+
+fn kinds() -> impl Iterator<Item = Kind> {
+    [Kind::Balas, Kind::Redis8].into_iter().filter(|kind| kind.is_installed())
+}
+
+#[test]
+fn a_daemon_keeps_its_configuration_and_its_name() {
+    for kind in kinds() {
+        for (name, arguments) in [
+            ("redis-server", "<(cat conf)"),
+            ("redis-server", "conf && rm conf"),
+            ("redis-server", "- < conf"),
+            ("redis-server", "--include <(cat conf)"),
+            ("redis-sentinel", "conf"),
+        ] {
+            println!("{kind:?}: {name} {arguments}");
+            let daemon = Installation::new(kind);
+            assert_eq!(daemon.run(&format!("./{name} {arguments}")), Some(0));
+            let pid = daemon.wait_for_pid();
+            for ignored in ["HUP", "PIPE", "USR2"] {
+                signal(pid, ignored);
+            }
+            daemon.wait_for_noauth();
+            let session = Pid::from_raw(pid as i32);
+            assert_eq!(getsid(Some(session)), Ok(session));
+            if cfg!(target_os = "linux") {
+                let link = |name| fs::read_link(format!("/proc/{pid}/{name}")).unwrap();
+                assert_eq!(fs::read_to_string(format!("/proc/{pid}/comm")).unwrap().trim(), name);
+                assert_eq!(link("cwd"), daemon.folder.join("data").canonicalize().unwrap());
+                assert_eq!(["fd/0", "fd/1", "fd/2"].map(link), [Path::new("/dev/null"); 3]);
+            }
+            signal(pid, "TERM");
+            wait_until("the PID file is removed", SOON, || daemon.pid().is_none());
+        }
+    }
+}
+
+#[test]
+fn configuration_errors_reach_the_exit_code() {
+    for kind in kinds() {
+        for script in [
+            "./redis-server conf --maxmemory much",
+            "./redis-server conf --dir missing",
+            "./redis-server conf --logfile missing/log",
+            "./redis-sentinel - < conf",
+        ] {
+            assert_eq!(Installation::new(kind).run(script), Some(1), "{kind:?}: {script}");
+        }
+    }
+}
