@@ -162,9 +162,7 @@ impl Values {
 
     /// Returns a warning that names the [ignored](Values::ignored) directives.
     pub fn warning_of_ignored(&self, old: &Values) -> Option<String> {
-        let names = self.ignored(old);
-        (!names.is_empty())
-            .then(|| format!("WARNING: These directives have no effect in Balas: {}.", names.join(", ")))
+        no_effect_warning(&self.ignored(old))
     }
 
     /// Changes values that are accepted but not supported to the nearest supported value.
@@ -186,6 +184,12 @@ impl Values {
     pub fn text(&self, name: &str) -> &str {
         self.rows[row_of(name).unwrap_or_else(|| panic!("no parameter named {name}"))].text()
     }
+}
+
+/// Returns the warning that these directives have no effect, or `None` if there are none.
+pub fn no_effect_warning(names: &[&str]) -> Option<String> {
+    (!names.is_empty())
+        .then(|| format!("WARNING: These directives have no effect in Balas: {}.", names.join(", ")))
 }
 
 fn identity_row() -> usize {

@@ -434,8 +434,8 @@ table! {
     Param::bool("repl-rdb-channel", true).hidden();
     /// This is always on, or automatic.
     Param::bool("lazyexpire-nested-arbitrary-keys", true).hidden();
-    /// Scripts always have `getfenv` and `setfenv`, and never `newproxy`.
-    Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden();
+    /// Scripts always have `getfenv` and `setfenv`, and never `newproxy`. Setting `no` also logs a warning.
+    Param::bool("lua-enable-deprecated-api", false).alias("lua-enable-insecure-api").hidden().warns_of_default();
 
     // Directives of Valkey 8 to 9.1 without effect.
     /// The duration of one defragmentation step, in microseconds. Values above 10000 are treated as 10000.

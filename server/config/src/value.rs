@@ -64,6 +64,8 @@ pub struct Flags {
     pub rereads_files: bool,
     /// See [`Param::harmless`].
     pub harmless: bool,
+    /// See [`Param::warns_of_default`].
+    pub warns_of_default: bool,
 }
 
 /// How CONFIG REWRITE writes a parameter.
@@ -117,6 +119,7 @@ const NO_FLAGS: Flags = Flags {
     not_while_loading: false,
     rereads_files: false,
     harmless: false,
+    warns_of_default: false,
 };
 
 impl Param {
@@ -210,6 +213,12 @@ impl Param {
     /// It has no effect, and no value of it can matter to a user. So the log does not warn of it.
     pub const fn harmless(mut self) -> Param {
         self.flags.harmless = true;
+        self
+    }
+
+    /// It has no effect, and its default is a restriction. So the log also warns if a configuration sets the default.
+    pub const fn warns_of_default(mut self) -> Param {
+        self.flags.warns_of_default = true;
         self
     }
 

@@ -81,8 +81,7 @@ pub fn prepare(start: Start) -> io::Result<Prepared> {
         huge_pages::disable();
     }
     announce(configured);
-    let ignored = values.warning_of_ignored(&Values::default());
-    loaded.warnings.iter().chain(&ignored).for_each(|warning| log::warning(warning));
+    loaded.warnings.iter().for_each(|warning| log::warning(warning));
     if hidden.is_err() {
         log::warning(
             "WARNING: The password on the command line can be seen by all users of this machine, because /proc/self/mem \

@@ -54,7 +54,10 @@ fn a_file_with_all_directives_of_a_peer_goes_to_balas_and_back() {
         server.kind = Kind::Balas;
         server.restart_with(if kind == Kind::Valkey9 { &["server-identity valkey"] } else { &[] });
         assert_eq!(server.client().config("slowlog-max-len"), "64");
-        assert!(!server.log().contains("no effect"), "{}", server.log());
+        // The default of this directive is a restriction that Balas does not enforce.
+        for warning in server.log().lines().filter(|line| line.contains("no effect")) {
+            assert!(warning.ends_with("Balas: lua-enable-deprecated-api."), "{warning}");
+        }
         server.ok(&["CONFIG", "REWRITE"]);
         server.restart_as(kind);
         assert_eq!(parameters(&server), before, "{kind:?}");

@@ -208,3 +208,32 @@ fn a_cluster_node_names_the_keys_that_it_cannot_serve() {
         assert_eq!(cluster.nodes[cluster.owner_of(key)].ask(&["GET", key]), "1");
     }
 }
+
+#[test]
+fn the_log_and_the_check_name_settings_without_effect() {
+    let ignored = [
+        "json.max-document-size 1000",
+        "json.max-path-limit 5",
+        "bf.bloom-memory-usage-limit 1000",
+        "search-max-knn-results 5",
+        "lua-enable-deprecated-api no",
+        "tls-session-cache-size 5",
+    ];
+    let others = [
+        "loadmodule redisbloom.so CF_MAX_EXPANSIONS 2 INITIAL_SIZE 7",
+        "loadmodule redisearch.so OSS_GLOBAL_PASSWORD hunter2 TIMEOUT soon",
+        "bf.bloom-expansion 4",
+    ];
+    let server = Server::start(Kind::Balas, &[&ignored[..], &others].concat());
+    let (code, output) = run(&server, "check-config redis.conf");
+    assert_eq!(code, Some(0), "{output}");
+    let names = ignored.map(|line| line.split_once(' ').unwrap().0);
+    for report in [server.log(), output] {
+        for name in names.iter().chain(&["CF_MAX_EXPANSIONS", "OSS_GLOBAL_PASSWORD", "TIMEOUT soon"]) {
+            assert!(report.contains(name), "{name}: {report}");
+        }
+        for word in ["hunter2", "INITIAL_SIZE", "bloom-expansion"] {
+            assert!(!report.contains(word), "{word}: {report}");
+        }
+    }
+}

@@ -159,8 +159,7 @@ fn prepare(start: Start) -> io::Result<Arc<Server>> {
     identity::set(settings.identity, settings.extended_redis_compatibility);
     log::configure_for_check(&settings);
     limit_databases_in_cluster(&settings, &mut values);
-    let ignored = values.warning_of_ignored(&config::Values::default());
-    loaded.warnings.iter().chain(&ignored).for_each(|warning| log::warning(warning));
+    loaded.warnings.iter().for_each(|warning| log::warning(warning));
     limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
     values.normalise();
     let mut config = Config::new(values, file);

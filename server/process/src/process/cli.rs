@@ -78,6 +78,7 @@ pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result
     }
     start.loaded.read_args(rest)?;
     start.loaded.adopt_defaults();
+    start.loaded.warn_of_ignored();
     start.loaded.settle(purpose)?;
     start.sentinel = start.loaded.sentinel_conf()?;
     Ok(Asked::Serve(Box::new(start)))

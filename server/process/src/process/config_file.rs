@@ -6,8 +6,9 @@ use config::reader::{Fault, Location, Origin, Reader};
 use config::text_file::{Pitfall, begins_comment};
 use config::{PARAMS, Settings, Values, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
+use protocol::Module;
 use protocol::request::split_quoted;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
@@ -36,6 +37,8 @@ pub struct Loaded {
     user_places: Vec<(Location, Origin)>,
     /// Lines for the log, which is not open while the configuration is read.
     pub warnings: Vec<String>,
+    /// The directives that have no effect, whatever their value.
+    ignored: BTreeSet<String>,
     /// The `sentinel` lines, and the position of each.
     sentinel_lines: Vec<(String, Location)>,
     /// The rows that have been set. The first `save` line replaces the default save points, and later ones
@@ -169,6 +172,7 @@ impl Loaded {
             }
             (name, [_, ..]) if is_of_module(name) && row_of(name).is_none() => {
                 self.module_directive.get_or_insert(place);
+                self.ignored.insert(name.to_owned());
             }
             (name, _) => {
                 self.apply(words)?;
@@ -257,6 +261,9 @@ impl Loaded {
                     _ => args,
                 };
                 self.values.apply_line(row, args, self.seen.insert(row))?;
+                if PARAMS[row].flags.warns_of_default {
+                    self.ignored.insert(PARAMS[row].name.to_owned());
+                }
             }
         }
         Ok(())
@@ -265,33 +272,46 @@ impl Loaded {
     /// Applies a `loadmodule` line. No library is loaded: a module is a part of Balas, or is missing.
     fn load_module(&mut self, args: &[String]) -> Result<(), String> {
         let (path, options) = args.split_first().ok_or(BAD)?;
-        match protocol::Module::of_library(path) {
-            None => self.warnings.push(format!(
+        let Some(module) = Module::of_library(path) else {
+            self.warnings.push(format!(
                 "WARNING: The module '{path}' is not loaded, because Balas loads no libraries. Its commands and data \
                  types are not available."
-            )),
-            Some(protocol::Module::Bloom) => {
-                for [name, value] in options.as_chunks().0 {
-                    let directive = match name.to_ascii_uppercase().as_str() {
-                        "ERROR_RATE" => "bf-error-rate",
-                        "INITIAL_SIZE" => "bf-initial-size",
-                        _ => continue,
-                    };
-                    self.apply(&[directive.to_owned(), value.clone()])?;
+            ));
+            return Ok(());
+        };
+        let mut ignored = Vec::new();
+        let mut words = options.iter();
+        while let Some(word) = words.next() {
+            if let Some(directive) = directive_of_module_option(module, word)
+                && let Some(value) = words.next()
+            {
+                match self.apply(&[directive.to_owned(), value.clone()]) {
+                    Err(_) if module == Module::Search => ignored.extend([word.as_str(), value]),
+                    result => result?,
+                }
+            } else {
+                ignored.push(word);
+                // The value of an option such as OSS_GLOBAL_PASSWORD must not reach the log.
+                if word.to_ascii_uppercase().ends_with("PASSWORD") {
+                    words.next();
                 }
             }
-            Some(protocol::Module::Search) => {
-                for pair in options.windows(2) {
-                    if let Some(directive) = config::search_directive(pair[0].as_bytes())
-                        && self.apply(&[directive.to_owned(), pair[1].clone()]).is_err()
-                    {
-                        self.warnings.push(format!("WARNING: The search option '{}' is ignored.", pair.join(" ")));
-                    }
-                }
-            }
-            Some(_) => {}
+        }
+        if !ignored.is_empty() {
+            let ignored = ignored.join(" ");
+            self.warnings.push(format!(
+                "WARNING: These arguments of the module '{path}' have no effect in Balas: {ignored}."
+            ));
         }
         Ok(())
+    }
+
+    /// Adds a warning that names the directives without effect. Requires: all sources have been read.
+    pub(super) fn warn_of_ignored(&mut self) {
+        let mut names = self.values.ignored(&Values::default());
+        names.retain(|name| !self.ignored.contains(*name));
+        names.extend(self.ignored.iter().map(String::as_str));
+        self.warnings.extend(config::no_effect_warning(&names));
     }
 
     /// Reads `--name value… --name value…` from the command line.
@@ -345,6 +365,16 @@ impl Reader for Loaded {
         self.apply_at(words, place.clone(), origin)?;
         self.warnings.extend(place.warning().map(|text| format!("WARNING: {text}.")));
         Ok(())
+    }
+}
+
+/// Returns the directive that an argument of `loadmodule` sets.
+fn directive_of_module_option(module: Module, option: &str) -> Option<&'static str> {
+    match (module, option.to_ascii_uppercase().as_str()) {
+        (Module::Bloom, "ERROR_RATE") => Some("bf-error-rate"),
+        (Module::Bloom, "INITIAL_SIZE") => Some("bf-initial-size"),
+        (Module::Search, _) => config::search_directive(option.as_bytes()),
+        _ => None,
     }
 }
 
