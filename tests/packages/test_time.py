@@ -176,3 +176,21 @@ def test_another_server_ignores_the_clock_files(balas_server: Server, tmp_path: 
         assert clocks(balas_server) == {0}
     finally:
         run("balas", "cluster", "down", "--dir", tmp_path)
+
+
+@pytest.mark.balas_server(settings={"notify-keyspace-events": "Exh", "hz": 500})
+def test_keys_and_fields_expire_in_deadline_order(balas_server: Server) -> None:
+    client: Any = redis.Redis.from_url(balas_server.url, decode_responses=True)
+    keys = [f"key:{n}" if n % 3 else f"hash:{n % 4}" for n in range(3000)]
+    with client, client.pubsub() as events, client.pipeline() as transaction:
+        events.psubscribe("__keyevent@*expired")
+        assert events.get_message(timeout=60)
+        for n, key in enumerate(keys):
+            transaction.select(n % 2).hset(key, str(n), 1)
+            if key.startswith("hash"):
+                transaction.hexpire(key, HOUR + n, str(n))
+            else:
+                transaction.expire(key, HOUR + n)
+        transaction.execute()
+        balas_server.advance_time(YEAR)
+        assert [events.get_message(timeout=60)["data"] for _ in keys] == keys

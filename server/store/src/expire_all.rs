@@ -2,73 +2,106 @@
 
 use crate::Dataset;
 use crate::effects::Effects;
-use crate::expire::{STEP, Turn};
-use keyspace::Db;
-use keyspace::expire::{FieldCycle, StreamCycle};
+use crate::expire::{NotedKey, STEP, Turn};
+use keyspace::expire::StreamCycle;
 use keyspace::table::Item;
+use keyspace::{Db, Entry};
+use protocol::Slot;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Keys in the order of their [`first_deadline_ms`]. A key that is queued too early is queued again.
+type Queue = BTreeSet<(i64, NotedKey)>;
+
+/// Returns the earliest deadline of a key and its fields, if it has passed.
+fn first_deadline_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
+    let deadlines = [entry.expire_at_ms(), entry.first_field_expiry_ms()];
+    deadlines.into_iter().flatten().min().filter(|&at_ms| at_ms < now_ms)
+}
+
 impl Dataset {
-    /// Removes all keys, fields and IDMP records that have expired at `now_ms`. Works in short steps, so that the node stays
-    /// responsive. The turn is behind if some remain because writes are paused.
+    /// Keeps the cycles from removing anything that expires after `limit_ms`, which would disturb the order of
+    /// [`Dataset::expire_all`]. `None` removes the limit.
+    pub fn limit_expire_cycles(&self, limit_ms: Option<i64>) {
+        self.batch_clocks.set_limit(limit_ms);
+    }
+
+    /// Removes all keys and fields that have expired at `now_ms` in deadline order, and then the IDMP records. Works in short
+    /// steps, so that the node stays responsive. The turn is behind if some remain because writes are paused.
     ///
     /// Requires: no running command has a time before `now_ms`.
     pub fn expire_all(&self, now_ms: i64) -> Turn {
         let effects = &mut Effects::default();
         let is_complete = if self.is_replica() {
-            self.expire_all_own(now_ms, effects)
+            let queue = self.own_expiries.all().into_iter().map(|key| (i64::MIN, key)).collect();
+            self.expire_in_order(queue, now_ms, effects, || self.is_replica() && !self.loading.is_alone())
         } else {
-            self.keyspace.dbs().iter().all(|db| self.expire_all_keys(db, now_ms, effects))
-                && self.expire_all_fields(now_ms, effects)
+            self.expire_in_order(self.find_expired(now_ms), now_ms, effects, || self.may_expire_now())
         };
         self.expire_idmp_records(&mut StreamCycle::default(), now_ms, Duration::MAX);
         Turn { expired_keys: effects.expired, is_behind: !is_complete }
     }
 
-    fn expire_all_keys(&self, db: &Db, now_ms: i64, effects: &mut Effects) -> bool {
-        let mut next = 0;
-        while let Some(slot) = db.visible_expires().and_then(|census| census.next(next)) {
-            let mut cursor = Some(0);
-            while cursor.is_some() {
-                let _no_exclusive = self.gate.enter_background();
-                if db.is_hidden(slot) {
-                    break;
+    fn find_expired(&self, now_ms: i64) -> Queue {
+        let mut queue = Queue::new();
+        for db in self.keyspace.dbs() {
+            for census in [db.expires_census(), db.timed_census()].into_iter().flatten() {
+                let mut next = 0;
+                while let Some(slot) = census.next(next) {
+                    self.find_expired_in_slot(db, slot, now_ms, &mut queue);
+                    next = slot.index() + 1;
                 }
-                let (mut guard, mut expired) = (db.lock(slot), Vec::<Vec<u8>>::new());
-                for _ in 0..STEP {
-                    let Some(position) = cursor else { break };
-                    let following = guard.scan(position, |entry| {
-                        expired.extend(entry.is_expired(now_ms).then(|| entry.key().to_vec()))
-                    });
-                    cursor = (following != 0).then_some(following);
-                }
-                if !expired.is_empty() && !self.may_expire_now() {
-                    return false;
-                }
-                expired.iter().for_each(|key| self.remove_expired_key(&mut guard, key, effects));
             }
-            next = slot.index() + 1;
         }
-        true
+        queue
     }
 
-    fn expire_all_fields(&self, now_ms: i64, effects: &mut Effects) -> bool {
-        // A cycle skips locked slots, so only an empty one proves that nothing is left.
-        loop {
-            let mut cycle = FieldCycle::begin(&self.keyspace, now_ms);
-            if cycle.is_done() {
-                return true;
-            }
-            while !cycle.is_done() {
-                let _no_exclusive = self.gate.enter_background();
-                if !self.may_expire_now() {
-                    return false;
-                }
-                cycle.step(&self.keyspace, now_ms, |slot, key| {
-                    self.expire_some_fields(slot, key, now_ms, effects);
-                    false
+    fn find_expired_in_slot(&self, db: &Db, slot: Slot, now_ms: i64, queue: &mut Queue) {
+        let mut cursor = 0;
+        while !db.is_hidden(slot) {
+            let _no_exclusive = self.gate.enter_background();
+            let guard = db.lock(slot);
+            for _ in 0..STEP {
+                cursor = guard.scan(cursor, |entry| {
+                    if let Some(at_ms) = first_deadline_ms(entry, now_ms) {
+                        queue.insert((at_ms, (db.index(), entry.key().into())));
+                    }
                 });
+                if cursor == 0 {
+                    return;
+                }
             }
         }
+    }
+
+    /// Returns false if `may_expire` has interrupted the removal.
+    fn expire_in_order(
+        &self,
+        mut queue: Queue,
+        now_ms: i64,
+        effects: &mut Effects,
+        may_expire: impl Fn() -> bool,
+    ) -> bool {
+        while let Some((queued_ms, (db_index, key))) = queue.pop_first() {
+            let _no_exclusive = self.gate.enter_background();
+            if !may_expire() {
+                return false;
+            }
+            let slot = Slot::of(&key);
+            let Some(db) = self.keyspace.db(db_index).filter(|db| !db.is_hidden(slot)) else { continue };
+            let mut guard = db.lock(slot);
+            let Some(entry) = guard.get(&key) else { continue };
+            // Remove only what a real wait would have removed right after this deadline.
+            let step_ms = queued_ms + 1;
+            if entry.is_expired(step_ms) {
+                self.remove_expired_key(&mut guard, &key, effects);
+            } else if first_deadline_ms(entry, step_ms).is_some() {
+                self.expire_some_fields(&mut guard, &key, step_ms, effects);
+            }
+            if let Some(at_ms) = guard.get(&key).and_then(|entry| first_deadline_ms(entry, now_ms)) {
+                queue.insert((at_ms, (db_index, key)));
+            }
+        }
+        true
     }
 }

@@ -12,7 +12,6 @@ use keyspace::expire::Step;
 use parking_lot::Mutex;
 use protocol::Slot;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 #[derive(Default)]
 pub struct OwnExpiries {
@@ -33,6 +32,10 @@ impl OwnExpiries {
     /// Forgets all keys, because a master removes all expired keys anyway.
     pub fn forget(&self) {
         self.keys.lock().clear();
+    }
+
+    pub(crate) fn all(&self) -> BTreeSet<NotedKey> {
+        self.keys.lock().clone()
     }
 
     /// Returns up to [`STEP`] keys after `last`, in order.
@@ -68,20 +71,6 @@ impl Dataset {
             Some(Step { met: noted.len(), expired, is_new_lap: last.is_none(), ..Step::default() })
         });
         Turn { expired_keys: effects.expired, is_behind: end == End::Behind }
-    }
-
-    /// Checks all keys, for [`Dataset::expire_all`]. Returns false if a promotion or a full sync has interrupted it.
-    pub(crate) fn expire_all_own(&self, now_ms: i64, effects: &mut Effects) -> bool {
-        let unlimited = TimeBudget::starting_now(Duration::MAX, self.gate.threads());
-        let keys = self.own_expiries.keys.lock().clone();
-        for noted in &keys {
-            let _no_exclusive = self.gate.enter_background();
-            if !self.is_replica() || self.loading.is_alone() {
-                return false;
-            }
-            self.expire_if_due(noted, now_ms, &unlimited, effects);
-        }
-        true
     }
 
     /// Returns whether anything was removed, including the note of a key in which nothing expires.

@@ -7,27 +7,40 @@ use crate::gate::Gate;
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-pub struct BatchClocks(Box<[CachePadded<AtomicI64>]>);
+pub struct BatchClocks {
+    batches: Box<[CachePadded<AtomicI64>]>,
+    /// See [`BatchClocks::set_limit`].
+    limit_ms: AtomicI64,
+}
 
 impl BatchClocks {
     pub fn new(threads: usize) -> BatchClocks {
-        BatchClocks((0..threads).map(|_| CachePadded::default()).collect())
+        BatchClocks {
+            batches: (0..threads).map(|_| CachePadded::default()).collect(),
+            limit_ms: AtomicI64::new(i64::MAX),
+        }
+    }
+
+    /// Sets or removes an upper limit for [`BatchClocks::earliest`], which acts like a batch that runs at that time.
+    pub fn set_limit(&self, limit_ms: Option<i64>) {
+        self.limit_ms.store(limit_ms.unwrap_or(i64::MAX), Relaxed);
     }
 
     /// Records that thread `index` has begun a batch with the time `now_ms`.
     #[inline]
     pub fn set(&self, index: usize, now_ms: i64) {
-        self.0[index].store(now_ms, Relaxed);
+        self.batches[index].store(now_ms, Relaxed);
     }
 
     /// Returns the earliest time that any running command uses. `now_ms` is the current time. A batch that
     /// begins after this call has a later time.
     pub fn earliest<S: Default>(&self, gate: &Gate<S>, now_ms: i64) -> i64 {
+        let now_ms = now_ms.min(self.limit_ms.load(Relaxed));
         let of_batch = |(index, clock): (usize, &CachePadded<AtomicI64>)| {
             // The time may still be that of the previous batch, which is earlier.
             if gate.is_in_batch(index) { clock.load(Relaxed).min(now_ms) } else { now_ms }
         };
-        self.0[..gate.threads()].iter().enumerate().map(of_batch).min().unwrap_or(now_ms)
+        self.batches[..gate.threads()].iter().enumerate().map(of_batch).min().unwrap_or(now_ms)
     }
 }
 

@@ -53,6 +53,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     // A key is still alive in the last millisecond of its TTL. Advancing by exactly the TTL must expire it.
     thread::sleep(MILLISECOND);
     let now_ms = between_batches(server, || {
+        data.limit_expire_cycles(Some(data_clock::now_ms()));
         set_offset(request);
         data_clock::now_ms()
     });
@@ -61,6 +62,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     let is_suspended =
         is_paused || server.config.switches.expiry_paused.load(Relaxed) || server.settings().import_mode;
     let is_held = !is_suspended && expire(server, now_ms, stats);
+    data.limit_expire_cycles(None);
     data.retry_waiters(now_ms);
     replication.feed(data.log(), &server.settings(), clock::now_ms(), stats);
     let repl_offset = data.log().end();
