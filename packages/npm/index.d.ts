@@ -18,6 +18,8 @@ export interface Options {
   config?: string;
   /** The path of a backup, or of RDB files. They are loaded at the start and by each reset. */
   data?: string | string[];
+  /** The servers' time at startup and after each full reset, as for `new Date()`. The default is real time. */
+  startTime?: Date | number | string;
 }
 
 export interface ClusterOptions extends Options {
@@ -82,6 +84,8 @@ export abstract class Deployment {
   waitReady(timeoutMs?: number): Promise<void>;
   /** Advances the clock of TTLs, TIME and streams on all servers. Resolves when the expired keys are gone. */
   advanceTime(ms: number): Promise<void>;
+  /** With `dataOnly`, only resets the keys. Blocked clients, subscribers and the clock are not affected. */
+  reset(options: { dataOnly?: boolean }): Promise<void>;
   /** Brings all nodes back to the state of their start, at the same addresses. */
   reset(): Promise<void>;
   /** Returns what the nodes have logged since the last reset. */

@@ -20,11 +20,12 @@ const { BalasError, Control, binaryPath } = require("./control.js");
  * @param {api.ClusterOptions & api.SentinelOptions & { standalone?: boolean }} options
  * @returns {Promise<[Control, Description]>}
  */
-async function start({ settings = {}, password, data = [], sentinelPort, ...options }) {
+async function start({ settings = {}, password, data = [], sentinelPort, startTime, ...options }) {
   const args = Object.entries(settings).flatMap(([name, given]) =>
     [given].flat().map((value) => `--set=${name}=${typeof value === "boolean" ? (value ? "yes" : "no") : value}`),
   );
   args.push(...[data].flat().map((path) => `--data=${path}`));
+  if (startTime !== undefined) args.push(`--start-time=${new Date(startTime).getTime() / 1000}`);
   const flags = { pass: password || false, "sentinel-port": sentinelPort, ...options };
   for (const [name, value = false] of Object.entries(flags)) {
     if (value !== false) args.push(value === true ? `--${name}` : `--${name}=${value}`);
@@ -135,7 +136,12 @@ class Deployment {
     await this._control.request("advance_time", { ms });
   }
 
-  async reset() {
+  /** @param {{ dataOnly?: boolean }} [options] */
+  async reset(options = {}) {
+    if (options?.dataOnly) {
+      await this._control.change("reset", { data_only: true });
+      return;
+    }
     await this._control.request("reset");
     this._control.onEntry(this.nodes[0].port);
   }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { test } from "node:test";
 import { BalasError, Cluster, SentinelGroup, Server } from "balas";
+import { FlowProducer, QueueEvents, Worker } from "bullmq";
 import Redis from "ioredis";
 
 test("a server", async () => {
@@ -70,4 +71,39 @@ test("advancing time", async (t) => {
   assert.deepEqual(await cluster.masters(), masters);
   await assert.rejects(cluster.advanceTime(-1), /backward/);
   await assert.rejects(cluster.advanceTime(NaN), /finite/);
+});
+
+test("a start time", async (t) => {
+  const server = await Server.start({ startTime: new Date("2024-03-01") });
+  const client = new Redis(server.url);
+  t.after(() => client.disconnect());
+  t.after(() => server.stop());
+  const [seconds] = await client.time();
+  assert.match(new Date(seconds * 1000).toISOString(), /^2024-03-01T00/);
+});
+
+test("shared BullMQ clients survive data-only resets", async (t) => {
+  const server = await Server.start();
+  const options = { connection: { host: server.host, port: server.port } };
+  const addChildren = async (job) => Object.values(await job.getChildrenValues()).reduce((a, b) => a + b, job.data.n);
+  const events = new QueueEvents("sums", { ...options, lastEventId: "0" });
+  const flows = new FlowProducer(options);
+  const clients = [new Worker("sums", addChildren, options), events, flows];
+  const errors = [];
+  clients.forEach((client) => client.on("error", (error) => errors.push(error)));
+  t.after(() => Promise.all(clients.map((client) => client.close())));
+  t.after(() => server.stop());
+  await Promise.all(clients.map((client) => client.waitUntilReady()));
+
+  for (const n of [3, 2, 1]) {
+    // If a reset moved the clock back, each round would get lower stream IDs than the last.
+    await server.advanceTime(n * 3_600_000);
+    // Unlike waitUntilFinished, this cannot succeed without the event.
+    const result = new Promise((resolve) => events.once(`completed:parent-${n}`, resolve));
+    const job = { name: "add", queueName: "sums", data: { n } };
+    await flows.add({ ...job, opts: { jobId: `parent-${n}` }, children: [job, job] });
+    assert.equal((await result).returnvalue, 3 * n);
+    await server.reset({ dataOnly: true });
+  }
+  assert.deepEqual(errors, []);
 });

@@ -31,7 +31,7 @@ def send(node: Node, line: str) -> socket.socket:
 
 def contents(deployment: Deployment) -> list[object]:
     commands = ["DBSIZE", "FUNCTION LIST", "FT._LIST", "FT.DICTDUMP words", "ACL LIST", "CONFIG GET max*"]
-    fields = ["master_port", "number_of_cached_scripts", "blocked_clients", "paused_actions", "keyspace_misses"]
+    fields = ["master_port", "blocked_clients", "paused_actions", "keyspace_misses"]
     replies = [call(node, *command.split()) for node in deployment.nodes for command in commands]
     return replies + [list(map(call(node, "INFO").get, fields)) for node in deployment.nodes]
 
@@ -43,7 +43,6 @@ def test_a_reset_removes_data_and_waiting_clients(fixture: str, request: pytest.
     call(master, "GET", KEY)
     call(master, "SET", KEY, "1")
     call(master, "FUNCTION", "LOAD", LIBRARY)
-    call(deployment.nodes[-1], "SCRIPT", "LOAD", "return 1")
     with send(master, "BLPOP {b}list 0") as blocked, send(master, "SUBSCRIBE news") as subscriber:
         assert subscriber.recv(100)
         wait_until("the client is blocked", lambda: call(master, "INFO")["blocked_clients"])
@@ -51,6 +50,29 @@ def test_a_reset_removes_data_and_waiting_clients(fixture: str, request: pytest.
         assert blocked.recv(100).startswith(b"-UNBLOCKED")
         assert not subscriber.recv(100)
     assert contents(deployment) == before
+
+
+def test_an_open_connection_keeps_its_scripts(balas_server: Server) -> None:
+    sha = call(balas_server.node, "SCRIPT", "LOAD", "return 1")
+    balas_server.reset()
+    assert call(balas_server.node, "EVALSHA", sha, "0") == 1
+
+
+def test_a_data_only_reset_keeps_roles_and_waiting_clients(balas_cluster: Cluster) -> None:
+    master = balas_cluster.failover(balas_cluster.nodes[0])
+    for key in "abc":
+        call(balas_cluster.master_of(key), "SET", key, "1")
+    with send(master, "BLPOP {b}list 0") as blocked, send(master, "SUBSCRIBE news") as subscriber:
+        assert subscriber.recv(100)
+        wait_until("the client is blocked", lambda: call(master, "INFO")["blocked_clients"])
+        balas_cluster.reset(data_only=True)
+        assert {call(node, "DBSIZE") for node in balas_cluster.nodes} == {0}
+        assert call(master, "PUBLISH", "news", "hello") == 1
+        call(master, "RPUSH", "{b}list", "item")
+        assert b"item" in blocked.recv(100)
+    master.kill()
+    with pytest.raises(BalasError, match="would keep its keys"):
+        balas_cluster.reset(data_only=True)
 
 
 @pytest.mark.parametrize("first", ["PING", "BLPOP list 0"])

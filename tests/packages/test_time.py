@@ -3,7 +3,7 @@
 import shutil
 import time
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
@@ -159,6 +159,7 @@ def test_client_pause_only_hides_expired_keys(balas_server: Server) -> None:
 def test_amounts_are_checked_and_rounded(balas_server: Server) -> None:
     balas_server.advance_time(1.2346)
     assert "is 1235 ms ahead" in balas_server.logs()
+    assert call(balas_server.node, "INFO")["test_clock_offset_ms"] == 1235
     balas_server.advance_time(99 * YEAR)
     for seconds, reason in (-1, "backward"), (2 * YEAR, "100 years"), (1e30, "100 years"), (float("nan"), "finite"):
         with pytest.raises(BalasError, match=reason):
@@ -174,6 +175,7 @@ def test_another_server_ignores_the_clock_files(balas_server: Server, tmp_path: 
     run("balas", "cluster", "up", "--standalone", "--detach", "--dir", tmp_path)
     try:
         assert clocks(balas_server) == {0}
+        assert "test_clock_offset_ms" not in call(balas_server.node, "INFO")
     finally:
         run("balas", "cluster", "down", "--dir", tmp_path)
 
@@ -194,3 +196,34 @@ def test_keys_and_fields_expire_in_deadline_order(balas_server: Server) -> None:
         transaction.execute()
         balas_server.advance_time(YEAR)
         assert [events.get_message(timeout=60)["data"] for _ in keys] == keys
+
+
+def test_a_start_time_keeps_old_seed_data_alive(tmp_path: Path) -> None:
+    start = datetime(2024, 3, 1, tzinfo=timezone.utc)
+    with Server(start_time=start.timestamp()) as server:
+        assert "test clock is enabled" in server.logs()
+        call(server.node, "SET", KEY, "1", "EXAT", str(int(start.timestamp()) + 3 * HOUR))
+        run("balas", "backup", server.url, tmp_path / "seed")
+    with Cluster(shards=1, replicas=1, start_time=start.replace(tzinfo=None), data=tmp_path / "seed") as cluster:
+
+        def hours_left() -> int:
+            return round(int(call(cluster.master_of(KEY), "TTL", KEY)) / HOUR)
+
+        assert hours_left() == 3
+        cluster.advance_time(HOUR)
+        cluster.reset()
+        assert hours_left() == 3
+        cluster.advance_time(HOUR)
+        call(cluster.master_of(KEY), "DEL", KEY)
+        cluster.reset(data_only=True)
+        assert hours_left() == 2
+        cluster.nodes[0].restart()
+        assert hours_left() == 2
+        cluster.reset()
+        assert hours_left() == 3
+
+
+@pytest.mark.parametrize("seconds", [-1, 1.7e12, float("nan")])
+def test_an_invalid_start_time_is_refused(seconds: float) -> None:
+    with pytest.raises(BalasError, match="Unix time in seconds"):
+        Server(start_time=seconds)

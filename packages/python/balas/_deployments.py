@@ -5,7 +5,7 @@ import math
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
 
@@ -29,6 +29,13 @@ def _directives(settings: Settings) -> Iterator[str]:
                 yield f"{name}={json.dumps(str(value.absolute()), ensure_ascii=False)}"
             else:
                 yield f"{name}={value}"
+
+
+def _unix_seconds(time: datetime | float | None) -> float | None:
+    """A naive datetime is in UTC, as in freezegun and time-machine."""
+    if isinstance(time, datetime):
+        return time.replace(tzinfo=time.tzinfo or timezone.utc).timestamp()
+    return time
 
 
 @dataclass(frozen=True)
@@ -69,7 +76,7 @@ class Deployment:
     """Nodes on free ports, with their files in a temporary directory. `stop`, or the end of `with`, removes them."""
 
     def __init__(
-        self, settings: Settings | None, password: str | None, data: Data | None = None, **options: int | File | None
+        self, settings: Settings | None, password: str | None, data: Data | None = None, **options: float | File | None
     ) -> None:
         arguments = [f"--set={directive}" for directive in _directives(settings or {})]
         arguments += [f"--data={path}" for path in ([data] if isinstance(data, str | Path) else data or [])]
@@ -114,8 +121,14 @@ class Deployment:
             raise BalasError(f"the time must be a finite number of seconds, not {seconds}")
         self._control.request("advance_time", ms=float(seconds) * 1000)
 
-    def reset(self) -> None:
-        """Brings all nodes back to the state of their start, at the same addresses."""
+    def reset(self, *, data_only: bool = False) -> None:
+        """Brings all nodes back to the state of their start, at the same addresses.
+
+        With `data_only`, only resets the keys. Blocked clients, subscribers and the clock are not affected.
+        """
+        if data_only:
+            self._control.change("reset", data_only=True)
+            return
         self._control.request("reset")
         self._enter_at(self.nodes[0].port)
 
@@ -155,8 +168,18 @@ class Server(Deployment):
         port: int | None = None,
         config: File | None = None,
         data: Data | None = None,
+        start_time: datetime | float | None = None,
     ) -> None:
-        super().__init__(settings, password, data, tls=tls, port=port, config=config, standalone=True)
+        super().__init__(
+            settings,
+            password,
+            data,
+            tls=tls,
+            port=port,
+            config=config,
+            start_time=_unix_seconds(start_time),
+            standalone=True,
+        )
         self.node = self.nodes[0]
 
 
@@ -176,6 +199,7 @@ class Cluster(Deployment):
         port: int | None = None,
         config: File | None = None,
         data: Data | None = None,
+        start_time: datetime | float | None = None,
     ) -> None:
         super().__init__(
             settings,
@@ -184,6 +208,7 @@ class Cluster(Deployment):
             tls=tls,
             port=port,
             config=config,
+            start_time=_unix_seconds(start_time),
             shards=shards,
             nodes=nodes,
             replicas=replicas,
@@ -218,6 +243,7 @@ class SentinelGroup(Deployment):
         port: int | None = None,
         config: File | None = None,
         data: Data | None = None,
+        start_time: datetime | float | None = None,
     ) -> None:
         super().__init__(
             settings,
@@ -226,6 +252,7 @@ class SentinelGroup(Deployment):
             tls=tls,
             port=port,
             config=config,
+            start_time=_unix_seconds(start_time),
             replicas=replicas,
             sentinels=sentinels,
             sentinel_port=sentinel_port,

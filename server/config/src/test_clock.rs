@@ -11,18 +11,25 @@
 //! ```
 
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::{fs, io};
 
 /// The environment variable with the absolute path of the directory for both files.
 pub const VARIABLE: &str = "BALAS_TEST_CLOCK_DIR";
 
+/// Returns the directory of the files, if this process has a test clock.
+pub fn directory() -> Option<PathBuf> {
+    std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from)
+}
+
 /// 100 years. Up to this offset, the microseconds of TIME are exact as a number in Lua and JavaScript.
-pub const OFFSET_MAX_MS: u64 = 36_525 * 86_400_000;
+pub const OFFSET_MAX_MS: i64 = 36_525 * 86_400_000;
 
 #[derive(Clone, Copy, Default)]
 pub struct Request {
     pub serial: u64,
-    pub offset_ms: u64,
+    /// How far the data clock is ahead of real time. It is negative for a start time in the past.
+    pub offset_ms: i64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -44,8 +51,10 @@ impl Request {
 
     /// Without a file, the offset is 0.
     pub fn read(dir: &Path) -> io::Result<Request> {
-        match read_numbers::<2>(&Request::path(dir)) {
-            Ok([serial, offset_ms @ ..=OFFSET_MAX_MS]) => Ok(Request { serial, offset_ms }),
+        match read_numbers::<i64, 2>(&Request::path(dir)) {
+            Ok([serial @ (0..), offset_ms]) if (-OFFSET_MAX_MS..=OFFSET_MAX_MS).contains(&offset_ms) => {
+                Ok(Request { serial: serial as u64, offset_ms })
+            }
             Ok(_) => Err(io::ErrorKind::InvalidData.into()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Request::default()),
             Err(error) => Err(error),
@@ -53,7 +62,7 @@ impl Request {
     }
 
     pub fn write(self, dir: &Path) -> io::Result<()> {
-        write_numbers(&Request::path(dir), [self.serial, self.offset_ms])
+        write_numbers(&Request::path(dir), [self.serial as i64, self.offset_ms])
     }
 }
 
@@ -63,7 +72,7 @@ impl Report {
     }
 
     pub fn read(dir: &Path) -> io::Result<Report> {
-        let [serial, is_held, repl_offset, port] = read_numbers(&Report::path(dir))?;
+        let [serial, is_held, repl_offset, port] = read_numbers::<u64, 4>(&Report::path(dir))?;
         let master_port = port.try_into().map_err(|_| io::ErrorKind::InvalidData)?;
         Ok(Report { serial, is_held: is_held != 0, repl_offset, master_port })
     }
@@ -74,14 +83,14 @@ impl Report {
     }
 }
 
-fn read_numbers<const N: usize>(path: &Path) -> io::Result<[u64; N]> {
+fn read_numbers<T: FromStr, const N: usize>(path: &Path) -> io::Result<[T; N]> {
     let text = fs::read_to_string(path)?;
-    let numbers: Option<Vec<u64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
+    let numbers: Option<Vec<T>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
     numbers.and_then(|numbers| numbers.try_into().ok()).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// Replaces the file atomically, without waiting for the disk.
-fn write_numbers<const N: usize>(path: &Path, numbers: [u64; N]) -> io::Result<()> {
+fn write_numbers<const N: usize>(path: &Path, numbers: [impl ToString; N]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     fs::write(&temporary, numbers.map(|number| number.to_string()).join(" ") + "\n")?;

@@ -1,6 +1,6 @@
 //! The time that data sees: TTLs, TIME, stream IDs, and the idle times of keys and pending entries.
 //!
-//! It equals the [wall clock](crate::clock), except on a node of `balas cluster control` whose test has advanced it.
+//! It equals the [wall clock](crate::clock), except on a node of `balas cluster control` whose test has moved it.
 //! Connections, replication, the cluster bus, save points, logs and statistics never use it.
 
 use crate::clock;

@@ -16,7 +16,7 @@ use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
 use config::bytes_of;
 use std::io::{IsTerminal, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use survey::clock::pause;
 use survey::table::{self, plural};
@@ -161,19 +161,20 @@ impl<'a> LocalDeployment<'a> {
         Err(Error::Usage(format!("the replicas cannot log in: {reason}")))
     }
 
-    /// Loads the files of `--data` into new or emptied nodes. `balas restore` is a process of its own, because it writes to
-    /// the standard output, which belongs to the user's command or to JSON.
+    /// Loads the files of `--data` if the nodes are new.
     pub fn load_data(&self) -> Result<(), Error> {
-        if self.options.data.is_empty() || !self.folder.is_new() {
+        if self.folder.is_new() { self.restore(&self.options.data) } else { Ok(()) }
+    }
+
+    /// Loads a backup or RDB files. `balas restore` is a process of its own, because it writes to the standard output, which
+    /// belongs to the user's command or to JSON.
+    pub fn restore(&self, files: &[PathBuf]) -> Result<(), Error> {
+        if files.is_empty() {
             return Ok(());
         }
         let program = process::this_program()?;
         let mut restore = Command::new(&program);
-        restore
-            .args(["restore", "--replace", "--yes", "--dir"])
-            .arg(&self.folder.path)
-            .arg("--")
-            .args(&self.options.data);
+        restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.folder.path).arg("--").args(files);
         // These are meant for other nodes.
         restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
         let output = restore.output().map_err(|error| Error::file("start", program, error))?;

@@ -13,6 +13,10 @@ pub fn now() -> SystemTime {
     SystemTime::now()
 }
 
+pub fn unix_ms() -> u64 {
+    now().duration_since(std::time::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
 /// Measures the time since it was started.
 #[derive(Clone, Copy)]
 pub struct Stopwatch(Instant);

@@ -58,7 +58,7 @@ use numbers::ShardNumbers;
 use pool::{Pool, STALLED_MS};
 use probe::{Probe, Query};
 use std::collections::BTreeSet;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use target::{Failure, Target, Targets};
 
 pub use client::topology::SlotRange;
@@ -234,7 +234,7 @@ impl Survey {
     }
 
     fn overview(&mut self, request: &Request) -> Overview {
-        let unix_ms = clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        let unix_ms = clock::unix_ms();
         self.numbers.assign(&mut self.layout.shards);
         let sentinels = self.layout.sentinel_group.take();
         let mut overview = health::overview(&self.layout, &self.targets, sentinels, self.clock.elapsed_ms());

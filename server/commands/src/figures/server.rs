@@ -49,6 +49,7 @@ figures! {
         /// The hz setting.
         configured_hz: u64 = settings.hz => gauge("redis_configured_hz");
         lru_clock: i64 = ((now_ms + os::data_clock::offset_ms()) / 1000) & 0xff_ffff;
+        test_clock_offset_ms: Option<i64> = config::test_clock::directory().map(|_| os::data_clock::offset_ms());
         executable: &'static str = &EXECUTABLE;
         config_file: String = text_of(server.config.file.as_deref());
         /// Whether several threads run commands.

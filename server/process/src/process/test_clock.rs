@@ -7,7 +7,6 @@ use session::{HoldOwner, Mail};
 use signal_hook::consts::SIGUSR2;
 use signal_hook::iterator::Signals;
 use stats::ThreadStats;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -19,9 +18,10 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 ///
 /// Requires: no data is loaded, and no command is running.
 pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
-    let Some(dir) = std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from) else {
-        return Ok(());
-    };
+    let Some(dir) = config::test_clock::directory() else { return Ok(()) };
+    log::warning(&format!(
+        "The test clock is enabled by {VARIABLE}, so tests can expire keys early. Do not use it in production."
+    ));
     let mut signals = Signals::new([SIGUSR2])?;
     set_offset(Request::read(&dir)?);
     // This file shows that the signal is safe to send.
@@ -41,10 +41,11 @@ pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
 }
 
 fn set_offset(request: Request) {
-    let offset_ms = request.offset_ms as i64;
+    let offset_ms = request.offset_ms;
     if offset_ms != data_clock::offset_ms() {
         data_clock::set_offset_ms(offset_ms);
-        log::notice(&format!("The test clock is {offset_ms} ms ahead of real time"));
+        let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
+        log::notice(&format!("The test clock is {} ms {direction} real time", offset_ms.abs()));
     }
 }
 

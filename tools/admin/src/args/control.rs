@@ -2,6 +2,8 @@
 
 use super::local::NewTemporary;
 use clap::Args;
+use config::test_clock::OFFSET_MAX_MS;
+use survey::clock::unix_ms;
 
 #[derive(Args)]
 #[command(
@@ -11,6 +13,17 @@ The commands are roles, entry, process, master_of, kill, pause, resume, restart,
 The nodes and their files are removed when standard input closes or the parent process exits."
 )]
 pub(crate) struct Control {
+    /// Set the servers' data clock to this Unix time at startup and after each full reset [default: real time]
+    #[arg(long = "start-time", value_name = "SECONDS", value_parser = start_time_ms)]
+    pub start_time_ms: Option<i64>,
     #[command(flatten)]
     pub nodes: NewTemporary,
+}
+
+fn start_time_ms(text: &str) -> Result<i64, &'static str> {
+    let latest_ms = unix_ms() as f64 + OFFSET_MAX_MS as f64;
+    match text.parse::<f64>().map(|seconds| seconds * 1000.0) {
+        Ok(ms) if (0.0..=latest_ms).contains(&ms) => Ok(ms.round() as i64),
+        _ => Err("expected a Unix time in seconds, between 1970 and 100 years from now"),
+    }
 }

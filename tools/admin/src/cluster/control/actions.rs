@@ -68,6 +68,32 @@ pub(super) fn restart(node: &NodeFolder, deployment: &mut Temporary<'_>) -> Resu
     wait_ready_if_complete(deployment)
 }
 
+/// Runs FLUSHALL on all masters, and waits for their replicas.
+pub(super) fn flush(deployment: &Temporary<'_>) -> Result<(), Error> {
+    let local = &deployment.local;
+    let mut servers = local.folder.nodes.iter().filter(|node| node.role != Role::Sentinel);
+    if let Some(node) = servers.find(|node| State::of(node) != State::Running) {
+        let reason = "is not running, so it would keep its keys. Restart or resume it, or use a full reset";
+        return Err(Error::refused(&node.address(), reason));
+    }
+    ready::wait(deployment, None)?;
+    let roles = status::roles(local)?;
+    for master in roles.iter().filter(|server| server.master.is_none()) {
+        let followers = roles.iter().filter(|server| server.master == Some(master.port.into()));
+        let addresses: Vec<Address> = followers.map(|server| Address::local(server.port)).collect();
+        let mut client = Client::open(&Address::local(master.port), &local.auth)?;
+        client.request(&["FLUSHALL", "SYNC"])?;
+        replicas::wait_caught_up(
+            &mut client,
+            &addresses,
+            &local.auth,
+            steady::PATIENCE_MS,
+            deployment.interrupt,
+        )?;
+    }
+    Ok(())
+}
+
 /// While another node is away, the deployment may be unable to become ready.
 fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
     let is_complete = running(&deployment.local).count() == deployment.local.folder.nodes.len();

@@ -34,8 +34,9 @@ const HARMLESS: &[&str] = &[
 const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
 
 /// Clears what is not replicated. The last command leaves [`MARK`].
-const CLEAR: [&str; 8] = [
-    "SCRIPT FLUSH SYNC",
+///
+/// The script cache stays, because clients such as ioredis send each script only once per connection.
+const CLEAR: [&str; 7] = [
     "ACL LOG RESET",
     "LATENCY RESET",
     "COMMANDLOG RESET large-request",

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use operations::steady::PATIENCE_MS;
 use std::collections::BTreeMap;
 use survey::Error;
-use survey::clock::wait_for;
+use survey::clock::{unix_ms, wait_for};
 
 /// The last request to the servers.
 #[derive(Default)]
@@ -25,16 +25,13 @@ impl Clock {
     /// Returns when no running server has expired keys.
     pub(super) fn advance(&mut self, ms: f64, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if ms < 0.0 {
-            return Err(Error::Usage("time cannot move backward; a reset returns to real time".into()));
+            return Err(Error::Usage("time cannot move backward; a reset restarts the clock".into()));
         }
-        let offset_ms = self.0.offset_ms.saturating_add(ms.round() as u64);
+        let offset_ms = self.0.offset_ms.saturating_add(ms.round() as i64);
         if offset_ms > OFFSET_MAX_MS {
             return Err(Error::Usage("time cannot advance by more than 100 years in total".into()));
         }
-        // The signal would kill any other server.
-        if let Some(node) = servers(local).find(|node| !Report::path(&node.path).exists()) {
-            return Err(Error::refused(&node.address(), "does not support advancing time"));
-        }
+        require_test_clocks(local)?;
         self.0.offset_ms = offset_ms;
         self.settle(local)
     }
@@ -54,9 +51,19 @@ impl Clock {
         if self.0.offset_ms == 0 { Ok(()) } else { self.settle(local) }
     }
 
-    /// Returns to real time. Requires: the servers are empty.
-    pub(super) fn clear(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
-        if std::mem::take(&mut self.0.offset_ms) == 0 { Ok(()) } else { self.send(local, |_| true).map(drop) }
+    /// Sets the clock to the start time, or else to real time. Requires: the servers are empty.
+    pub(super) fn restart(
+        &mut self,
+        start_time_ms: Option<i64>,
+        local: &LocalDeployment<'_>,
+    ) -> Result<(), Error> {
+        let offset_ms = start_time_ms.map_or(0, |start_ms| start_ms - unix_ms() as i64);
+        if offset_ms == self.0.offset_ms {
+            return Ok(());
+        }
+        require_test_clocks(local)?;
+        self.0.offset_ms = offset_ms;
+        self.send(local, |_| true).map(drop)
     }
 
     /// Repeats the request until the masters have removed their expired keys, and their replicas have followed.
@@ -103,6 +110,14 @@ impl Clock {
             })?;
         }
         Ok(reports)
+    }
+}
+
+/// The signal can kill a server without a test clock.
+fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
+    match servers(local).find(|node| !Report::path(&node.path).exists()) {
+        Some(node) => Err(Error::refused(&node.address(), "does not support advancing time")),
+        None => Ok(()),
     }
 }
 

@@ -22,6 +22,7 @@ use protocol::{SLOT_COUNT, slot_of};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::BufRead;
+use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use survey::clock::POLL_MS;
@@ -44,8 +45,14 @@ enum Request {
     MoveSlot { slot: SlotOrKey, port: Option<u16> },
     WaitReady { timeout_ms: Option<u64> },
     AdvanceTime { ms: f64 },
-    Reset,
+    Reset(ResetOptions),
     Logs,
+}
+
+#[derive(Deserialize)]
+struct ResetOptions {
+    #[serde(default)]
+    data_only: bool,
 }
 
 #[derive(Deserialize)]
@@ -72,9 +79,10 @@ impl SlotOrKey {
 
 pub(super) fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
     end_with_parent();
-    let options = args.nodes.options(Starter::Control);
+    let mut options = args.nodes.options(Starter::Control);
+    let initial = InitialState { data: std::mem::take(&mut options.data), time_ms: args.start_time_ms };
     let blueprint = Blueprint::new(&options)?;
-    let mut session = Session::start(&blueprint, interrupt)?;
+    let mut session = Session::start(&blueprint, initial, interrupt)?;
     print_line!("{}", json!({ "result": session.description() }));
     let (sender, lines) = mpsc::sync_channel(0);
     std::thread::spawn(move || {
@@ -103,7 +111,14 @@ fn end_with_parent() {
     });
 }
 
+/// What each test starts with. The data is loaded after the clock is set, because its TTLs may have passed in real time.
+struct InitialState {
+    data: Vec<PathBuf>,
+    time_ms: Option<i64>,
+}
+
 struct Session<'a> {
+    initial: InitialState,
     deployment: Temporary<'a>,
     /// `None` if the settings forbid one of its commands. Then each reset replaces the nodes.
     baseline: Option<Baseline>,
@@ -115,13 +130,31 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn start(blueprint: &'a Blueprint<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
+    fn start(
+        blueprint: &'a Blueprint<'a>,
+        initial: InitialState,
+        interrupt: &'a Interrupt,
+    ) -> Result<Self, Error> {
         let deployment = Temporary::start(blueprint, interrupt)?;
         let log_starts = vec![0; deployment.local.folder.nodes.len()];
-        let mut session =
-            Session { deployment, baseline: None, has_paused: false, log_starts, clock: Clock::default() };
-        session.take_baseline()?;
+        let mut session = Session {
+            initial,
+            deployment,
+            baseline: None,
+            has_paused: false,
+            log_starts,
+            clock: Clock::default(),
+        };
+        session.initialize()?;
         Ok(session)
+    }
+
+    /// Gives new nodes their initial state.
+    fn initialize(&mut self) -> Result<(), Error> {
+        ready::wait(&self.deployment, None)?;
+        self.clock.restart(self.initial.time_ms, &self.deployment.local)?;
+        self.deployment.local.restore(&self.initial.data)?;
+        self.take_baseline()
     }
 
     fn take_baseline(&mut self) -> Result<(), Error> {
@@ -184,7 +217,8 @@ impl<'a> Session<'a> {
                 self.clock.finish(&deployment.local)?.into()
             }
             Request::AdvanceTime { ms } => self.clock.advance(ms, &deployment.local)?.into(),
-            Request::Reset => self.reset()?.into(),
+            Request::Reset(ResetOptions { data_only: true }) => self.reset_data()?.into(),
+            Request::Reset(_) => self.reset()?.into(),
             Request::Logs => self.logs().into(),
         })
     }
@@ -194,7 +228,7 @@ impl<'a> Session<'a> {
         let is_restored = self.baseline.as_mut().is_some_and(|baseline| baseline.restore().is_ok());
         if is_restored
             && !self.has_paused
-            && self.clock.clear(&self.deployment.local).is_ok()
+            && self.clock.restart(self.initial.time_ms, &self.deployment.local).is_ok()
             && self.refill().is_ok()
         {
             self.log_starts = self.nodes().iter().map(process::log_len).collect();
@@ -204,15 +238,23 @@ impl<'a> Session<'a> {
         self.log_starts.fill(0);
         self.clock = Clock::default();
         self.deployment.renew()?;
-        self.take_baseline()
+        self.initialize()
+    }
+
+    /// Replaces the keys by the initial data, without disturbing any connection or the clock.
+    fn reset_data(&mut self) -> Result<(), Error> {
+        actions::flush(&self.deployment)?;
+        self.deployment.local.restore(&self.initial.data)?;
+        self.log_starts = self.nodes().iter().map(process::log_len).collect();
+        Ok(())
     }
 
     /// Loads the initial data into emptied nodes. A new baseline forgets the commands that this has taken.
     fn refill(&mut self) -> Result<(), Error> {
-        if self.deployment.local.options.data.is_empty() {
+        if self.initial.data.is_empty() {
             return Ok(());
         }
-        self.deployment.local.load_data()?;
+        self.deployment.local.restore(&self.initial.data)?;
         self.take_baseline()
     }
 

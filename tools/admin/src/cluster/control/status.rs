@@ -43,9 +43,9 @@ impl Process {
 
 #[derive(Serialize)]
 pub(super) struct Server {
-    port: u16,
+    pub port: u16,
     /// The port of its master, if it is a replica.
-    master: Option<u64>,
+    pub master: Option<u64>,
     /// `None` outside a cluster.
     slots: Option<Vec<SlotRange>>,
 }
