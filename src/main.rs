@@ -17,6 +17,7 @@ const BUILTIN: cli::Builtin = cli::Builtin {
     redis_version: os::REDIS_VERSION,
     command_docs: commands::all_docs,
     read_script: |path| std::fs::read(path),
+    wants_internal_addresses: false,
 };
 
 /// What `balas check-move` must know about the server.
@@ -71,6 +72,10 @@ fn main() -> ExitCode {
         }
         ["check-rdb" | "check-aof" | "check-config", "-h" | "--help"] | ["server", "help", ..] => {
             administer()
+        }
+        ["-V", ..] | ["server" | "sentinel", "-V", ..] => {
+            say!("Balas {} (compatible with Redis {})", os::BALAS_VERSION, os::REDIS_VERSION);
+            ExitCode::SUCCESS
         }
         ["version"] => serve(&["--version".into()], Mode::Server),
         ["cli", ..] if has_stock_name => on_new_thread(|| cli::run(tool_args(rest), BUILTIN)),

@@ -81,6 +81,7 @@ def test_clients_follow_a_failover(tmp_path: Path, forwarders: list[Forwarder]) 
     tool(tmp_path, "announce localhost " + " ".join(f"{each.target}={each.port}" for each in forwarders))
     # As inside a container, the mapped ports are unreachable.
     tool(tmp_path, "check")
+    assert [run("balas", "cli", "--dir", tmp_path, "exists", key) for key in KEYS] == ["0\n"] * 3
     for forwarder in forwarders:
         forwarder.start()
     url, addresses = f"redis://:secret@localhost:{forwarders[0].port}", {each.port for each in forwarders}

@@ -60,6 +60,8 @@ fn check_names_the_nodes_without_authentication() {
     let check = |node: &Server| balas(&folder, &["check", &node.address()]);
     let cluster = Cluster::start(&[Kind::Balas; 3], &[]);
     cluster.form(3);
+    assert!(!check(&cluster.nodes[0]).1.contains("cluster-secret"), "all nodes are on loopback");
+    cluster.nodes[1].ok(&["CONFIG", "SET", "bind", "*"]);
     assert_output(check(&cluster.nodes[0]), 0, "set the same cluster-secret on all of them");
 
     let mut nodes = Server::start_all(&[Kind::Stock], &["cluster-enabled yes", "cluster-node-timeout 2000"]);

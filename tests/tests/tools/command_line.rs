@@ -79,6 +79,13 @@ fn each_command_has_help_and_a_man_page() {
 }
 
 #[test]
+fn the_short_version_names_balas_and_the_long_one_stays_parsable() {
+    let shell = Shell(TempFolder::new());
+    assert_output(shell.run("-V"), 0, concat!("Balas ", env!("CARGO_PKG_VERSION")));
+    assert_output(shell.run("--version"), 0, "Redis server v=");
+}
+
+#[test]
 fn a_typo_gets_a_suggestion() {
     let shell = Shell(TempFolder::new());
     for (line, meant) in [
@@ -92,7 +99,6 @@ fn a_typo_gets_a_suggestion() {
         ("cli --bigkey", "--bigkeys?"),
         ("change save --dryrun", "--dry-run?"),
         ("validate redis.conf", "mean:\n  balas check-config\n"),
-        ("-V", "wrong number of arguments\nDid you mean --version?"),
         ("check-config --load-dat", "Did you mean --load-data?"),
         ("cli -V", "Did you mean --version?"),
         ("-p 7000", "Did you mean --port?"),

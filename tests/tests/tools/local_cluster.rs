@@ -35,7 +35,7 @@ fn is_empty(folder: &TempFolder) -> bool {
 #[test]
 fn run_gives_the_command_a_cluster_and_returns_its_exit_code() {
     let (folder, program) = (TempFolder::new(), Kind::Balas.program());
-    let script = r#"for key in a b c; do "$0" cli -c set $key $key; done; kill -HUP $PPID $$; REDISCLI_AUTH= "$0" cli -c -u $BALAS_URL strlen c; exit 7"#;
+    let script = r#"for key in a b c; do "$0" cli set $key $key; done; kill -HUP $PPID $$; REDISCLI_AUTH= "$0" cli -c -u $BALAS_URL strlen c; exit 7"#;
     let args = ["cluster", "run", "-a", "se@cret", "--", "sh", "-c", script, program.to_str().unwrap()];
     let mut nohup = Command::new("nohup");
     nohup.arg(&program).args(args).env("TMPDIR", folder.file("")).stdin(Stdio::null());
@@ -131,14 +131,34 @@ fn the_nodes_of_run_end_when_it_is_killed_with_its_cleaner() {
     });
 }
 
+/// Stops the nodes of `cluster up` at the end of a test.
+struct Running(TempFolder);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        balas(&self.0, &["cluster", "down"]).output().unwrap();
+    }
+}
+
+#[test]
+fn status_and_check_support_a_standalone_server() {
+    let (server, port) = (Running(TempFolder::new()), free_ports(1));
+    let run = |line: &str| text(balas(&server.0, &["cluster"]).args(line.split(' ')).output().unwrap());
+    assert_output(run(&format!("up --standalone --detach --port {port}")), 0, "is ready");
+    let mut client = Client::connect(port).unwrap();
+    client.ok(&["SET", "b", "1"]);
+    client.call(&["NO-SUCH-COMMAND"]);
+    assert_output(run("status"), 0, "server is healthy");
+    assert_output(run("check --dir balas-cluster --json"), 0, r#""keys":1"#);
+    client.ok(&["CONFIG", "SET", "maxmemory", "1"]);
+    assert_output(run("check"), 1, "maxmemory is reached");
+    assert_output(run("down"), 0, "Stopped");
+    assert_output(run("status"), 1, "cluster up --dir");
+    assert_output(run("up --dir balas-cluster --detach"), 0, "A server is ready");
+}
+
 #[test]
 fn up_status_and_check_print_json() {
-    struct Running(TempFolder);
-    impl Drop for Running {
-        fn drop(&mut self) {
-            balas(&self.0, &["cluster", "down"]).output().unwrap();
-        }
-    }
     let (cluster, port) = (Running(TempFolder::new()), free_ports(6));
     let report = |args: &[&str], code: i32| -> Value {
         let output = balas(&cluster.0, &[&["cluster"], args, &["--json"]].concat()).output().unwrap();
@@ -161,4 +181,8 @@ fn up_status_and_check_print_json() {
     let stopped = &check["nodes"][5];
     assert_eq!(json!([check["healthy"], stopped["reachable"], stopped["keys"]]), json!([false, false, null]));
     assert!(check["problems"][0].as_str().unwrap().contains(&format!(":{}", port + 5)), "{check}");
+    let log = std::fs::read_to_string(cluster.0.join(format!("balas-cluster/{port}/node.log"))).unwrap();
+    assert!(!log.contains("Changing databases"), "{log}");
+    let down = balas(&cluster.0, &["cluster", "down", "--remove", "--yes"]).output().unwrap();
+    assert_output(text(down), 0, "Deletes on 6 nodes: keys in all databases\nStopped");
 }

@@ -276,7 +276,11 @@ fn up_creates_nothing_if_a_port_is_in_use() {
     test.up(&[]).fails(&[&format!("port {} is in use", test.port + 3)]);
     drop(taken);
     let bus = TcpListener::bind((Ipv4Addr::LOCALHOST, test.port + 10_002)).unwrap();
-    test.up(&[]).fails(&[&format!("port {} is in use", test.port + 10_002)]);
+    test.up(&[]).fails(&[
+        &format!("port {} is in use", test.port + 10_002),
+        &format!("Node {} needs it as its cluster bus port", test.port + 2),
+        "--port",
+    ]);
     drop(bus);
     assert!(!test.cluster_dir().exists());
 }

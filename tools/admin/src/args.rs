@@ -152,6 +152,9 @@ pub(crate) enum ClusterCommand {
 
 #[derive(Args)]
 pub(crate) struct Inspect {
+    /// The local deployment of `seed`. Set when the arguments are parsed.
+    #[arg(skip)]
+    pub folder: Option<::local::folder::DeploymentFolder>,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

@@ -6,7 +6,7 @@ use crate::program::{self, stock, suggest};
 use clap::Command;
 use common::connection::address_or_uri;
 use common::print_error;
-use local::folder::Role;
+use local::folder::{DeploymentFolder, Role};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -15,36 +15,64 @@ use survey::Error;
 
 pub fn run_cli(args: Vec<OsString>, builtin: cli::Builtin) -> ExitCode {
     let read_script = |path: &Path| Ok(config::text_file::content(&std::fs::read(path)?)?);
-    run(&stock::cli(), args, |args| cli::run(args, cli::Builtin { read_script, ..builtin }))
+    run(&stock::cli(), args, |args, folder| {
+        let wants_internal_addresses = folder.is_some_and(DeploymentFolder::has_mapped_ports);
+        cli::run(args, cli::Builtin { read_script, wants_internal_addresses, ..builtin })
+    })
 }
 
 pub fn run_benchmark(args: Vec<OsString>) -> ExitCode {
-    run(&stock::benchmark(), args, benchmark::run)
+    run(&stock::benchmark(), args, |args, _| benchmark::run(args))
 }
 
-fn run(command: &Command, args: Vec<OsString>, client: impl FnOnce(Vec<OsString>) -> ExitCode) -> ExitCode {
+fn run(
+    command: &Command,
+    args: Vec<OsString>,
+    client: impl FnOnce(Vec<OsString>, Option<&DeploymentFolder>) -> ExitCode,
+) -> ExitCode {
     let line = Line::read(command, args);
     if line.asks_for_help {
         return program::print_help(command);
     }
-    let first = match &line.dir {
-        Some(_) if line.has_address => Err(Error::Usage("pass either --dir or an address".into())),
-        Some(dir) => options_for(dir, command),
-        None => Ok(Vec::new()),
-    };
-    let Ok(first) = first.inspect_err(|error| print_error!("balas: {error}")) else {
+    let Ok((folder, first)) =
+        local_target(&line, command).inspect_err(|error| print_error!("balas: {error}"))
+    else {
         return ExitCode::FAILURE;
     };
     if line.dir.is_none() && !line.has_address && !line.needs_no_server {
         locate::mention_default_folders();
     }
     // A password need not be UTF-8.
-    let code =
-        client(first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect());
+    let code = client(
+        first.iter().map(|word| config::path_of(word).into_os_string()).chain(line.args).collect(),
+        folder.as_ref(),
+    );
     if let Some(name) = line.similar.filter(|_| code != ExitCode::SUCCESS) {
         print_error!("Did you mean --{name}?");
     }
     code
+}
+
+/// Returns the local deployment that the client uses, if any, and the options that it needs for it.
+fn local_target(
+    line: &Line<'_>,
+    command: &Command,
+) -> Result<(Option<DeploymentFolder>, Vec<String>), Error> {
+    if let Some(dir) = &line.dir {
+        if line.has_address {
+            return Err(Error::Usage("pass either --dir or an address".into()));
+        }
+        let folder = locate::open_any(dir)?;
+        let options = options_for(&folder, command)?;
+        return Ok((Some(folder), options));
+    }
+    if is_cli(command)
+        && !line.has_address
+        && let Some(folder) = locate::cluster_of_run()
+    {
+        return Ok((Some(folder), vec!["-c".into()]));
+    }
+    Ok((None, Vec::new()))
 }
 
 fn is_cli(command: &Command) -> bool {
@@ -129,10 +157,9 @@ fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
 }
 
 /// Returns the options with which a client reaches all keys of a local deployment.
-fn options_for(dir: &Path, command: &Command) -> Result<Vec<String>, Error> {
-    let folder = locate::open_any(dir)?;
+fn options_for(folder: &DeploymentFolder, command: &Command) -> Result<Vec<String>, Error> {
     let scheme = if folder.has_tls() { "rediss" } else { "redis" };
-    let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(&folder)?)];
+    let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(folder)?)];
     if folder.with_role(Role::ClusterNode).next().is_some() {
         options.push(if is_cli(command) { "-c" } else { "--cluster" }.into());
     }

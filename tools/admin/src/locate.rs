@@ -92,7 +92,10 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     use ClusterCommand::{Announce, Control, Run, Status, Test, TiedNode, Up};
     use ClusterCommand::{Check, CleanUp, Create, Down, Failover, FailoverTest, Recover, Resize, Restart};
     let seed = match command {
-        Check(args) | Status(args) => return cluster_node(&mut args.seed, Effect::Reads),
+        Check(args) | Status(args) => {
+            args.folder = cluster_node(&mut args.seed, Effect::Reads)?;
+            return Ok(());
+        }
         Resize(ResizeCommand::RemoveNode(args)) => return cluster_of(&args.node, &mut args.change.seed),
         Failover(args) => return cluster_of(&args.node, &mut args.seed),
         Resize(ResizeCommand::AddNode(args)) => &mut args.change.seed,
@@ -113,7 +116,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
             return Ok(());
         }
     };
-    cluster_node(seed, Effect::Writes)
+    cluster_node(seed, Effect::Writes).map(drop)
 }
 
 fn is_named(place: &Place) -> bool {
@@ -140,7 +143,8 @@ fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
     Ok(())
 }
 
-fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<(), Error> {
+/// Returns the local deployment, if the node was found in one.
+fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<Option<DeploymentFolder>, Error> {
     let folder = match &seed.place.options.nodes_dir {
         Some(dir) => Some(DeploymentFolder::open(dir, Deployment::Cluster)?),
         None if is_named(&seed.place) => None,
@@ -150,11 +154,11 @@ fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<(), Error> {
             }
         }),
     };
-    seed.node = match folder {
-        Some(folder) => in_folder(&folder, &mut seed.login)?,
+    seed.node = match &folder {
+        Some(folder) => in_folder(folder, &mut seed.login)?,
         None => at_address(&seed.place, &mut seed.login)?,
     };
-    Ok(())
+    Ok(folder)
 }
 
 /// The usual address in the environment is that of a server, so only the Sentinels of `cluster run` count.
@@ -173,6 +177,14 @@ fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
         },
     };
     Ok(())
+}
+
+/// Returns the cluster of the enclosing `cluster run`, unless its command has chosen another default port.
+pub(crate) fn cluster_of_run() -> Option<DeploymentFolder> {
+    let folder = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
+    let port: u16 = std::env::var("BALASCLI_PORT").ok()?.parse().ok()?;
+    let is_member = folder.with_role(Role::ClusterNode).any(|node| node.port == port);
+    is_member.then_some(folder)
 }
 
 fn sentinel_of_run() -> Option<Address> {

@@ -20,6 +20,8 @@ pub struct Builtin {
     pub command_docs: fn() -> Vec<u8>,
     /// Reads the file of `--eval`.
     pub read_script: fn(&std::path::Path) -> std::io::Result<Vec<u8>>,
+    /// See [`client::Auth::wants_internal_addresses`].
+    pub wants_internal_addresses: bool,
 }
 
 impl Builtin {

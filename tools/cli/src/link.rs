@@ -74,6 +74,10 @@ impl Link {
         })
     }
 
+    pub(crate) fn use_internal_addresses(&mut self) {
+        self.auth.wants_internal_addresses = true;
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
@@ -101,7 +105,8 @@ impl Link {
             .log_in(console)
             .and_then(|()| self.select(console))
             .and_then(|()| self.hello(console))
-            .and_then(|()| self.set_name(console));
+            .and_then(|()| self.set_name(console))
+            .and_then(|()| self.request_internal_addresses());
         if matches!(started, Err(Error::Connection(_))) {
             self.close();
         }
@@ -130,6 +135,14 @@ impl Link {
             return Err(Error::Password(refusal));
         }
         console.warn(Error::Password(refusal).to_string());
+        Ok(())
+    }
+
+    fn request_internal_addresses(&mut self) -> Result {
+        if self.auth.wants_internal_addresses {
+            // A node that rejects this keeps redirecting to the announced addresses.
+            self.connection()?.call(&["CLIENT", "CAPA", "balas-internal-addresses"])?;
+        }
         Ok(())
     }
 

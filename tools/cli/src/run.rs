@@ -91,6 +91,9 @@ fn cluster_request(command: ClusterCommand, mut options: Options) -> Result<Requ
 
 fn run_mode(console: &mut Console, options: &Options, builtin: Builtin) -> Result {
     let mut link = Link::new(&options.server)?;
+    if builtin.wants_internal_addresses {
+        link.use_internal_addresses();
+    }
     if options.mode.needs_server() {
         link.connect_strictly(console)?;
     }

@@ -209,8 +209,29 @@ impl Plan {
     /// Refuses a plan that goes beyond `permit`, and prints any other. Asks a user at a terminal before data is lost.
     /// Returns `None` for a dry run.
     pub fn approve(self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
+        let question = self.question();
+        self.approve_asking(question, permit, consent)
+    }
+
+    fn question(&self) -> Option<&'static str> {
         let asks = self.losses.iter().any(|loss| !loss.data.is_redundant()) && prompt::is_interactive();
-        self.approve_asking(asks.then_some("Continue?"), permit, consent)
+        asks.then_some("Continue?")
+    }
+
+    /// Like [`Plan::approve_briefly`], but prints `summary` in place of the losses, except in a dry run.
+    pub fn approve_with_summary(
+        self,
+        summary: &str,
+        permit: &Permit,
+        consent: Consent,
+    ) -> Result<Option<Approval>, Error> {
+        if consent.dry_run {
+            return self.approve(permit, consent);
+        }
+        permit.check(&self.losses)?;
+        print_line!("{summary}");
+        let question = self.question();
+        self.confirm(question, consent).map(Some)
     }
 
     /// Like [`Plan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
@@ -244,11 +265,15 @@ impl Plan {
             print_line!("This was a dry run: nothing has changed.");
             return Ok(None);
         }
+        self.confirm(question, consent).map(Some)
+    }
+
+    fn confirm(self, question: Option<&str>, consent: Consent) -> Result<Approval, Error> {
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
             return Err(Error::Declined);
         }
         aftermath::begin();
-        Ok(Some(Approval { losses: self.losses }))
+        Ok(Approval { losses: self.losses })
     }
 }
 

@@ -17,7 +17,7 @@ use config::text_file::{self, Syntax};
 use config::{PARAMS, path_of, text_of};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::Path;
-use survey::Error;
+use survey::{Error, is_loopback};
 
 /// The settings that all nodes of a new deployment share.
 pub struct Blueprint<'a> {
@@ -184,6 +184,14 @@ impl<'a> Blueprint<'a> {
         if let Some(count) = min_sync_replicas {
             self.require("min-sync-replicas", &count.to_string(), "--min-sync-replicas overrides it")?;
         }
+        // A Redis cluster node would make the same change, with a warning. Valkey keeps the value.
+        let has_one_database = shape == Shape::Cluster
+            && self.options.server.is_none()
+            && !self.servers.is("server-identity", "valkey")
+            && self.servers.value("cluster-databases").is_none();
+        if has_one_database {
+            self.servers.set_default("databases", "1");
+        }
         // The default waits five seconds for more replicas.
         self.servers.set_default("repl-diskless-sync-delay", "0");
         Ok(())
@@ -342,10 +350,4 @@ impl<'a> Blueprint<'a> {
         }
         Ok(())
     }
-}
-
-/// Whether only this machine reaches the addresses of `bind`.
-pub fn is_loopback(bind: &str) -> bool {
-    let mut names = bind.split_whitespace().map(|name| name.trim_start_matches('-'));
-    names.all(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
 }

@@ -41,9 +41,16 @@ pub fn run(
         plan.steps.push(format!("Kill {}, whose directory was deleted.", Address::local(port)));
         plan.losses.push(loss(port));
     }
-    let Some(_) = plan.approve_briefly(&Permit::to_delete([Data::Keys(Keys::all())]), consent)? else {
-        return Ok(());
+    let permit = Permit::to_delete([Data::Keys(Keys::all())]);
+    let approval = if removes && plan.losses.len() > 1 {
+        let summary = format!("Deletes on {} nodes: {}", plan.losses.len(), Keys::all());
+        plan.approve_with_summary(&summary, &permit, consent)?
+    } else {
+        plan.approve_briefly(&permit, consent)?
     };
+    if approval.is_none() {
+        return Ok(());
+    }
     match process::stop_all(nodes, interrupt)? + kill_orphans(dir)? {
         0 => print_line!("{} {} was running.", words.no_node, path.display()),
         stopped => print_line!("Stopped {} in {}.", words.count(stopped), path.display()),

@@ -383,7 +383,7 @@ impl DeploymentFolder {
 
     /// Returns the command with which the user connects to a node.
     pub fn cli_command(&self, node: &NodeFolder, auth: &Auth) -> String {
-        if node.role != Role::Sentinel && self.password().is_some() {
+        if node.role != Role::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
             return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
         }
         let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
@@ -409,10 +409,18 @@ impl DeploymentFolder {
     /// Returns the login of the user `default`.
     pub fn auth(&self) -> Result<Auth, Error> {
         let password = self.password().map(|password| bytes_of(&password).into_owned());
+        Ok(Auth {
+            password,
+            wants_internal_addresses: self.has_mapped_ports(),
+            ..Auth::new(None, self.tls()?)
+        })
+    }
+
+    /// Whether clients are redirected to other ports than the nodes listen on, as after `cluster announce`.
+    pub fn has_mapped_ports(&self) -> bool {
         let directives = self.nodes[0].directives();
-        let mapped_ports = ["cluster-announce-client-port", "cluster-announce-client-tls-port"];
-        let wants_internal_addresses = mapped_ports.iter().any(|name| directives.port(name).is_some());
-        Ok(Auth { password, wants_internal_addresses, ..Auth::new(None, self.tls()?) })
+        let names = ["cluster-announce-client-port", "cluster-announce-client-tls-port"];
+        names.iter().any(|name| directives.port(name).is_some())
     }
 
     pub fn password(&self) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Chooses free ports for a temporary cluster.
 
 use crate::folder::Role;
-use crate::process;
+use platform::tools::is_port_free;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
 use survey::Error;
@@ -39,6 +39,5 @@ impl ReservedPorts {
 
 fn reserve(port: u16) -> Option<OwnedFd> {
     let lock = platform::tools::lock_port(port)?;
-    let is_free = |port| process::check_port_free(port).is_ok();
-    Role::ClusterNode.ports(port).into_iter().all(is_free).then_some(lock)
+    Role::ClusterNode.ports(port).into_iter().all(is_port_free).then_some(lock)
 }

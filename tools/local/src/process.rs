@@ -292,7 +292,13 @@ pub fn log_len(node: &NodeFolder) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 
-/// Returns an error if another process listens on this port.
-pub fn check_port_free(port: u16) -> Result<(), Error> {
-    if is_port_free(port) { Ok(()) } else { Err(Error::PortTaken(port)) }
+/// Returns an error if another process listens on a node's port or its bus port. `ports` has them in that order.
+pub(crate) fn check_ports_free(role: Role, ports: &[u16]) -> Result<(), Error> {
+    let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) else { return Ok(()) };
+    let option = if role == Role::Sentinel { "--sentinel-port" } else { "--port" };
+    let mut advice = format!("Stop that process, or create the nodes with a different {option}");
+    if port != ports[0] {
+        advice = format!("Node {} needs it as its cluster bus port. {advice}", ports[0]);
+    }
+    Err(Error::PortTaken { port, advice })
 }

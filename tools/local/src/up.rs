@@ -125,10 +125,9 @@ impl<'a> LocalDeployment<'a> {
         let has_logs = !self.started.is_empty();
         self.kill(|_| true);
         if let Error::DidNotStart { .. } = error {
-            let mut ports = self.folder.nodes.iter().flat_map(NodeFolder::ports);
-            error = ports.find_map(|port| process::check_port_free(port).err()).unwrap_or(error);
+            error = check_ports_free(&self.folder.nodes).err().unwrap_or(error);
         }
-        if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken(_)) {
+        if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken { .. }) {
             error = Error::Unhealthy(match self.folder.keep_logs() {
                 Ok(path) => {
                     format!("{error}\nThe nodes' logs and settings are in {}", path.display())
@@ -199,7 +198,7 @@ impl<'a> LocalDeployment<'a> {
 
     /// Starts nodes, and waits until they reply.
     pub fn start(&mut self, stopped: &[NodeFolder]) -> Result<(), Error> {
-        stopped.iter().flat_map(NodeFolder::ports).try_for_each(process::check_port_free)?;
+        check_ports_free(stopped)?;
         let first = self.started.len();
         for node in stopped {
             self.started.push(launcher(self.options, node.role)?.start(node)?);
@@ -282,6 +281,10 @@ impl<'a> LocalDeployment<'a> {
         let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
         (clients, format!("{}, {memory}, {commands} commands/s", plural(keys, "key")))
     }
+}
+
+fn check_ports_free(nodes: &[NodeFolder]) -> Result<(), Error> {
+    nodes.iter().try_for_each(|node| process::check_ports_free(node.role, &node.ports()))
 }
 
 fn down_command(tool: &str, dir: &Path) -> String {

@@ -20,6 +20,8 @@ pub struct ClusterView {
     pub addresses: String,
     /// `INFO bus`, which only Balas has.
     pub bus: Info,
+    /// The node is known to listen only on loopback addresses.
+    pub is_loopback_only: bool,
     /// The addresses that this node gives to clients, by the IDs of the masters. Empty without CLUSTER SLOTS.
     pub endpoints: HashMap<String, Address>,
     /// The IDs of the nodes of each shard, if a master has been replaced. CLUSTER NODES does not tell by which node.
@@ -51,6 +53,10 @@ impl ClusterView {
 
     /// Asks for the links of the bus, the endpoints and the shards. `info` is that of the node.
     pub fn complete(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
+        let listeners = info.numbered("listener").filter(|(_, line)| !line.starts_with("name=unix"));
+        let fields = listeners.flat_map(|(_, line)| line.split(','));
+        let addresses: Vec<&str> = fields.filter_map(|field| field.strip_prefix("bind=")).collect();
+        self.is_loopback_only = !addresses.is_empty() && addresses.into_iter().all(crate::is_loopback);
         if info.is_balas()
             && let Ok(reply) = link.optional(&["INFO", "bus"])?
         {

@@ -40,8 +40,8 @@ pub enum Error {
         "the migration from {from} to {to} failed, and its slots have not moved. {witness} reports: {reason}"
     )]
     Migration { from: Address, to: Address, witness: Address, reason: String },
-    #[error("port {0} is in use by another process")]
-    PortTaken(u16),
+    #[error("port {port} is in use by another process. {advice}")]
+    PortTaken { port: u16, advice: String },
     /// `output` is the output and the log of the process since its start.
     #[error("the node on port {port} did not start{}", indented(output))]
     DidNotStart { port: u16, output: String },

@@ -71,6 +71,7 @@ pub use layout::by_text;
 pub use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
 pub use logins::Logins;
+pub use machines::is_loopback;
 pub use overview::Verdict;
 pub use overview::{
     Event, Figures, Kind, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,

@@ -89,9 +89,8 @@ pub fn warnings(view: &View) -> Vec<String> {
     let shards = shards(view);
     let masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
     if let [host] = masters_per_machine(&shards, &masters).into_keys().collect::<Vec<_>>()[..] {
-        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let text = format!("all nodes are on {host}, so none survives the loss of that machine");
-        return Vec::from_iter((!is_loopback && view.members().count() > 1).then_some(text));
+        return Vec::from_iter((!is_loopback(host) && view.members().count() > 1).then_some(text));
     }
     let mut warnings = Vec::new();
     if (1..MASTERS_MIN).contains(&masters.len()) {
@@ -144,6 +143,12 @@ fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// Whether only this machine reaches the addresses of `bind`.
+pub fn is_loopback(bind: &str) -> bool {
+    let mut names = bind.split_whitespace().map(|name| name.trim_start_matches('-'));
+    names.all(|name| name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()))
 }
 
 #[cfg(test)]

@@ -71,6 +71,12 @@ impl Survey {
         Ok((survey.overview(&Request::default()), survey.layout.doubt))
     }
 
+    /// Surveys a standalone server, with its recent errors and evictions.
+    pub fn of_server(address: &Address, auth: &Auth) -> Result<Survey, Error> {
+        let survey = Survey::take(address, Logins::same(auth), Scope::Live)?;
+        if survey.needs_rates() { survey.again() } else { Ok(survey) }
+    }
+
     /// Requires: `scope` is `Cluster` or `Slots`.
     pub fn of_cluster(seed: &Address, auth: &Auth, scope: Scope) -> Result<Survey, Error> {
         let survey = Survey::take(seed, Logins::same(auth), scope)?;
@@ -96,9 +102,9 @@ impl Survey {
         sample.error.clone().map_or(Ok(sample), |error| Err(error.at(&node.address).into()))
     }
 
-    /// Returns the problems of a cluster, the most severe first.
+    /// Returns the problems of a cluster or a standalone server, the most severe first.
     ///
-    /// Requires: the scope is `Cluster`.
+    /// Requires: the scope is `Cluster` or `Live`.
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems =
             health::overview(&self.layout, &self.targets, None, self.clock.elapsed_ms()).problems;
@@ -116,6 +122,10 @@ impl Survey {
 
     pub fn info(&self, node: &Node) -> Option<&Info> {
         Some(&self.sample(node).ok()?.info)
+    }
+
+    pub fn info_at(&self, address: &Address) -> Result<&Info, Error> {
+        Ok(&answer(&self.targets, address)?.info)
     }
 
     /// Gives away the connection to an address, with its CLUSTER NODES. Returns `None` if the address was not asked, or

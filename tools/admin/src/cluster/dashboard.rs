@@ -4,8 +4,8 @@
 //! directive, prevents only the dashboard.
 
 use client::{Address, Auth, Client, ClientError, Info};
-use local::blueprint::is_loopback;
 use local::folder::NodeFolder;
+use survey::is_loopback;
 
 /// The HTTP port is the port for clients plus this number. So it lies beyond the ports of the bus, and beyond those of
 /// another local cluster.

@@ -11,6 +11,7 @@ mod counter;
 mod create;
 mod dashboard;
 mod failover;
+mod inspect;
 mod progress;
 mod rebalance;
 mod recover;
@@ -52,8 +53,8 @@ pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
         ClusterCommand::Failover(args) => roles::failover(&args, &Interrupt::catch_signals()?),
         ClusterCommand::Recover(args) => recover::run(&args),
         ClusterCommand::Restart(args) => restart::run(&args, &Interrupt::catch_signals()?),
-        ClusterCommand::Check(args) => check::run(&args),
-        ClusterCommand::Status(args) => status::run(&args),
+        ClusterCommand::Check(args) => inspect::run(&args, check::run),
+        ClusterCommand::Status(args) => inspect::run(&args, status::run),
         ClusterCommand::Test(args) => smoke::run(&args),
         ClusterCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),
     };

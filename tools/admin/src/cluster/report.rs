@@ -1,6 +1,7 @@
 //! The state of a cluster as JSON, for `--json`. Programs read it, so fields are only added, never changed.
 
 use client::topology::Node;
+use client::{Address, Info};
 use common::output::print_json;
 use common::problems;
 use serde::Serialize;
@@ -52,6 +53,26 @@ impl Report {
         }
     }
 
+    /// A standalone server has no slots, and its run ID stands in for the node ID.
+    pub(super) fn of_server(survey: &Survey, address: &Address, info: &Info) -> Report {
+        let node = NodeReport {
+            id: info.text("run_id").to_owned(),
+            host: address.host.clone(),
+            port: address.port,
+            role: if info.is_master() { Role::Master } else { Role::Replica },
+            master_id: None,
+            slots: Vec::new(),
+            reachable: true,
+            used_memory_bytes: info.number("used_memory"),
+            keys: Some(info.keys()),
+            hits: info.number("keyspace_hits"),
+            misses: info.number("keyspace_misses"),
+            lag_bytes: None,
+            in_sync: Some(InSync::of(info)).filter(InSync::is_used),
+        };
+        Report { nodes: vec![node], ..Report::of(survey, None) }
+    }
+
     /// Prints the report on one line. Returns an error if the cluster is not healthy.
     pub(super) fn print(&self) -> Result<(), Error> {
         print_json(serde_json::to_string(self).expect("a report has no maps"));
@@ -73,7 +94,7 @@ impl NodeReport {
             slots: node.slots.iter().map(|range| [range.first, range.last]).collect(),
             reachable: info.is_some(),
             used_memory_bytes: number("used_memory"),
-            keys: info.map(client::Info::keys),
+            keys: info.map(Info::keys),
             hits: number("keyspace_hits"),
             misses: number("keyspace_misses"),
             lag_bytes: lag_bytes(),

@@ -3,8 +3,8 @@
 use super::check;
 use super::report::Report;
 use crate::args::Inspect;
-use client::Info;
 use client::topology::Node;
+use client::{Address, Info};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
@@ -49,6 +49,19 @@ pub(super) fn nodes_table(survey: &Survey) -> Table {
         (first_slot, &master.id, node.master.is_some(), &node.address)
     });
     nodes.into_iter().for_each(|node| table.row(row(node, survey)));
+    table
+}
+
+/// Returns the table for a standalone server.
+pub(super) fn server_table(address: &Address, info: &Info) -> Table {
+    let mut table = Table::new(&[
+        ("node", Align::Left),
+        ("memory", Align::Right),
+        ("keys", Align::Right),
+        ("hit rate", Align::Right),
+    ]);
+    let memory = info.number("used_memory").map_or(String::new(), table::bytes);
+    table.row(vec![address.to_string(), memory, info.keys().to_string(), hit_rate(info)]);
     table
 }
 

@@ -32,7 +32,7 @@ impl<'a> Temporary<'a> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
             match Temporary::try_start(blueprint, interrupt) {
-                Err(Error::PortTaken(_)) => {}
+                Err(Error::PortTaken { .. }) => {}
                 result => return result,
             }
         }

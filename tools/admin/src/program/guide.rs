@@ -27,7 +27,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
     ("Test", &[
         ("cluster run", &["-- pytest", "--tls --sync -- npm test"]),
         ("cluster control", &["--standalone --set maxmemory=100mb"]),
-        ("cluster announce", &["localhost 7000=32768 7001=32769 7002=32770"]),
+        ("cluster announce", &["localhost 7000=32768 7001=32769 7002=32770 7003=32771 7004=32772 7005=32773"]),
         ("cluster test", &["10.0.0.1:6379"]),
         ("cluster failover-test", &["--yes"]),
         ("sentinel failover-test", &["--dir balas-sentinel --yes"]),

@@ -34,7 +34,10 @@ fn definitions() -> Command {
     args::Command::command()
         .mut_subcommand("backup", backup::args::with_verbs)
         .subcommands(stock::commands())
-        .arg(stock::flag("version", "Print the version").short('v'))
+        .arg(
+            stock::flag("version", "Print the version in the format of redis-server. -V prints a short form")
+                .short('v'),
+        )
 }
 
 /// Copies a command without its hidden parts, because clap would complete them.

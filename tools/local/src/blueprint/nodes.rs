@@ -7,6 +7,7 @@ use crate::options::{Shape, Starter};
 use crate::ports::ReservedPorts;
 use crate::process;
 use client::topology::BUS_PORT_OFFSET;
+use platform::tools::is_port_free;
 use std::collections::BTreeSet;
 use survey::Error;
 use survey::table::plural;
@@ -40,9 +41,8 @@ impl Blueprint<'_> {
             None => reserved.choose(count, &taken)?,
         };
         let has_usual_bus = self.servers.port("cluster-port").is_none();
-        taken.extend(
-            servers.iter().flat_map(|&port| if has_usual_bus { role.ports(port) } else { vec![port] }),
-        );
+        let ports_of = |port: u16| if has_usual_bus { role.ports(port) } else { vec![port] };
+        taken.extend(servers.iter().flat_map(|&port| ports_of(port)));
         let usual = self.first_port.filter(|_| self.options.starter == Starter::Up);
         let sentinels = match self
             .options
@@ -61,7 +61,16 @@ impl Blueprint<'_> {
         if let Some(port) = taken.iter().find(|&port| !seen.insert(port)) {
             return Err(Error::Usage(format!("the settings use port {port} twice: pass a different --port")));
         }
-        taken.iter().chain(&sentinels).try_for_each(|&port| process::check_port_free(port))?;
+        servers.iter().try_for_each(|&port| process::check_ports_free(role, &ports_of(port)))?;
+        sentinels.iter().try_for_each(|&port| process::check_ports_free(Role::Sentinel, &[port]))?;
+        for (name, ports) in further.iter().filter(|(name, _)| is_listening(name)) {
+            if let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) {
+                return Err(Error::PortTaken {
+                    port,
+                    advice: format!("Stop that process, or change '{name}'"),
+                });
+            }
+        }
 
         let server = |(at, &port): (usize, &u16)| {
             let mut conf = self.servers.clone();

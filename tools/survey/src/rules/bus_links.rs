@@ -30,9 +30,15 @@ impl Link {
 /// reports its links, as in a cluster of Redis nodes.
 pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &[Node]) -> Option<String> {
     let mut links = Vec::new();
+    let mut is_loopback_only = true;
     for own in views {
+        is_loopback_only &= own.is_loopback_only;
         let Some(reporter) = own.view.myself() else { continue };
         links.extend(own.bus.numbered("bus_link").filter_map(|(_, value)| Link::parse(&reporter.id, value)));
+    }
+    // No other machine can reach the bus. A cluster that is only partly secured is still worth a warning.
+    if is_loopback_only && !links.iter().any(|link| link.is_authenticated || link.has_tls) {
+        return None;
     }
     describe(&links, nodes)
 }

@@ -1,0 +1,40 @@
+//! What `status` and `check` do differently for a local deployment, which may be a standalone server or be stopped.
+
+use super::report::Report;
+use super::{check, status};
+use crate::args::Inspect;
+use common::invocation::{program, shell_word};
+use common::{print_line, problems};
+use local::options::Shape;
+use local::process;
+use survey::{Error, Survey, rules};
+
+pub(super) fn run(args: &Inspect, inspect_cluster: fn(&Inspect) -> Result<(), Error>) -> Result<(), Error> {
+    let Some(folder) = &args.folder else { return inspect_cluster(args) };
+    let result =
+        if Shape::of(folder) == Shape::Server { inspect_server(args) } else { inspect_cluster(args) };
+    match result {
+        Err(error) if folder.nodes.iter().any(|node| process::pid_of(node).is_none()) => {
+            let dir = folder.path.to_string_lossy();
+            Err(Error::Unhealthy(format!(
+                "{error}\nTo start stopped nodes, run: {} cluster up --dir {}",
+                program(),
+                shell_word(&dir)
+            )))
+        }
+        result => result,
+    }
+}
+
+fn inspect_server(args: &Inspect) -> Result<(), Error> {
+    let address = &args.seed.node;
+    let survey = Survey::of_server(address, &args.seed.login.auth()?)?;
+    let info = survey.info_at(address)?;
+    if args.json {
+        return Report::of_server(&survey, address, info).print();
+    }
+    print_line!("{}", status::server_table(address, info));
+    let result = problems::report("the server", &rules::cluster::problems(&survey));
+    check::print_warnings(&survey);
+    result.inspect(|()| print_line!("The standalone server is healthy."))
+}
