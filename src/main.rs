@@ -42,8 +42,30 @@ fn on_new_thread<T: Send>(task: impl FnOnce() -> T + Send) -> T {
     }
 }
 
-/// **Invariant:** a server starts no thread before [`process::prepare`], which may fork.
 fn main() -> ExitCode {
+    let start = match on_new_thread(dispatch) {
+        Next::Serve(start) => start,
+        Next::Exit(code) => return code,
+    };
+    // This is the only thread again, so `prepare` may fork.
+    match process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared))) {
+        Ok(code) => ExitCode::from(code as u8),
+        Err(error) => {
+            os::log::warning(&error.to_string());
+            complain!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// What remains to be done after [`dispatch`].
+enum Next {
+    Serve(Box<server_args::Start>),
+    Exit(ExitCode),
+}
+
+/// Runs the tool that the command line names, or reads the configuration of a server.
+fn dispatch() -> Next {
     commands::register();
     secrets::note(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
     let mut args: Vec<String> = std::env::args_os().map(|arg| text_of(arg.as_encoded_bytes())).collect();
@@ -59,12 +81,14 @@ fn main() -> ExitCode {
     }
     let words: Vec<&str> = args.iter().map(String::as_str).collect();
     let rest = args.get(1..).unwrap_or_default();
-    let administer = || on_new_thread(|| admin::run(&tool_args(&args), top::run, ABILITIES));
-    match words[..] {
+    let administer = || admin::run(&tool_args(&args), top::run, ABILITIES);
+    let code = match words[..] {
         [file, ..] if has_stock_name && role.is_none() && Path::new(file).is_file() => {
-            serve(&args, Mode::Server)
+            return configure(&args, Mode::Server);
         }
-        ["sentinel", file, ..] if has_stock_name && Path::new(file).is_file() => serve(rest, Mode::Sentinel),
+        ["sentinel", file, ..] if has_stock_name && Path::new(file).is_file() => {
+            return configure(rest, Mode::Sentinel);
+        }
         ["-h" | "--help", ..] | ["server" | "sentinel", "-h" | "--help", ..] | ["sentinel"]
             if !has_stock_name =>
         {
@@ -77,23 +101,24 @@ fn main() -> ExitCode {
             say!("Balas {} (compatible with Redis {})", os::BALAS_VERSION, os::REDIS_VERSION);
             ExitCode::SUCCESS
         }
-        ["version"] => serve(&["--version".into()], Mode::Server),
-        ["cli", ..] if has_stock_name => on_new_thread(|| cli::run(tool_args(rest), BUILTIN)),
-        ["cli", ..] => on_new_thread(|| admin::run_cli(tool_args(rest), BUILTIN)),
-        ["benchmark", ..] if has_stock_name => on_new_thread(|| benchmark::run(tool_args(rest))),
-        ["benchmark", ..] => on_new_thread(|| admin::run_benchmark(tool_args(rest))),
-        ["check-rdb", ..] => checked(on_new_thread(|| process::check_rdb(rest, role.is_none()))),
-        ["check-aof", ..] => checked(on_new_thread(|| process::check_aof(rest, role.is_none()))),
+        ["version"] => return configure(&["--version".into()], Mode::Server),
+        ["cli", ..] if has_stock_name => cli::run(tool_args(rest), BUILTIN),
+        ["cli", ..] => admin::run_cli(tool_args(rest), BUILTIN),
+        ["benchmark", ..] if has_stock_name => benchmark::run(tool_args(rest)),
+        ["benchmark", ..] => admin::run_benchmark(tool_args(rest)),
+        ["check-rdb", ..] => checked(process::check_rdb(rest, role.is_none())),
+        ["check-aof", ..] => checked(process::check_aof(rest, role.is_none())),
         ["check-config", ..] => {
             let (args, mode) = (without_sentinel_flag(rest), mode_of(rest, Mode::Server));
-            checked(Ok(on_new_thread(|| process::check_config(&args, mode, describe))))
+            checked(Ok(process::check_config(&args, mode, describe)))
         }
-        ["server", ..] => serve(rest, Mode::Server),
+        ["server", ..] => return configure(rest, Mode::Server),
         ["sentinel", _, ..] if is_meant_as_command(&words[..2], has_stock_name) => administer(),
-        ["sentinel", ..] => serve(rest, Mode::Sentinel),
+        ["sentinel", ..] => return configure(rest, Mode::Sentinel),
         [_, ..] if is_meant_as_command(&words[..1], has_stock_name) => administer(),
-        _ => serve(&args, Mode::Server),
-    }
+        _ => return configure(&args, Mode::Server),
+    };
+    Next::Exit(code)
 }
 
 /// Whether the last word is a command, also a mistyped one, and not a configuration file. A file with the name of a
@@ -171,33 +196,24 @@ fn describe(error: &ConfigError) -> String {
     secrets::hide(error) + &advice.map(|advice| format!("\n{advice}")).unwrap_or_default()
 }
 
-fn serve(args: &[String], mode: Mode) -> ExitCode {
-    let result = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
+fn configure(args: &[String], mode: Mode) -> Next {
+    let code = match server_args::parse(&without_sentinel_flag(args), mode_of(args, mode)) {
         Ok(server_args::Asked::Version) => {
             say!("{}", server_args::version());
-            return ExitCode::SUCCESS;
+            ExitCode::SUCCESS
         }
         Ok(server_args::Asked::Help) => {
             // As in Redis, `--help` writes to stderr and returns an error.
             complain!("{}", server_args::HELP);
-            return ExitCode::FAILURE;
-        }
-        Ok(server_args::Asked::TestMemory { megabytes }) => return process::memory_test::run(megabytes),
-        Ok(server_args::Asked::CheckSystem) => return process::system_check::run(),
-        Ok(server_args::Asked::Serve(start)) => {
-            process::prepare(*start).and_then(|prepared| on_new_thread(|| process::run(prepared)))
-        }
-        Err(error) => {
-            complain!("{}", describe(&error));
-            return ExitCode::FAILURE;
-        }
-    };
-    match result {
-        Ok(code) => ExitCode::from(code as u8),
-        Err(error) => {
-            os::log::warning(&error.to_string());
-            complain!("{error}");
             ExitCode::FAILURE
         }
-    }
+        Ok(server_args::Asked::TestMemory { megabytes }) => process::memory_test::run(megabytes),
+        Ok(server_args::Asked::CheckSystem) => process::system_check::run(),
+        Ok(server_args::Asked::Serve(start)) => return Next::Serve(start),
+        Err(error) => {
+            complain!("{}", describe(&error));
+            ExitCode::FAILURE
+        }
+    };
+    Next::Exit(code)
 }

@@ -51,7 +51,7 @@ pub struct Prepared {
 
 /// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
 ///
-/// Requires: the process has started no thread, because this may fork.
+/// Requires: no other thread is running, because this may fork.
 pub fn prepare(start: Start) -> io::Result<Prepared> {
     let Start { loaded, sentinel, file, configured, secret_args } = start;
     let mut values = loaded.values;

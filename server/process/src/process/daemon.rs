@@ -9,7 +9,7 @@ use std::io;
 ///
 /// The child keeps the process name and the parsed configuration, whose source may be a pipe or a temporary file.
 ///
-/// Requires: the process has started no thread.
+/// Requires: no other thread is running.
 pub(super) fn detach() -> io::Result<()> {
     // SAFETY: there is only one thread, so the child cannot inherit a lock or a half-finished update from another one.
     if unsafe { fork() }?.is_parent() {
