@@ -116,6 +116,8 @@ pub struct Session {
     pub(crate) db: usize,
     pub(crate) resp: Resp,
     pub(crate) name: String,
+    /// Counts the client in `Stats::monitoring_clients`.
+    monitoring_token: Option<Arc<()>>,
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
     /// The address of the client, as `ip:port`.
@@ -265,6 +267,7 @@ impl Session {
             | SessionFlags::IMPORT_SOURCE;
         (self.multi, self.resp) = (None, Resp::V2);
         self.name.clear();
+        self.monitoring_token = None;
         self.log_out(acl);
         self.ask(Request::UserChanged);
     }

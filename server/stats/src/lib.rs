@@ -175,6 +175,8 @@ pub struct Stats {
     threads: Mutex<Vec<Arc<ThreadStats>>>,
     tracks_times: AtomicBool,
     pub connected: AtomicI64,
+    /// Each connection of `balas top`, a dashboard or a Sentinel holds a clone.
+    pub monitoring_clients: Arc<()>,
     pub rejected_connections: AtomicU64,
     pub blocked: AtomicI64,
     /// The number of clients in WAIT or WAITAOF with a timeout.

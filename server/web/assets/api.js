@@ -16,6 +16,7 @@
  * @property {number | null} memory_bytes
  * @property {number | null} keys
  * @property {number | null} clients
+ * @property {number | null} application_clients Without monitoring and replication.
  * @property {number | null} maxmemory_bytes
  * @property {number | null} errors_per_s Without redirects.
  * @property {number | null} evictions_per_s
@@ -78,6 +79,7 @@
  *
  * @typedef {object} Command The sums of one command. The recent figures are null at first.
  * @property {string} name
+ * @property {boolean} is_monitoring
  * @property {number} calls
  * @property {number | null} calls_per_s
  * @property {number | null} errors_per_s
@@ -116,6 +118,7 @@
  * @property {string} address
  * @property {string} name
  * @property {string} user
+ * @property {boolean} is_monitoring
  * @property {string} flags As in CLIENT LIST.
  * @property {string} last_command
  * @property {number} age_s

@@ -61,9 +61,6 @@ function fullness(samples) {
   return memoryShare({ memory_bytes: mean("memory_bytes")(samples), maxmemory_bytes: mean("maxmemory_bytes")(samples) });
 }
 
-/** @param {Sample[]} samples */
-const lag = (samples) => mean("replica_lag_bytes")(samples) ?? mean("lag_bytes")(samples);
-
 const COUNTED = { format: format.shortCount, steps: WHOLE_STEPS };
 const RATE = { format: format.rate, steps: WHOLE_STEPS };
 const BYTES = { format: format.bytes, steps: BYTE_STEPS };
@@ -78,7 +75,7 @@ const MEASURES = [
   { title: "Share of maxmemory", of: fullness, ...SHARE, top: 1, ofAll: "highest", hint: "no limit" },
   { title: "Evictions per second", of: mean("evictions_per_s"), ...RATE },
   { title: "CPU (100% = one core)", of: mean("cpu"), ...SHARE, top: 0.1, ofAll: "highest" },
-  { title: "Replication lag", of: lag, ...BYTES, ofAll: "highest", hint: "no replica" },
+  { title: "Replication lag", of: mean("replica_lag_bytes"), ...BYTES, ofAll: "highest", hint: "no replica" },
   { title: "Keys", of: mean("keys"), ...COUNTED },
   { title: "Hit rate", of: hitRate, ...SHARE, top: 1, ofAll: "pooled", hint: "no reads" },
   { title: "Network traffic per second", of: traffic, ...BYTES },

@@ -224,7 +224,7 @@ function figuresList({ role, figures, version }) {
     definition("commands/s", count(figures.ops_per_s)),
     definition("errors/s", rate(figures.errors_per_s), figures.errors_per_s ? "is-high" : ""),
     definition("CPU", percent(figures.cpu)),
-    role === "replica" ? definition("lag", bytes(figures.lag_bytes)) : definition("p99", microseconds(figures.p99_us)),
+    role === "replica" ? definition("unapplied", bytes(figures.lag_bytes)) : definition("p99", microseconds(figures.p99_us)),
     definition(share === null ? "memory" : "memory used", share === null ? bytes(figures.memory_bytes) : percent(share)),
     definition("evictions/s", rate(figures.evictions_per_s), figures.evictions_per_s ? "is-high" : ""),
     definition("keys", count(figures.keys)),

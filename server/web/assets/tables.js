@@ -33,6 +33,7 @@ class Table {
   #isDescending = true;
   #filter = element("input");
   #node = element("select");
+  #showsMonitoring = Object.assign(element("input"), { type: "checkbox" });
   #head = element("tr");
   #body = element("tbody");
   #frame = element("div", "card table", element("table", "", element("thead", "", this.#head), this.#body));
@@ -47,9 +48,11 @@ class Table {
    * @param {string} table.sortedBy The title of a column.
    * @param {number} [table.periodMs] The time between two loads.
    * @param {(rows: Row[]) => string} [table.count] Describes the number of rows.
+   * @param {(row: Row) => boolean} [table.isMonitoring] Such rows are hidden by default.
    */
-  constructor({ view, noun, load, columns, sortedBy, periodMs = PERIOD_MS, count = (rows) => format.plural(rows.length, noun) }) {
+  constructor({ view, noun, load, columns, sortedBy, isMonitoring, periodMs = PERIOD_MS, count = (rows) => format.plural(rows.length, noun) }) {
     this.count = count;
+    this.isMonitoring = isMonitoring;
     this.periodMs = periodMs;
     this.noun = noun;
     this.load = load;
@@ -64,7 +67,9 @@ class Table {
     });
     this.#node.ariaLabel = "Node";
     this.#node.addEventListener("change", () => (location.hash = hashOf(view, this.#node.value)));
-    byId(`${view}-view`).querySelector(".heading")?.append(element("div", "controls", this.#node, this.#filter));
+    this.#showsMonitoring.addEventListener("change", () => this.#draw());
+    const toggles = isMonitoring ? [element("label", "toggle", this.#showsMonitoring, "Show monitoring")] : [];
+    byId(`${view}-view`).querySelector(".heading")?.append(element("div", "controls", ...toggles, this.#node, this.#filter));
     byId(`${view}-view`).append(this.#frame, this.#notes);
   }
 
@@ -115,7 +120,8 @@ class Table {
 
   #draw() {
     if (!this.#listing) return;
-    const { rows, notes } = this.#listing;
+    const { notes } = this.#listing;
+    const rows = this.#listing.rows.filter((row) => this.#showsMonitoring.checked || !this.isMonitoring?.(row));
     const shown = this.#matching(rows);
     const cells = (/** @type {Row} */ row) => this.columns.map(({ text, style }) => element("td", style, text(row)));
     this.#frame.hidden = shown.length === 0;
@@ -158,7 +164,7 @@ async function loadCommands(node) {
 }
 
 /** @param {Command[]} rows */
-const countCommands = (rows) => `${format.plural(rows.length, "command")}. The counts include monitoring and replicated writes`;
+const countCommands = (rows) => `${format.plural(rows.length, "command")}. The counts include replicated writes`;
 
 /** @type {Column<Command>[]} */
 const COMMAND_COLUMNS = [
@@ -200,10 +206,10 @@ const SLOWLOG_COLUMNS = [
 ];
 
 /** @param {Client} client */
-function clientType({ flags, name }) {
+function clientType({ flags, name, is_monitoring }) {
   if (/[MS]/.test(flags)) return "replication";
   if (/^sentinel-\w+-(cmd|pubsub)$/.test(name)) return "Sentinel";
-  return name === "balas-survey" ? "monitoring" : "application";
+  return is_monitoring ? "monitoring" : "application";
 }
 
 /** @param {Client[]} rows */
@@ -230,11 +236,11 @@ export function createTables() {
   const periodMs = LONG_PERIOD_MS;
   byId("track-keys").addEventListener("click", trackKeys);
   return {
-    commands: new Table({ view: "commands", noun: "command", load: loadCommands, count: countCommands, columns: COMMAND_COLUMNS, sortedBy: "Calls/s" }),
+    commands: new Table({ view: "commands", noun: "command", load: loadCommands, count: countCommands, isMonitoring: (row) => row.is_monitoring, columns: COMMAND_COLUMNS, sortedBy: "Calls/s" }),
     keys: new Table({ view: "keys", noun: "hot key", load: api.hotKeys, columns: KEY_COLUMNS, sortedBy: "CPU time" }),
     slots: new Table({ view: "slots", noun: "slot", load: api.hotSlots, columns: SLOT_COLUMNS, sortedBy: "CPU" }),
     slowlog: new Table({ view: "slowlog", noun: "slow command", load: api.slowlog, columns: SLOWLOG_COLUMNS, sortedBy: "Time", periodMs }),
-    clients: new Table({ view: "clients", noun: "client", load: api.clients, count: countClients, columns: CLIENT_COLUMNS, sortedBy: "Memory", periodMs }),
+    clients: new Table({ view: "clients", noun: "client", load: api.clients, count: countClients, isMonitoring: (row) => row.is_monitoring, columns: CLIENT_COLUMNS, sortedBy: "Memory", periodMs }),
   };
 }
 

@@ -19,15 +19,6 @@ function sumOf(nodes, valueOf) {
   return values.length > 0 ? values.reduce((a, b) => a + b) : null;
 }
 
-/**
- * INFO also counts the dashboard's own connection, and a replica's link to its master.
- * @param {ServerNode} node
- */
-function clientsOf({ role, state, figures }) {
-  const internal = role === "replica" && state === "up" ? 2 : 1;
-  return figures.clients === null ? null : Math.max(figures.clients - internal, 0);
-}
-
 /** @param {Overview} overview */
 export function showTotals(overview) {
   const { totals } = overview;
@@ -48,6 +39,8 @@ export function showTotals(overview) {
   const tile = (name, value, scope, isHigh = () => false) =>
     totalTile(name, value, scope, worstProblem(overview, nodes.filter(isHigh)));
   const share = totals.memory_share === null && sum("keys") !== null ? "no limit" : percent(totals.memory_share);
+  // As in the chart, whose history the masters record.
+  const lags = nodes.filter((node) => node.role === "master").flatMap((node) => node.figures.replica_lag_bytes ?? []);
   patch(byId("totals"), [
     tile("Nodes up", `${nodes.filter((node) => !isSilent(node)).length} of ${nodes.length}`, overview.sentinels.length > 0 ? "including Sentinels" : "", isSilent),
     tile("Commands/s", count(onMasters), onReplicas === null ? "on masters" : `plus ${count(onReplicas)} on replicas`),
@@ -55,12 +48,12 @@ export function showTotals(overview) {
     tile("Errors/s", rate(sum("errors_per_s")), "on all nodes", (node) => node.figures.errors_per_s || (isSilent(node) && totals.errors_per_s)),
     tile("p99 latency", microseconds(totals.p99_us), "slowest node"),
     tile("CPU", percent(totals.cpu), "busiest node"),
-    tile("Replication lag", bytes(totals.lag_bytes), "slowest replica"),
+    tile("Replication lag", bytes(lags.length > 0 ? Math.max(...lags) : null), "unacknowledged"),
     tile("Keys", atLeast + count(sum("keys")), "on masters"),
     tile("Memory", atLeast + bytes(sum("memory_bytes")), "on masters"),
     tile("Share of maxmemory", share, "fullest master", ({ role, figures }) => role === "master" && (memoryShare(figures) ?? 0) >= NEARLY_FULL),
     tile("Evictions/s", rate(sum("evictions_per_s")), "on all nodes", ({ figures }) => figures.evictions_per_s),
     tile("Hit rate", percent(totals.hit_rate), "on all nodes"),
-    tile("Clients", count(sumOf(serversOf(overview), clientsOf)), "excluding replication"),
+    tile("Clients", count(sumOf(serversOf(overview), (node) => node.figures.application_clients)), "of applications"),
   ]);
 }

@@ -108,7 +108,7 @@ pub async fn log_in(
     password: &[u8],
 ) -> Result<Arc<User>, Refusal> {
     let checked = {
-        let (session, words) = (session_of(request), words_of(&["HTTP"]));
+        let (session, words) = (session_of(server, request), words_of(&["HTTP"]));
         check_password(server, &session, words.as_argv(), (name, password), Context::Toplevel)
     };
     match checked {
@@ -138,7 +138,7 @@ pub fn check(server: &Server, request: &Request, user: &Arc<User>, command: &[&s
     let words = words_of(command);
     let argv = words.as_argv();
     let found = command_of(argv).ok_or_else(denied)?;
-    let session = session_of(request).acting_as(user.clone());
+    let session = session_of(server, request).acting_as(user.clone());
     check_permission_now(server, &session, found, argv).map_err(|_| denied())
 }
 
@@ -156,9 +156,9 @@ fn command_of(argv: Argv<'_>) -> Option<&'static Command> {
 }
 
 /// Returns a session that describes the sender of a request in logs. It is no client of the node, so its ID is 0.
-fn session_of(request: &Request) -> Session {
+fn session_of(server: &Server, request: &Request) -> Session {
     let mut session = Session::new(0, request.peer.to_string(), request.local.to_string(), clock::now_ms());
-    session.rename("http".into());
+    session.rename("http".into(), &server.stats);
     session
 }
 

@@ -78,16 +78,23 @@ async function theTotalsAgreeWithTheDetails() {
   await page.route("**/overview", async (route) => {
     const overview = await (await route.fetch()).json();
     for (const node of overview.shards.flatMap((shard) => shard.nodes)) node.figures.ops_per_s = node.role === "master" ? 100 : 40;
+    overview.shards[1].nodes[0].figures.replica_lag_bytes = 5 << 20;
     await route.fulfill({ json: overview });
   });
   await total(/^Commands\/s300plus 120 on replicas$/);
+  await total(/^Replication lag5\b.*MiB/);
   await page.unrouteAll({ behavior: "wait" });
 
   const client = new Redis({ host: "127.0.0.1", port: nodes[0] });
+  const top = new Redis({ host: "127.0.0.1", port: nodes[1], connectionName: "balas-survey" });
+  await top.ping();
   await client.ping();
   await total(/^Clients1\D/);
   await openView("Clients");
   await page.getByText("1 client and 6 replication links.", { exact: true }).waitFor();
+  await page.getByRole("checkbox", { name: "Show monitoring" }).check();
+  await page.getByRole("cell", { name: "balas-survey" }).waitFor();
+  top.disconnect();
   client.disconnect();
   await openView("Overview");
 }

@@ -312,3 +312,17 @@ fn more_silent_nodes_than_threads_are_all_shown() {
     top.press("G").expect(&["of 101"]).expect(&["└", "SILENT"]);
     top.press("/Master\r").expect(&["/Master 1 row."]).expect(&[&master.address(), "master"]);
 }
+
+#[test]
+fn monitoring_traffic_is_hidden_until_requested() {
+    let server = Server::start(Kind::Balas, &[]);
+    let (mut application, mut dashboard) = (server.client(), server.client());
+    application.ok(&["SET", "key", "value"]);
+    dashboard.ok(&["CLIENT", "SETNAME", "balas-survey"]);
+    let mut top = Top::start(&server.address());
+    top.expect(&["conns 1"]).press("2").expect(&["Monitoring is hidden"]).expect(&["set "]);
+    top.wait("no row for INFO", |screen| !screen.contents().contains("info "));
+    top.press("m").expect(&["info "]).expect(&["conns 3"]);
+    drop(dashboard);
+    top.expect(&["conns 2"]).press("m").expect(&["conns 1"]);
+}

@@ -31,6 +31,8 @@ pub struct Part<Row> {
 pub struct CommandRow {
     /// Such as `get` or `client|list`.
     pub name: String,
+    /// It is one of the [`MONITORING_COMMANDS`](crate::MONITORING_COMMANDS), whoever has sent it.
+    pub is_monitoring: bool,
     /// Since the start of the nodes.
     pub calls: u64,
     pub calls_per_s: Option<f64>,
@@ -49,6 +51,8 @@ pub struct ClientRow {
     pub id: u64,
     pub address: String,
     pub name: String,
+    /// It belongs to `balas top`, a dashboard or a Sentinel.
+    pub is_monitoring: bool,
     pub user: String,
     pub library: String,
     pub flags: String,

@@ -1,7 +1,7 @@
 //! Reads the clients, the slow log, and the hot slots and keys of one node. The rows lack the address of the node.
 
 use super::details::{ClientRow, KeyRow, Part, Request, SlotRow, SlowRow};
-use super::link::{Link, Refusal, count, field, pairs};
+use super::link::{CLIENT_NAME, Link, Refusal, count, field, pairs};
 use client::{ClientError, Info, Value, attribute, printable};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -174,6 +174,7 @@ fn clients(list: &str, own_id: Option<u64>) -> Part<ClientRow> {
             id: number(line, "id"),
             address: word("addr"),
             name: word("name"),
+            is_monitoring: is_monitoring(&word("name")),
             user: word("user"),
             library: format!("{} {}", word("lib-name"), word("lib-ver")).trim().to_owned(),
             flags: word("flags"),
@@ -185,6 +186,12 @@ fn clients(list: &str, own_id: Option<u64>) -> Part<ClientRow> {
         }
     });
     Part { rows: rows.collect(), notes: Vec::new() }
+}
+
+fn is_monitoring(client_name: &str) -> bool {
+    let is_sentinel = client_name.starts_with("sentinel-")
+        && (client_name.ends_with("-cmd") || client_name.ends_with("-pubsub"));
+    is_sentinel || client_name == CLIENT_NAME
 }
 
 fn slow_log(link: &mut Link) -> Rows<SlowRow> {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The name of the connection in CLIENT LIST.
-const CLIENT_NAME: &str = "balas-survey";
+/// The name of the connection in CLIENT LIST. Balas counts such connections as `monitoring_clients` in INFO.
+pub(crate) const CLIENT_NAME: &str = "balas-survey";
 
 /// Enough for CLIENT LIST with the most clients that a survey lists.
 pub const REPLY_LIMIT: ReplyLimit = ReplyLimit { bytes: 16 << 20, time: Duration::from_secs(15) };

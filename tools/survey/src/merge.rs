@@ -5,7 +5,7 @@ use super::inspect::{Parts, ROWS_MAX, heat};
 use super::layout::{Layout, by_text};
 use super::overview::{Kind, Overview};
 use super::probe::Sample;
-use super::rates::{CommandRates, CommandUse};
+use super::rates::{CommandRates, CommandUse, MONITORING_COMMANDS};
 use super::target::Targets;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -101,6 +101,7 @@ fn commands(sources: &Sources) -> Part<CommandRow> {
         let recent = recent.as_ref();
         CommandRow {
             name: name.to_owned(),
+            is_monitoring: MONITORING_COMMANDS.contains(&name),
             calls,
             calls_per_s: recent.map(|rates| rates.calls_per_s),
             errors_per_s: recent.map(|rates| rates.errors_per_s),

@@ -177,6 +177,8 @@ pub struct Figures {
     pub compression_saved_bytes: Option<u64>,
     pub keys: Option<u64>,
     pub clients: Option<u64>,
+    /// `clients` without monitoring and the link to the master.
+    pub application_clients: Option<u64>,
     pub blocked_clients: Option<u64>,
     /// The time since the last snapshot in a file, or since the start.
     pub last_save_age_s: Option<u64>,

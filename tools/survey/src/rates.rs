@@ -222,6 +222,7 @@ impl History {
             last_save_age_s: last_save_age_s(info),
             replica_lag_bytes: replica_lag_bytes(info),
             clients: info.number("connected_clients"),
+            application_clients: application_clients(info),
             // The node's own averages stand in until there is an interval.
             ops_per_s: decimal(info, "instantaneous_ops_per_sec"),
             net_in_bytes_per_s: net_bytes_per_s("instantaneous_input_kbps"),
@@ -314,6 +315,12 @@ impl Interval<'_> {
 
 pub(crate) fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
     (hits + misses > 0.0).then(|| hits / (hits + misses))
+}
+
+fn application_clients(info: &Info) -> Option<u64> {
+    // If the node does not report them, only the survey's own connection is known.
+    let monitoring = info.number("monitoring_clients").unwrap_or(1);
+    Some(info.number("connected_clients")?.saturating_sub(monitoring).saturating_sub(info.is_linked().into()))
 }
 
 fn last_save_age_s(info: &Info) -> Option<u64> {

@@ -1,5 +1,6 @@
 //! What the user has chosen, and how keys change it.
 
+use crate::monitoring;
 use crate::table::{Row, Sort, Table};
 use crate::views::{self, Medium, Trends, VIEWS};
 use admin::View;
@@ -54,6 +55,9 @@ pub(crate) struct Viewport {
 pub(crate) struct App {
     pub seed: String,
     pub overview: Overview,
+    /// `overview`, including the monitoring traffic.
+    unfiltered: Overview,
+    shows_monitoring: bool,
     pub view: View,
     pub focus: Option<Focus>,
     pub filter: Filter,
@@ -72,6 +76,8 @@ impl App {
         let mut app = App {
             seed,
             overview: Overview::default(),
+            unfiltered: Overview::default(),
+            shows_monitoring: false,
             view,
             focus: None,
             filter: Filter::default(),
@@ -109,8 +115,16 @@ impl App {
         }
         self.totals.push_back(overview.totals.clone());
         self.focus.take_if(|focus| overview.nodes().all(|node| node.id != focus.id));
+        self.unfiltered = overview;
+        self.update_overview();
+    }
+
+    fn update_overview(&mut self) {
         let selected = self.selected.and_then(|at| self.table().rows.into_iter().nth(at));
-        self.overview = overview;
+        self.overview = self.unfiltered.clone();
+        if !self.shows_monitoring {
+            monitoring::hide(&mut self.overview);
+        }
         if let Some(old) = selected.filter(|row| !row.key.is_empty()) {
             let is_same = |row: &Row| row.key == old.key && row.node == old.node;
             self.selected = self.table().rows.iter().position(is_same).or(self.selected);
@@ -168,6 +182,10 @@ impl App {
             KeyCode::Char('S' | '<') => self.sort_by_next(false),
             KeyCode::Char('/') => self.filter.is_typed = true,
             KeyCode::Char('r') => self.reverse(),
+            KeyCode::Char('m') => {
+                self.shows_monitoring = !self.shows_monitoring;
+                self.update_overview();
+            }
             KeyCode::Char('n') => self.toggle_focus(),
             KeyCode::Char(' ' | 'p') => self.is_frozen = !self.is_frozen,
             KeyCode::Char('?' | 'h') | KeyCode::F(1) => self.popup = Some(Popup::Help),

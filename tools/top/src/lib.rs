@@ -16,6 +16,7 @@
 mod format;
 mod table;
 mod views;
+mod monitoring;
 mod app;
 mod screen;
 mod terminal;

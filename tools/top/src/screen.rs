@@ -74,7 +74,7 @@ const CHARTS: [Chart; 4] = [
 /// With fewer lines, there are no empty ones between the parts.
 const ROOMY_LINES: u16 = 20;
 
-const HELP: [(&str, &str); 11] = [
+const HELP: [(&str, &str); 12] = [
     ("1-7 Tab ← →", "choose a view"),
     ("↑ ↓ j k", "select a row; also PgUp, PgDn, Home and End"),
     ("Enter", "show all fields of the row"),
@@ -82,6 +82,7 @@ const HELP: [(&str, &str); 11] = [
     ("s S", "sort by the next or previous column"),
     ("r", "reverse the sort order"),
     ("n", "limit views 2 to 6 to the selected node"),
+    ("m", "show or hide monitoring traffic"),
     ("Esc", "clear the filter, or deselect and show all nodes"),
     ("Space", "pause or resume updates"),
     ("t", "start key tracking (in the Keys view)"),

@@ -29,7 +29,7 @@ pub(crate) fn check_name(name: &[u8]) -> HandlerResult {
 }
 
 pub(crate) fn set_name(cx: &mut Cx<'_>, name: &[u8]) {
-    cx.session.rename(String::from_utf8_lossy(name).into_owned());
+    cx.session.rename(String::from_utf8_lossy(name).into_owned(), &cx.server.stats);
     if cx.session.is(SessionFlags::SENTINEL) {
         cx.server.replication.watched().inspect(|watched| watched.link_opened(cx.session));
     }

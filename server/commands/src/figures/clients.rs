@@ -1,6 +1,7 @@
 //! The sections Clients and Hotkeys.
 
 use super::Source;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
@@ -43,6 +44,7 @@ figures! {
         paused_reason: &'static str = pause.reason;
         paused_actions: &'static str = pause.actions;
         paused_timeout_milliseconds: i64 = pause.left_ms;
+        monitoring_clients: usize = Arc::strong_count(&server.stats.monitoring_clients) - 1;
     }
 
     pub struct Hotkeys(is_running: bool) {

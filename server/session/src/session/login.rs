@@ -3,6 +3,7 @@
 use super::{Session, SessionFlags};
 use crate::request::Request;
 use acl::{Acl, Membership, User};
+use stats::Stats;
 use std::sync::Arc;
 
 impl Session {
@@ -56,10 +57,12 @@ impl Session {
         !self.is(SessionFlags::AUTHENTICATED) && !self.must_obey()
     }
 
-    /// CLIENT SETNAME. The name decides whether the client counts as a Sentinel.
-    pub fn rename(&mut self, name: String) {
+    /// CLIENT SETNAME. The name decides whether the client counts as a Sentinel, or as monitoring.
+    pub fn rename(&mut self, name: String, stats: &Stats) {
         self.name = name;
         self.recognize_sentinel();
+        let is_monitoring = self.name == "balas-survey" || self.is(SessionFlags::SENTINEL);
+        self.monitoring_token = is_monitoring.then(|| stats.monitoring_clients.clone());
     }
 
     /// Stops treating the client as a Sentinel, whatever its name is.

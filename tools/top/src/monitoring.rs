@@ -1,0 +1,20 @@
+//! Hides the traffic of `top`, dashboards and Sentinels, which would dominate the view of an idle deployment.
+
+use survey::{Overview, Part};
+
+pub(crate) fn hide(overview: &mut Overview) {
+    for node in overview.shards.iter_mut().flat_map(|shard| &mut shard.nodes) {
+        node.figures.clients = node.figures.application_clients;
+    }
+    overview.totals.clients =
+        overview.servers().filter_map(|node| node.figures.clients).fold(0, u64::saturating_add);
+    hide_rows(overview.commands.as_mut(), |row| row.is_monitoring);
+    hide_rows(overview.clients.as_mut(), |row| row.is_monitoring);
+}
+
+fn hide_rows<Row>(part: Option<&mut Part<Row>>, is_monitoring: fn(&Row) -> bool) {
+    if let Some(part) = part.filter(|part| part.rows.iter().any(is_monitoring)) {
+        part.rows.retain(|row| !is_monitoring(row));
+        part.notes.push("Monitoring is hidden. Press m to show it.".into());
+    }
+}
