@@ -15,23 +15,24 @@ mod pidfile;
 pub mod review;
 pub mod shutdown;
 mod signals;
+mod startup;
 pub mod system_check;
 mod test_clock;
 
 pub use check::{check_aof, check_config};
+pub use startup::{Prepared, prepare};
 
 use crate::net::{IoPool, accept_forever};
 use cli::Start;
 use cluster::Cluster;
-use config::{Config, PARAMS, Settings, Values, path_of, row_of, strerror, text_of};
+use config::{Config, strerror};
 use node::{Sentinel, Server};
-use os::{Listeners, clock, crash, identity, limits, log, memory, oom, random, supervised, title};
+use os::{Listeners, clock, limits, log, memory, oom, supervised, title};
 use persistence::check::RdbMode;
 use replication::Replication;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -41,154 +42,37 @@ pub fn serve(start: Start) -> io::Result<i32> {
     run(prepare(start)?)
 }
 
-/// The final configuration of a process that is ready to [`run`].
-pub struct Prepared {
-    config: Config,
-    sentinel: Option<sentinel::Conf>,
-    /// The words of the `user` and `role` lines.
-    users: Vec<Vec<String>>,
-}
-
-/// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
-///
-/// Requires: no other thread is running, because this may fork.
-pub fn prepare(start: Start) -> io::Result<Prepared> {
-    let Start { loaded, sentinel, file, configured, secret_args } = start;
-    let mut values = loaded.values;
-    let settings = Settings::from_values(&values);
-    let hidden = title::hide_args(&secret_args);
-    enter_dir(&mut values)?;
-    if settings.syslog_enabled {
-        log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);
-    }
-    if sentinel.is_some() {
-        log::set_role(log::Role::Sentinel);
-    }
-    identity::set(settings.identity, settings.extended_redis_compatibility);
-    log::configure(&settings);
-    log::open(&PathBuf::from(&settings.logfile)).map_err(failed("Can't open the log file"))?;
-    limit_databases_in_cluster(&settings, &mut values);
-    if sentinel.is_some() {
-        // Errors after the fork do not affect the exit code.
-        node::writable_sentinel_file(file.as_deref())?;
-    }
-    let is_supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
-    if settings.daemonize && !is_supervised {
-        daemon::detach().map_err(failed("Can't daemonize"))?;
-    }
-    crash::report_panics(settings.use_exit_on_panic);
-    if settings.disable_thp {
-        huge_pages::disable();
-    }
-    announce(configured);
-    loaded.warnings.iter().for_each(|warning| log::warning(warning));
-    if hidden.is_err() {
-        log::warning(
-            "WARNING: The password on the command line can be seen by all users of this machine, because /proc/self/mem \
-             cannot be written. Use the configuration file, or pass the directive on standard input ('balas -').",
-        );
-    }
-    supervised::begin();
-    let possible = limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
-    set(&mut values, "maxclients", &possible.to_string());
-    values.normalise();
-    let mut config = Config::new(values, file);
-    config.is_sentinel = sentinel.is_some();
-    let settings = config.settings_shared();
-    banner::show(&settings, config.mode_name());
-    limits::check_backlog(settings.tcp_backlog.into());
-    if !config.is_sentinel {
-        os::check_maxmemory(&config);
-    }
-    if settings.set_proc_title {
-        title::set(&settings, config.mode_name(), config.file.as_deref());
-    }
-    Ok(Prepared { config, sentinel, users: loaded.users })
-}
-
 /// Returns a function that puts `what` before the text of an error.
 fn failed(what: &str) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{what}: {}", strerror(&error)))
-}
-
-fn announce(configured: bool) {
-    log::notice("oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo");
-    log::notice(&format!(
-        "{} version={}, bits=64, commit=00000000, modified=0, pid={}, just started",
-        identity::own().title(),
-        identity::version_of(identity::own()),
-        std::process::id()
-    ));
-    log::notice(&format!("Balas version={}", os::BALAS_VERSION));
-    if configured {
-        log::notice("Configuration loaded");
-    } else {
-        let program = std::env::args().next().unwrap_or_default();
-        log::warning(&format!(
-            "Warning: no config file specified, using the default config. To load a file, run {program} \
-             /path/to/{}.conf",
-            identity::own().name()
-        ));
-    }
-}
-
-/// Changes to `dir`, and stores its full name, which CONFIG GET shows.
-fn enter_dir(values: &mut Values) -> io::Result<()> {
-    let dir = values.text("dir").to_owned();
-    std::env::set_current_dir(path_of(&dir))
-        .map_err(|error| io::Error::new(error.kind(), format!("Can't chdir to '{dir}': {error}")))?;
-    set(values, "dir", &text_of(std::env::current_dir()?.as_os_str().as_encoded_bytes()));
-    Ok(())
-}
-
-fn set(values: &mut Values, name: &str, text: &str) {
-    let row = row_of(name).expect("in the table");
-    // This cannot fail, because the text was made from a valid value.
-    let _ = values.set(row, &[text.to_owned()]);
-}
-
-/// As in Redis, `databases` becomes 1 in a cluster. Valkey ignores it there.
-fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
-    let row = row_of("databases").expect("in the table");
-    let databases = values.get(row).to_text(&PARAMS[row]);
-    if settings.is_redis_cluster() && databases != "1" {
-        log::warning(&format!("WARNING: Changing databases number from {databases} to 1 for cluster mode"));
-        set(values, "databases", "1");
-    }
 }
 
 /// How long connections wait while a large dataset is being loaded. After that, they are accepted, and commands
 /// fail with LOADING. With a [small](load::is_small) one, they wait until it is loaded.
 const ACCEPT_DELAY_WHILE_LOADING: Duration = Duration::from_millis(100);
 
-/// Seeds the hash function for keys, so that nobody can choose keys that collide. `hash-seed` gives the same order of
-/// keys each time, and so does `BALAS_HASH_SEED` for tests.
-fn seed_hash(settings: &Settings) {
-    let fixed = std::env::var("BALAS_HASH_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seeds = match (settings.hash_seed.as_str(), fixed) {
-        ("", Some(seed)) => [seed; 2],
-        ("", None) => [random::seed(), random::seed()],
-        (text, _) => random::seeds_of(text.as_bytes()),
-    };
-    assert!(keyspace::hash::set_hash_seed(seeds), "no key has been hashed yet");
-}
-
 /// Starts the threads, and waits for the shutdown. Returns the exit code of the process.
 pub fn run(prepared: Prepared) -> io::Result<i32> {
-    let Prepared { config, sentinel: sentinel_conf, users } = prepared;
+    let config = &prepared.config;
     let settings = config.settings_shared();
     // A script may send a signal as soon as the PID file exists.
     let signals = signals::catch()?;
     pidfile::write(&settings);
-    seed_hash(&settings);
-    let server = Arc::new(Server::new(config, sentinel_conf)?);
+    banner::show(&settings, config.mode_name());
+    limits::check_backlog(settings.tcp_backlog.into());
+    if !config.is_sentinel {
+        os::check_maxmemory(config);
+    }
+    if settings.set_proc_title {
+        title::set(&settings, config.mode_name(), config.file.as_deref());
+    }
+    let server = prepared.into_server()?;
     let (listeners, poll) = Listeners::bind(&settings)?;
     server.http_listeners.listen_to(&settings)?;
     restrict_unix_socket(&server.config)?;
     assert!(server.listeners.set(listeners).is_ok(), "they are bound once");
     // An error is logged, but does not prevent the start.
     let _ = oom::adjust(&settings, false);
-    server.acl.load_at_start(&settings, &users).map_err(io::Error::other)?;
     let audit = server.audit.open(server.gate.enter_exclusive().proof(), &settings.audit_log_file);
     audit.map_err(failed("Can't open the audit log file"))?;
     server.audit.started();

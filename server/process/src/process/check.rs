@@ -1,12 +1,12 @@
 //! `balas check-config`, and the part of `balas check-aof` that runs the commands: a rehearsal of the start.
 //!
 //! ```text
-//!  the start:  parse ─▶ Server::new ─▶ bind ─────▶ ACL ─▶ threads ─▶ load through Disk ─▶ serve
-//!  the check:  parse ─▶ Server::new ─▶ resources ─▶ ACL ───────────▶ load through View ─▶ report
+//!  parse ─▶ startup ─┬─ the start: bind ─▶ threads ─▶ load through Disk ─▶ serve
+//!                    ╰─ the check: resources ───────▶ load through View ─▶ report
 //! ```
 //!
 //! **Invariant:** a check writes no file, takes no lock, listens on no port and connects to nobody, so another server can run
-//! in the same directory. It starts none of the server's threads, and [`Config::is_check`] tells the parts that would write.
+//! in the same directory. It starts none of the server's threads, and [`config::Config::is_check`] tells the parts that would write.
 
 mod aof;
 mod headroom;
@@ -15,12 +15,12 @@ mod thinning;
 
 use super::cli::{self, Asked, Start};
 use super::config_file::{ConfigError, Purpose};
-use super::{enter_dir, limit_databases_in_cluster, load, seed_hash};
+use super::{load, prepare};
 use command_table::Mode;
-use config::{Config, Settings};
+use config::Settings;
 use disk::{LoadError, aof_names};
 use node::Server;
-use os::{complain, identity, limits, log, memory, say, title};
+use os::{complain, memory, say};
 use persistence::aof::{PlanError, plan};
 use persistence::check::{EXIT_FAILURE, EXIT_OK};
 use persistence::storage::{Disk, View};
@@ -104,7 +104,7 @@ pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> S
 }
 
 fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
-    let server = prepare(start)?;
+    let server = prepare(start)?.into_server()?;
     let settings = server.settings();
     resources::check(&settings, server.sentinel.is_some())?;
     let marked = disk::marked_old_files(&settings).map_err(LoadError::OldFiles)?;
@@ -146,29 +146,6 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
         say!("WARNING: This exceeds maxmemory, so Balas would evict keys or refuse writes.");
     }
     Ok(())
-}
-
-/// Takes the steps of a start up to the load, as far as they change nothing. Their warnings go to standard output.
-fn prepare(start: Start) -> io::Result<Arc<Server>> {
-    let Start { loaded, sentinel, file, secret_args, .. } = start;
-    // If this fails, the password stays visible, as that of a tool does.
-    let _ = title::hide_args(&secret_args);
-    let mut values = loaded.values;
-    let settings = Settings::from_values(&values);
-    enter_dir(&mut values)?;
-    identity::set(settings.identity, settings.extended_redis_compatibility);
-    log::configure_for_check(&settings);
-    limit_databases_in_cluster(&settings, &mut values);
-    loaded.warnings.iter().for_each(|warning| log::warning(warning));
-    limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
-    values.normalise();
-    let mut config = Config::new(values, file);
-    (config.is_sentinel, config.is_check) = (sentinel.is_some(), true);
-    let settings = config.settings_shared();
-    seed_hash(&settings);
-    let server = Arc::new(Server::new(config, sentinel)?);
-    server.acl.load_at_start(&settings, &loaded.users).map_err(io::Error::other)?;
-    Ok(server)
 }
 
 /// Opens the manifest and all its files. A rewrite of the running server can remove one of them in between.

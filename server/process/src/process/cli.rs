@@ -22,6 +22,7 @@ pub enum Asked {
 /// How to start the server.
 #[derive(Default)]
 pub struct Start {
+    pub purpose: Purpose,
     pub loaded: Loaded,
     /// The `sentinel` lines. `None` starts a server.
     pub sentinel: Option<sentinel::Conf>,
@@ -50,6 +51,7 @@ pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result
         _ => {}
     }
     let mut start = Start {
+        purpose,
         loaded: Loaded::new(mode),
         configured: !args.is_empty(),
         secret_args: secret_args(args),

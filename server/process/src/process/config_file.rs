@@ -17,8 +17,9 @@ const BAD: &str = "Bad directive or wrong number of arguments";
 const COMMAND_LINE: &str = "(command line)";
 
 /// What a configuration is read for.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Purpose {
+    #[default]
     Start,
     /// No file may be created.
     Check,

@@ -64,7 +64,7 @@ fn load(path: &Path) -> Result<(), Failure> {
         Ok(_) => unreachable!("the arguments are directives"),
         Err(error) => return Err(Failure::Start(error.to_string())),
     };
-    let server = prepare(*start)?;
+    let server = prepare(*start)?.into_server()?;
     let view = if is_manifest && aof_name == name {
         let view = View::of(Disk::new("."));
         view.rename(&format!("{aof_folder}/{name}"), &format!("{aof_folder}/{name}.manifest"))?;

@@ -1,0 +1,144 @@
+//! The steps from a parsed configuration to a [`Server`] without sockets, threads or data.
+//!
+//! A [check](super::check) runs them too, so it reports the same errors and warnings as a real start.
+
+use super::cli::Start;
+use super::config_file::Purpose;
+use super::{daemon, failed, huge_pages};
+use config::{Config, PARAMS, Settings, Values, path_of, row_of, text_of};
+use node::Server;
+use os::{crash, identity, limits, log, random, supervised, title};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The final configuration of a process.
+pub struct Prepared {
+    pub(super) config: Config,
+    sentinel: Option<sentinel::Conf>,
+    /// The words of the `user` and `role` lines.
+    users: Vec<Vec<String>>,
+}
+
+/// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
+///
+/// Requires: no other thread is running, because this may fork. A check never forks.
+pub fn prepare(start: Start) -> io::Result<Prepared> {
+    let settings = Settings::from_values(&start.loaded.values);
+    let hidden = title::hide_args(&start.secret_args);
+    let dir = enter_dir(start.loaded.values.text("dir"))?;
+    identity::set(settings.identity, settings.extended_redis_compatibility);
+    match start.purpose {
+        Purpose::Start => become_service(&start, &settings)?,
+        Purpose::Check => log::configure_for_check(&settings),
+    }
+    let Start { purpose, loaded, sentinel, file, .. } = start;
+    let mut values = loaded.values;
+    set(&mut values, "dir", &dir);
+    limit_databases_in_cluster(&settings, &mut values);
+    loaded.warnings.iter().for_each(|warning| log::warning(warning));
+    if hidden.is_err() {
+        log::warning(
+            "WARNING: The password on the command line can be seen by all users of this machine, because /proc/self/mem \
+             cannot be written. Use the configuration file, or pass the directive on standard input ('balas -').",
+        );
+    }
+    let possible = limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
+    set(&mut values, "maxclients", &possible.to_string());
+    values.normalise();
+    let mut config = Config::new(values, file);
+    config.is_sentinel = sentinel.is_some();
+    config.is_check = purpose == Purpose::Check;
+    Ok(Prepared { config, sentinel, users: loaded.users })
+}
+
+impl Prepared {
+    pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
+        let settings = self.config.settings_shared();
+        seed_hash(&settings);
+        let server = Arc::new(Server::new(self.config, self.sentinel)?);
+        server.acl.load_at_start(&settings, &self.users).map_err(io::Error::other)?;
+        Ok(server)
+    }
+}
+
+/// The steps that a check omits: opens the log, daemonizes, and notifies the service manager.
+fn become_service(start: &Start, settings: &Settings) -> io::Result<()> {
+    if settings.syslog_enabled {
+        log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);
+    }
+    log::configure(settings);
+    log::open(Path::new(&settings.logfile)).map_err(failed("Can't open the log file"))?;
+    if start.sentinel.is_some() {
+        log::set_role(log::Role::Sentinel);
+        // Errors after the fork do not affect the exit code.
+        node::writable_sentinel_file(start.file.as_deref())?;
+    }
+    let is_supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
+    if settings.daemonize && !is_supervised {
+        daemon::detach().map_err(failed("Can't daemonize"))?;
+    }
+    crash::report_panics(settings.use_exit_on_panic);
+    if settings.disable_thp {
+        huge_pages::disable();
+    }
+    announce(start.configured);
+    supervised::begin();
+    Ok(())
+}
+
+fn announce(configured: bool) {
+    log::notice("oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo");
+    log::notice(&format!(
+        "{} version={}, bits=64, commit=00000000, modified=0, pid={}, just started",
+        identity::own().title(),
+        identity::version_of(identity::own()),
+        std::process::id()
+    ));
+    log::notice(&format!("Balas version={}", os::BALAS_VERSION));
+    if configured {
+        log::notice("Configuration loaded");
+    } else {
+        let program = std::env::args().next().unwrap_or_default();
+        log::warning(&format!(
+            "Warning: no config file specified, using the default config. To load a file, run {program} \
+             /path/to/{}.conf",
+            identity::own().name()
+        ));
+    }
+}
+
+/// Changes to `dir`, and returns its full name, which CONFIG GET shows.
+fn enter_dir(dir: &str) -> io::Result<String> {
+    std::env::set_current_dir(path_of(dir))
+        .map_err(|error| io::Error::new(error.kind(), format!("Can't chdir to '{dir}': {error}")))?;
+    Ok(text_of(std::env::current_dir()?.as_os_str().as_encoded_bytes()))
+}
+
+fn set(values: &mut Values, name: &str, text: &str) {
+    let row = row_of(name).expect("in the table");
+    // This cannot fail, because the text was made from a valid value.
+    let _ = values.set(row, &[text.to_owned()]);
+}
+
+/// As in Redis, `databases` becomes 1 in a cluster. Valkey ignores it there.
+fn limit_databases_in_cluster(settings: &Settings, values: &mut Values) {
+    let row = row_of("databases").expect("in the table");
+    let databases = values.get(row).to_text(&PARAMS[row]);
+    if settings.is_redis_cluster() && databases != "1" {
+        log::warning(&format!("WARNING: Changing databases number from {databases} to 1 for cluster mode"));
+        set(values, "databases", "1");
+    }
+}
+
+/// Seeds the hash function for keys, so that nobody can choose keys that collide. `hash-seed` gives the same order of
+/// keys each time, and so does `BALAS_HASH_SEED` for tests.
+fn seed_hash(settings: &Settings) {
+    let fixed = std::env::var("BALAS_HASH_SEED").ok().and_then(|seed| seed.parse().ok());
+    let seeds = match (settings.hash_seed.as_str(), fixed) {
+        ("", Some(seed)) => [seed; 2],
+        ("", None) => [random::seed(), random::seed()],
+        (text, _) => random::seeds_of(text.as_bytes()),
+    };
+    assert!(keyspace::hash::set_hash_seed(seeds), "no key has been hashed yet");
+}
