@@ -7,6 +7,6 @@ mod sentinel;
 mod server;
 
 pub use in_sync::{InSyncReport, run as run_in_sync};
-pub use sentinel::{NotSaved, Sentinel, run as run_sentinel, writable_file as writable_sentinel_file};
+pub use sentinel::{NotSaved, Sentinel, run as run_sentinel};
 pub use server::Server;
 pub use stall::{Cause, Service, Stall, Stalls};

@@ -73,7 +73,7 @@ fn a_daemon_keeps_its_configuration_and_its_name() {
             ("redis-server", "conf && rm conf"),
             ("redis-server", "- < conf"),
             ("redis-server", "--include <(cat conf)"),
-            ("redis-sentinel", "conf"),
+            ("redis-sentinel", "conf && rm conf"),
         ] {
             println!("{kind:?}: {name} {arguments}");
             let daemon = Installation::new(kind);

@@ -80,7 +80,7 @@ impl Sentinel {
         tls: Arc<Tls>,
     ) -> io::Result<Sentinel> {
         let settings = shared.config.settings_shared();
-        let file = writable_file(shared.config.file.as_deref())?;
+        let file = shared.config.file.clone().expect("checked at startup");
         let (timing, mut hosts) = (Timing::default(), Hosts::default());
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
@@ -247,21 +247,6 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::create(path)?;
     file.write_all(bytes)?;
     file.sync_all()
-}
-
-/// Returns the name of sentinel.conf. A Sentinel must be able to write it.
-pub fn writable_file(file: Option<&Path>) -> io::Result<PathBuf> {
-    let Some(file) = file else {
-        return Err(io::Error::other("Sentinel needs config file on disk to save state. Exiting..."));
-    };
-    std::fs::OpenOptions::new().append(true).open(file).map_err(|error| {
-        let (path, reason) = (file.display(), strerror(&error));
-        io::Error::new(
-            error.kind(),
-            format!("Sentinel config file {path} is not writable: {reason}. Exiting..."),
-        )
-    })?;
-    Ok(file.to_owned())
 }
 
 /// Returns the port that other Sentinels are told.

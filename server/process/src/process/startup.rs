@@ -5,7 +5,7 @@
 use super::cli::Start;
 use super::config_file::Purpose;
 use super::{daemon, failed, huge_pages};
-use config::{Config, PARAMS, Settings, Values, path_of, row_of, text_of};
+use config::{Config, PARAMS, Settings, Values, path_of, row_of, strerror, text_of};
 use node::Server;
 use os::{crash, identity, limits, log, random, supervised, title};
 use std::io;
@@ -29,8 +29,17 @@ pub fn prepare(start: Start) -> io::Result<Prepared> {
     let dir = enter_dir(start.loaded.values.text("dir"))?;
     identity::set(settings.identity, settings.extended_redis_compatibility);
     match start.purpose {
-        Purpose::Start => become_service(&start, &settings)?,
+        Purpose::Start => open_log(&settings, start.sentinel.is_some())?,
         Purpose::Check => log::configure_for_check(&settings),
+    }
+    if start.sentinel.is_some() {
+        check_sentinel_file(start.file.as_deref())?;
+    }
+    // A daemon's errors after this point do not affect the exit code.
+    if start.purpose == Purpose::Start {
+        become_service(&settings)?;
+        announce(start.configured);
+        supervised::begin();
     }
     let Start { purpose, loaded, sentinel, file, .. } = start;
     let mut values = loaded.values;
@@ -62,18 +71,34 @@ impl Prepared {
     }
 }
 
-/// The steps that a check omits: opens the log, daemonizes, and notifies the service manager.
-fn become_service(start: &Start, settings: &Settings) -> io::Result<()> {
+fn open_log(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
+    if is_sentinel {
+        log::set_role(log::Role::Sentinel);
+    }
     if settings.syslog_enabled {
         log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);
     }
     log::configure(settings);
-    log::open(Path::new(&settings.logfile)).map_err(failed("Can't open the log file"))?;
-    if start.sentinel.is_some() {
-        log::set_role(log::Role::Sentinel);
-        // Errors after the fork do not affect the exit code.
-        node::writable_sentinel_file(start.file.as_deref())?;
-    }
+    log::open(Path::new(&settings.logfile)).map_err(failed("Can't open the log file"))
+}
+
+/// A Sentinel saves its state in its configuration file.
+fn check_sentinel_file(file: Option<&Path>) -> io::Result<()> {
+    let Some(file) = file else {
+        return Err(io::Error::other("Sentinel needs config file on disk to save state. Exiting..."));
+    };
+    std::fs::OpenOptions::new().append(true).open(file).map(drop).map_err(|error| {
+        let text = format!(
+            "Sentinel config file {} is not writable: {}. Exiting...",
+            file.display(),
+            strerror(&error)
+        );
+        io::Error::new(error.kind(), text)
+    })
+}
+
+/// Daemonizes unless there is a service manager, and sets up crash reports and huge pages.
+fn become_service(settings: &Settings) -> io::Result<()> {
     let is_supervised = supervised::detect(&settings.supervised) != supervised::Manager::None;
     if settings.daemonize && !is_supervised {
         daemon::detach().map_err(failed("Can't daemonize"))?;
@@ -82,8 +107,6 @@ fn become_service(start: &Start, settings: &Settings) -> io::Result<()> {
     if settings.disable_thp {
         huge_pages::disable();
     }
-    announce(start.configured);
-    supervised::begin();
     Ok(())
 }
 
