@@ -16,7 +16,7 @@ use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
 use config::bytes_of;
 use std::io::{IsTerminal, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use survey::clock::pause;
 use survey::table::{self, plural};
@@ -125,10 +125,9 @@ impl<'a> LocalDeployment<'a> {
         let has_logs = !self.started.is_empty();
         self.kill(|_| true);
         if let Error::DidNotStart { .. } = error {
-            let mut ports = self.folder.nodes.iter().flat_map(NodeFolder::ports);
-            error = ports.find_map(|port| process::check_port_free(port).err()).unwrap_or(error);
+            error = check_ports_free(&self.folder.nodes).err().unwrap_or(error);
         }
-        if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken(_)) {
+        if has_logs && !matches!(error, Error::Interrupted | Error::PortTaken { .. }) {
             error = Error::Unhealthy(match self.folder.keep_logs() {
                 Ok(path) => {
                     format!("{error}\nThe nodes' logs and settings are in {}", path.display())
@@ -161,19 +160,20 @@ impl<'a> LocalDeployment<'a> {
         Err(Error::Usage(format!("the replicas cannot log in: {reason}")))
     }
 
-    /// Loads the files of `--data` into new or emptied nodes. `balas restore` is a process of its own, because it writes to
-    /// the standard output, which belongs to the user's command or to JSON.
+    /// Loads the files of `--data` if the nodes are new.
     pub fn load_data(&self) -> Result<(), Error> {
-        if self.options.data.is_empty() || !self.folder.is_new() {
+        if self.folder.is_new() { self.restore(&self.options.data) } else { Ok(()) }
+    }
+
+    /// Loads a backup or RDB files. `balas restore` is a process of its own, because it writes to the standard output, which
+    /// belongs to the user's command or to JSON.
+    pub fn restore(&self, files: &[PathBuf]) -> Result<(), Error> {
+        if files.is_empty() {
             return Ok(());
         }
         let program = process::this_program()?;
         let mut restore = Command::new(&program);
-        restore
-            .args(["restore", "--replace", "--yes", "--dir"])
-            .arg(&self.folder.path)
-            .arg("--")
-            .args(&self.options.data);
+        restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.folder.path).arg("--").args(files);
         // These are meant for other nodes.
         restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
         let output = restore.output().map_err(|error| Error::file("start", program, error))?;
@@ -198,7 +198,7 @@ impl<'a> LocalDeployment<'a> {
 
     /// Starts nodes, and waits until they reply.
     pub fn start(&mut self, stopped: &[NodeFolder]) -> Result<(), Error> {
-        stopped.iter().flat_map(NodeFolder::ports).try_for_each(process::check_port_free)?;
+        check_ports_free(stopped)?;
         let first = self.started.len();
         for node in stopped {
             self.started.push(launcher(self.options, node.role)?.start(node)?);
@@ -281,6 +281,10 @@ impl<'a> LocalDeployment<'a> {
         let (memory, commands) = (table::bytes(sum("used_memory")), sum("instantaneous_ops_per_sec"));
         (clients, format!("{}, {memory}, {commands} commands/s", plural(keys, "key")))
     }
+}
+
+fn check_ports_free(nodes: &[NodeFolder]) -> Result<(), Error> {
+    nodes.iter().try_for_each(|node| process::check_ports_free(node.role, &node.ports()))
 }
 
 fn down_command(tool: &str, dir: &Path) -> String {
