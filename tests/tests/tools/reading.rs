@@ -67,7 +67,7 @@ fn no_reading_tool_evicts_keys_or_makes_writes_fail() {
         eval(
             &server,
             "for n = 1, 2000 do redis.call('SET', 'session:' .. n, ('s'):rep(100)) end
-            for n = 1, 20 do redis.call('SET', 'fragment:' .. n, ('f'):rep(30000)) end
+            for n = 1, 200 do redis.call('SET', 'fragment:' .. n, ('f'):rep(30000)) end
             for n = 1, 2500 do redis.call('RPUSH', 'events', n .. ('e'):rep(n > 500 and n <= 600 and 100000 or 100)) end
             redis.call('SET', 'written', 1)
             redis.call('SELECT', 1)
