@@ -141,6 +141,15 @@ impl Cluster {
 
     /// Kills a master with [`Server::kill_in_view_of`].
     pub fn kill_in_view_of_all(&mut self, master: usize) {
+        // A replica that has stalled within the last second waits for the node timeout. On a busy disk, syncing
+        // nodes.conf is such a stall.
+        wait_until("no node has just saved its configuration", SOON, || {
+            self.running().all(|node| {
+                let saved =
+                    std::fs::metadata(node.folder.join("nodes.conf")).and_then(|file| file.modified());
+                saved.expect("nodes.conf").elapsed().is_ok_and(|age| age > Duration::from_secs(3))
+            })
+        });
         let (before, [killed, after @ ..]) = self.nodes.split_at_mut(master) else {
             panic!("no node {master}")
         };

@@ -40,7 +40,7 @@ fn the_log_names_the_file_that_could_not_be_saved_and_warns_of_a_tiny_maxmemory(
         }
         let warns =
             |line: &str| ["WARNING", "maxmemory", "1000 bytes"].iter().all(|part| line.contains(part));
-        assert!(log.lines().any(warns), "{kind:?}: {log}");
+        wait_until("the log has the warning", SOON, || server.log().lines().any(warns));
     }
 }
 
