@@ -38,6 +38,10 @@ impl Failures {
     pub fn add(&self, address: IpAddr, now_ms: i64, max_ms: u64) -> u64 {
         let address = network(address);
         let mut tables = self.0.lock();
+        // Without failures, nothing has rotated the tables.
+        if now_ms - tables.began_ms > 2 * GENERATION_MS {
+            tables.new.clear();
+        }
         let is_full = tables.new.len() >= ADDRESSES_MAX && !tables.new.contains_key(&address);
         if is_full || now_ms - tables.began_ms > GENERATION_MS {
             tables.old = std::mem::take(&mut tables.new);
@@ -104,6 +108,13 @@ mod tests {
         assert_eq!(delays(&failures, "2001:db8::ffff:1", 1), [100]);
         assert_eq!(delays(&failures, "2001:db8:0:1::1", 1), [0]);
         assert_eq!(network(address("::1")), address("::1"));
+    }
+
+    #[test]
+    fn the_only_failing_address_is_forgotten_too() {
+        let failures = Failures::default();
+        assert_eq!(delays(&failures, "10.0.0.1", 11)[10], 100);
+        assert_eq!(failures.add(address("10.0.0.1"), 2 * GENERATION_MS + 1, 1000), 0);
     }
 
     #[test]
