@@ -1,4 +1,7 @@
-//! `balas`: one program with several roles. The first argument or the name of the program selects the role.
+//! The `balas` executable, which acts as the server, a Sentinel or one of the tools. The first argument or the program
+//! name (such as `redis-cli`) selects the role.
+//!
+//! Start with `run`, which dispatches to `process::serve` for a server and to the `admin` crate for most tools.
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
 
 use client::secrets;
@@ -12,7 +15,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 
-/// What `balas cli` needs for its help if no server answers.
+/// Built-in data for `balas cli`, such as the command docs that it shows when no server is reachable.
 const BUILTIN: cli::Builtin = cli::Builtin {
     redis_version: os::REDIS_VERSION,
     command_docs: commands::all_docs,
@@ -20,7 +23,7 @@ const BUILTIN: cli::Builtin = cli::Builtin {
     wants_internal_addresses: false,
 };
 
-/// What `balas check-move` must know about the server.
+/// The server's capabilities, for `balas check-move`.
 const ABILITIES: admin::Abilities = admin::Abilities {
     has_command: |name| command_table::table().find_full(name.as_bytes()).is_some(),
     needs_one_slot: process::review::needs_one_slot,
@@ -121,8 +124,8 @@ fn dispatch() -> Next {
     Next::Exit(code)
 }
 
-/// Whether the last word is a command, also a mistyped one, and not a configuration file. A file with the name of a
-/// command must be given with a path, like `./backup`.
+/// Whether the last word is a subcommand, possibly mistyped, rather than a configuration file. A file named like a
+/// subcommand must be passed as a path, such as `./backup`.
 fn is_meant_as_command(words: &[&str], has_stock_name: bool) -> bool {
     let is_plain = |word: &&&str| word.starts_with(char::is_alphabetic) && !word.contains(['/', '.']);
     words.last().filter(is_plain).is_some_and(|word| {
@@ -132,9 +135,9 @@ fn is_meant_as_command(words: &[&str], has_stock_name: bool) -> bool {
     })
 }
 
-/// Returns the arguments of a tool as they were given, and hides passwords from `ps`.
+/// Converts a tool's arguments back to their original bytes, and hides passwords from `ps`.
 fn tool_args(args: &[String]) -> Vec<OsString> {
-    // If this fails, the password stays visible, as that of redis-cli does.
+    // On failure, the password stays visible, as it does with redis-cli.
     let _ = os::title::hide_args(&passwords(args));
     args.iter().map(|arg| OsString::from_vec(bytes_of(arg).to_vec())).collect()
 }

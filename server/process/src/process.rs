@@ -1,4 +1,4 @@
-//! The process: its start, its signals, its shutdown.
+//! The process lifecycle: startup, signals and shutdown.
 
 pub mod config_file;
 pub mod cron;
@@ -71,7 +71,7 @@ pub fn run(prepared: Prepared) -> io::Result<i32> {
     server.http_listeners.listen_to(&settings)?;
     restrict_unix_socket(&server.config)?;
     assert!(server.listeners.set(listeners).is_ok(), "they are bound once");
-    // An error is logged, but does not prevent the start.
+    // An error is logged, but does not prevent startup.
     let _ = oom::adjust(&settings, false);
     let audit = server.audit.open(server.gate.enter_exclusive().proof(), &settings.audit_log_file);
     audit.map_err(failed("Can't open the audit log file"))?;
@@ -104,7 +104,7 @@ pub fn run(prepared: Prepared) -> io::Result<i32> {
     })?;
     if server.sentinel.is_none() {
         let loader = server.clone();
-        // This has a thread of its own, so that the server can be shut down while it loads.
+        // Load on a separate thread, so that the server can be shut down in the meantime.
         spawn("loader", move || {
             let loaded = crate::process::load::load(&loader)
                 .inspect_err(|error| error.advice().into_iter().for_each(log::warning))
@@ -221,7 +221,7 @@ fn ready(settings: &config::Settings) {
     }
 }
 
-/// Runs `redis-check-rdb`. Returns its exit code. `is_balas`: it was called as `balas check-rdb`.
+/// Runs `redis-check-rdb` and returns its exit code. `is_balas` is true when invoked as `balas check-rdb`.
 pub fn check_rdb(args: &[String], is_balas: bool) -> io::Result<i32> {
     let (mut out, mut err) = (io::stdout().lock(), io::stderr().lock());
     persistence::check::check_rdb_command(

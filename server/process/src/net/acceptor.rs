@@ -43,12 +43,12 @@ pub fn accept_forever(server: &Arc<Server>, mut poll: Poll) -> io::Result<()> {
 struct Acceptor<'s> {
     server: &'s Arc<Server>,
     handshakes: Handshakes,
-    /// Each IO thread in use gets one connection after the other, in turn.
+    /// The IO thread that gets the next connection, in round-robin order.
     next_thread: usize,
 }
 
 impl Acceptor<'_> {
-    /// Accepts all clients that wait at a socket, because there is only one event for them.
+    /// Accepts all pending connections on a listener, because its events are edge-triggered.
     fn accept_all(&mut self, registry: &Registry, token: Token) {
         let listeners = self.server.listeners.get().expect("bound before this thread was started");
         // Limits the log to one line until `accept` succeeds again.
@@ -91,7 +91,7 @@ impl Acceptor<'_> {
                         let begun = self.handshakes.begin(registry, &tls.server, stream, ends, counts);
                         begun.unwrap_or_else(log_failure);
                     }
-                    // There is no way to tell the client before the handshake.
+                    // No error reply can be sent before the TLS handshake.
                     _ => {
                         self.server.stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
                     }
@@ -148,7 +148,7 @@ impl Acceptor<'_> {
         if let Socket::Tls(_, tls) = &socket
             && let (Some(name), Some(certificate)) = (settings.tls.user_name, tls.lock().peer_certificate())
         {
-            // Without such a user, the client is the default user, as in Valkey.
+            // If the certificate names no enabled user, the client remains the default user, as in Valkey.
             let users = name.of(certificate).into_iter().filter_map(|name| server.acl.user(name.as_bytes()));
             users.filter(|user| user.rules().is_on).take(1).for_each(|user| _ = session.log_in(user));
         }
@@ -160,7 +160,8 @@ fn log_failure(error: io::Error) {
     os::log::verbose(&format!("Error accepting a client connection: {error}"));
 }
 
-/// The handshake of a resumed TLS session checks no certificate, and each one renews the session.
+/// Whether the client's certificate has expired. TLS session resumption skips certificate validation and renews the
+/// session, so a session could otherwise outlive its certificate.
 fn has_expired_certificate(socket: &Socket) -> bool {
     let Socket::Tls(_, tls) = socket else { return false };
     let summary = tls.lock().peer_certificate().and_then(CertificateSummary::of);

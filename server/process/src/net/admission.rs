@@ -31,7 +31,7 @@ pub(super) fn lacks_descriptors(settings: &Settings, descriptor: RawFd) -> bool 
     descriptor as usize >= settings.maxclients && limits::is_among_last_files(descriptor)
 }
 
-/// Decides about a new connection. `ip` is `None` for a Unix socket. The error is sent to the client.
+/// Decides whether to accept a new connection. `ip` is `None` for a Unix socket. The error is sent to the client.
 pub(super) fn admit(
     server: &Server,
     settings: &Settings,
@@ -52,7 +52,7 @@ pub(super) fn admit(
     let is_remote = ip.is_some_and(|ip| !ip.to_canonical().is_loopback());
     let is_open = server.acl.default.rules().needs_no_password;
     if is_open && is_reserved && is_remote {
-        // Without a password, everybody would be an administrator.
+        // Without a password, any remote client could claim a reserved connection.
         return Err(TOO_MANY_CLIENTS);
     }
     if settings.protected_mode && is_open && is_remote {

@@ -1,12 +1,13 @@
-//! `io-threads auto`: decides from the load of the IO threads when they hand connections over. It does no IO.
+//! The policy for `io-threads auto`: decides when to move connections between IO threads, based on their load. It does
+//! no IO.
 //!
 //! | if | then |
 //! |---|---|
-//! | a thread stays busy | it shares its connections with the least busy thread, or with a further one |
-//! | further threads are busy, too, and add no throughput, as with one hot key | they are given up, for a time that doubles with each failure |
+//! | a thread stays busy | it shares its connections with the least busy thread, or with a new one |
+//! | new threads add load but no throughput, as with a hot key | they are parked, with exponential backoff |
 //! | many commands would need exclusive access | no thread is added |
-//! | threads spend much time on exclusive access | half of them are given up, likewise |
-//! | fewer threads would have time to spare | the last ones are given up |
+//! | threads spend too much time on exclusive access | half of them are parked, with the same backoff |
+//! | fewer threads could handle the load | the last ones are parked |
 
 use session::Reassignment;
 use std::time::Duration;
@@ -14,40 +15,40 @@ use std::time::Duration;
 /// The minimum time over which the load is measured.
 pub(super) const WINDOW: Duration = Duration::from_millis(200);
 
-/// A thread is busy if it works for this part of a window.
+/// A thread is busy if it works for at least this fraction of a window.
 const BUSY: f64 = 0.85;
-/// It hands connections over after so many busy windows in a row.
+/// Number of consecutive busy windows before a thread hands off connections.
 const BUSY_WINDOWS: u32 = 2;
-/// Another thread in use gets them if its load is lower by this much.
+/// How much lower an active thread's load must be for it to receive connections.
 const MIN_DIFFERENCE: f64 = 0.3;
-/// Threads are given up if the others would work for less than this part of the time,
+/// A window is *calm* if the average load would stay below this fraction with one thread fewer.
 const CALM: f64 = 0.6;
-/// for so many windows in a row.
+/// Number of consecutive calm windows before threads are parked.
 const CALM_WINDOWS: u32 = 10;
-/// The number of windows after which further threads are judged.
+/// Number of windows after which newly added threads are evaluated.
 const TRIAL_WINDOWS: u32 = 3;
-/// If they are busy, they must add this part of what they could add at best.
+/// If the threads are still busy after a trial, throughput must have grown by this fraction of the ideal, linear gain.
 const MIN_GAIN: f64 = 0.1;
-/// Otherwise, they have failed only if the rate of commands has fallen below this part.
+/// If the threads are not busy after a trial, it fails only if throughput fell below this fraction of the earlier rate.
 const FAILED_RATE: f64 = 0.85;
-/// With more exclusive accesses per second, no thread is added.
+/// No thread is added above this many exclusive accesses per second.
 const MAX_EXCLUSIVE_RATE: f64 = 200.0;
-/// Threads are given up if they spend more than this part of the time on exclusive access.
+/// Threads are parked if they spend more than this fraction of their time on exclusive access.
 const MAX_EXCLUSIVE_TIME: f64 = 0.25;
-/// The number of windows without further threads, after they were of no use for the first time.
+/// The initial backoff, in windows, after adding threads did not help.
 const PAUSE_WINDOWS: u32 = 50;
-/// How often this number doubles.
+/// The maximum number of times that the backoff doubles.
 const MAX_DOUBLINGS: u32 = 4;
 
-/// What the threads in use have done in a window.
+/// The load of the active threads during one window.
 pub(super) struct Load {
-    /// For each thread, the part of the time in which it has worked.
+    /// The fraction of the window that each thread spent working.
     pub threads: Vec<f64>,
     /// Commands per second.
     pub rate: f64,
     /// The commands per second that need exclusive access, or would need it with several threads.
     pub exclusive_rate: f64,
-    /// The part of the time that went to commands with exclusive access, summed over the threads.
+    /// The fraction of the window spent on commands with exclusive access, summed over all threads.
     pub exclusive_time: f64,
 }
 
@@ -57,7 +58,7 @@ impl Load {
     }
 }
 
-/// An order, and the thread that gets it.
+/// A thread index and the reassignment that the thread must perform.
 pub(super) type Order = (usize, Reassignment);
 
 #[derive(Default)]
@@ -65,32 +66,32 @@ pub(super) struct Balancer {
     /// For each thread, the number of busy windows in a row.
     busy_windows: Vec<u32>,
     calm_windows: u32,
-    /// The number of windows in a row with too much time for exclusive access.
+    /// The number of consecutive windows above `MAX_EXCLUSIVE_TIME`.
     exclusive_windows: u32,
     trial: Option<Trial>,
     pause: Option<Pause>,
-    /// The number of pauses since further threads were last of use.
+    /// The number of backoffs since adding threads last helped.
     failures: u32,
 }
 
-/// Further threads that have not been judged yet.
+/// The evaluation period after threads were added.
 struct Trial {
     threads_before: usize,
     rate_before: f64,
     total_before: f64,
     windows: u32,
-    /// The highest rate since then.
+    /// The highest command rate during the trial.
     rate: f64,
 }
 
-/// A time in which fewer threads are used than the load asks for.
+/// A temporary cap on the number of threads.
 struct Pause {
     threads: usize,
     windows_left: u32,
 }
 
 impl Balancer {
-    /// Returns the orders after a window. At most `max` threads may be used.
+    /// Returns the reassignments to perform after a window. At most `max` threads may be used.
     pub(super) fn decide(&mut self, load: &Load, max: usize) -> Vec<Order> {
         let in_use = load.threads.len();
         self.count_windows(load);
@@ -140,7 +141,7 @@ impl Balancer {
         let (before, now) = (trial.threads_before as f64, load.threads.len() as f64);
         let needed =
             if load.total() >= BUSY * now { 1.0 + MIN_GAIN * (now / before - 1.0) } else { FAILED_RATE };
-        // With less work than before, the clients have sent less.
+        // If the total load also fell, the clients sent fewer commands, and the new threads are not the cause.
         if now > before && trial.rate < needed * trial.rate_before && load.total() > trial.total_before {
             self.limit_for_a_while(trial.threads_before);
         } else if now > before {
@@ -153,7 +154,7 @@ impl Balancer {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// Finds a partner for each busy thread.
+    /// Pairs each busy thread with a less busy or new thread that takes some of its connections.
     fn relieve_busy_threads(&mut self, load: &Load, max: usize) -> Vec<Order> {
         let (parts, in_use) = (&load.threads, load.threads.len());
         let mut least_busy: Vec<usize> = (0..in_use).collect();

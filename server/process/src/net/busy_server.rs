@@ -1,8 +1,8 @@
 //! Serves clients while a slow script runs.
 //!
-//! A script blocks its thread, or all threads if it has exclusive access. So the interpreter's instruction hook calls
-//! this module, which serves the connections in rounds, with a second [`Worker`]. Its batches are busy, so most commands
-//! fail with BUSY. When the script has ended, each thread looks at all its connections again.
+//! A script blocks its thread, or all threads if it has exclusive access. The interpreter's instruction hook therefore
+//! calls this module, which serves the connections in rounds with a second [`Worker`]. Most commands get a BUSY error.
+//! When the script ends, each affected thread rechecks all its connections.
 
 use super::outbox::Phase;
 use super::turn::Turn;
@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 
 /// The minimum time between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
-/// A round may take at most the script's time divided by this.
+/// After a round, the script runs for at least this multiple of the round's duration.
 const SHARE: u32 = 20;
 
 thread_local! {
-    /// The worker of the last slow script, to be used again.
+    /// The worker from the last slow script, kept for reuse.
     static SPARE: Cell<Option<Worker>> = const { Cell::new(None) };
 }
 
@@ -35,12 +35,12 @@ pub(super) struct ClientServer<'t> {
     work: Option<Box<Work>>,
 }
 
-/// Created when a script turns out to be slow.
+/// The state for serving clients, allocated only once a script turns out to be slow.
 struct Work {
     worker: Worker,
     /// The threads whose connections are served.
     threads: Range<usize>,
-    /// New connections. Their sessions name the threads that will own them.
+    /// Connections accepted during the script. Each session records the thread that will own it.
     new_conns: Vec<Conn>,
     next_round: Instant,
 }
@@ -121,8 +121,8 @@ impl Work {
     }
 }
 
-/// Serves a connection that its thread was working on when a slow script of another thread took the gate, until the thread
-/// can begin a batch again.
+/// Serves `conn` until this thread can begin a batch again. Used when another thread's slow script took exclusive
+/// access while this thread was holding the connection.
 #[cold]
 pub(super) fn serve_until_script_ends(
     worker: &mut Worker,
@@ -150,7 +150,7 @@ fn serve(worker: &mut Worker, turn: &mut Turn<'_>, conn: &mut Conn) {
     if conn.is_master() || conn.is_waiting() || is_closing {
         return;
     }
-    // Replies of the batch to which the script belongs are sent, too.
+    // Also send replies from earlier in the script's own batch.
     let result = if conn.is_sent() { Ok(()) } else { worker.flush(turn, conn) };
     if result.and_then(|()| worker.read_and_run(turn, conn)).is_ok() {
         return;

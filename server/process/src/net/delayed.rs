@@ -1,4 +1,4 @@
-//! The clients whose users have used up a rate.
+//! Clients that are delayed because their user has exceeded a rate limit.
 
 use acl::Usage;
 use os::clock;
@@ -48,7 +48,7 @@ impl DelayedClients {
         self.0.iter_mut().for_each(|user| user.left_in_round = user.clients.len());
     }
 
-    /// Removes the next client whose user has something left of its budgets. Returns `None` at the end of the round.
+    /// Removes and returns the next client whose user has budget available. Returns `None` at the end of the round.
     pub(super) fn pop(&mut self) -> Option<u64> {
         let client = self.0.iter_mut().find_map(DelayedUser::pop);
         if client.is_none() {

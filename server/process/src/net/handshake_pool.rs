@@ -1,5 +1,5 @@
-//! The threads that compute for TLS handshakes. A signature with a large RSA key can take 200 ms, during which
-//! the acceptor could accept nobody.
+//! A thread pool for the cryptography of TLS handshakes. Signing with a large RSA key can take 200 ms, which would
+//! otherwise block the acceptor.
 
 use mio::{Registry, Token, Waker};
 use std::io;

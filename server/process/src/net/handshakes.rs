@@ -1,5 +1,5 @@
-//! TLS handshakes of new clients. The acceptor waits for their sockets, and a pool of threads computes. So neither a slow
-//! client nor a signature delays the IO threads or the acceptor.
+//! TLS handshakes for new clients. The acceptor polls the sockets, and a thread pool does the cryptography, so neither
+//! a slow client nor a slow signature delays the IO threads or the acceptor.
 //!
 //! ```text
 //!  accepted ──▶ waiting ── the socket is ready ──▶ in the pool ──▶ finished, or failed
@@ -22,7 +22,7 @@ use transport::rustls::ServerConfig;
 
 /// A client that has not finished its handshake after this time is disconnected.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-/// The token with which the pool wakes the acceptor. Those of handshakes follow, and those of TCP listeners are smaller.
+/// The token with which the pool wakes the acceptor. Handshake tokens are larger, and TCP listener tokens are smaller.
 const STEP_DONE: Token = Token(1 << 40);
 
 /// The addresses of both ends of a new connection.
@@ -32,7 +32,7 @@ pub(super) struct Ends {
     pub ip: Option<IpAddr>,
 }
 
-/// A handshake counts for its address until this value is dropped.
+/// Counts a handshake against its address's limits until dropped.
 pub(super) struct Counts {
     _among_connections: Option<AddressCount>,
     _among_handshakes: AddressCount,
@@ -53,7 +53,7 @@ type Stepped = (Box<Handshake>, io::Result<bool>);
 /// The clients that have not finished their handshake.
 #[derive(Default)]
 pub(super) struct Handshakes {
-    /// In the order in which the clients have connected.
+    /// The handshakes that are waiting for their sockets, oldest first.
     waiting: BTreeMap<Token, Box<Handshake>>,
     pool: Option<HandshakePool<Box<Handshake>, Stepped>>,
     in_pool: usize,
@@ -65,7 +65,7 @@ pub(super) struct Handshakes {
 pub(super) type Ready = (Socket, Ends);
 
 impl Handshakes {
-    /// Whether an event is about a handshake, and not about a listening socket.
+    /// Whether an event belongs to a handshake rather than a listening socket.
     pub(super) fn is_about(event: &Event) -> bool {
         (STEP_DONE.0..usize::MAX).contains(&event.token().0)
     }
@@ -74,8 +74,8 @@ impl Handshakes {
         self.waiting.len() + self.in_pool
     }
 
-    /// Counts a new handshake for `maxclients-per-address`. Returns `None` if it must be refused. An address that has
-    /// reached the limit and has no other handshake may have this one, so that the client can read the error.
+    /// Counts a new handshake toward `maxclients-per-address`. Returns `None` if it must be refused. An address at its
+    /// limit is still allowed one handshake at a time, so that the client can read the error.
     pub(super) fn count(&self, connections: &Addresses, ip: Option<IpAddr>, max: usize) -> Option<Counts> {
         let among_connections = connections.connect(ip?, max);
         let among_handshakes =
@@ -101,7 +101,7 @@ impl Handshakes {
         self.wait(registry, Box::new(Handshake { token, stream, session, ends, deadline, _counts: counts }))
     }
 
-    /// Lets a handshake wait for its socket.
+    /// Registers a handshake's socket for the next event that it needs.
     fn wait(&mut self, registry: &Registry, mut handshake: Box<Handshake>) -> io::Result<()> {
         let interest = if handshake.session.has_unsent() { Interest::WRITABLE } else { Interest::READABLE };
         registry.register(&mut handshake.stream, handshake.token, interest)?;
@@ -109,7 +109,7 @@ impl Handshakes {
         Ok(())
     }
 
-    /// Gives the handshake that an event is about, if any, to the pool.
+    /// Submits the event's handshake, if any, to the pool.
     pub(super) fn handle(&mut self, registry: &Registry, event: &Event) -> io::Result<()> {
         if let (Some(pool), Some(mut handshake)) = (&self.pool, self.waiting.remove(&event.token())) {
             registry.deregister(&mut handshake.stream)?;
@@ -132,7 +132,7 @@ impl Handshakes {
         Ok(None)
     }
 
-    /// Disconnects clients whose time is over. Returns the time until the next one.
+    /// Disconnects clients whose handshake has timed out. Returns the time until the next deadline.
     pub(super) fn expire(&mut self) -> Option<Duration> {
         let now = clock::monotonic();
         while let Some(first) = self.waiting.first_entry() {

@@ -13,10 +13,10 @@ use transport::Received;
 
 /// The maximum size of one read from a socket.
 const READ_BYTES: usize = 64 * 1024;
-/// A waiting client that has sent more than this is not read until it continues.
+/// Reading from a waiting client is suspended once this much input is buffered.
 const MOST_WAITING_BYTES: usize = 1 << 20;
 
-/// The buffers with which a thread reads and parses, and the connections that have more for it.
+/// A thread's read buffer and parser, and its connections with pending input.
 #[derive(Default)]
 pub(super) struct Input {
     pub buffer: Box<[u8]>,
@@ -35,7 +35,7 @@ pub(super) struct Parser {
 }
 
 impl Input {
-    /// Returns the buffer for a read. The first one creates it.
+    /// Returns the read buffer, allocating it on first use.
     #[inline]
     pub(super) fn room(&mut self) -> &mut [u8] {
         if self.buffer.is_empty() {
@@ -44,8 +44,8 @@ impl Input {
         &mut self.buffer
     }
 
-    /// Reads once. Returns the number of new bytes in `buffer`. If the connection has input left, they are appended to
-    /// that instead, and the result is 0.
+    /// Reads once from the socket, and returns the number of new bytes in `buffer`. If the connection already has
+    /// buffered input, appends the bytes there instead and returns 0.
     #[inline]
     pub(super) fn receive(
         &mut self,
@@ -67,7 +67,7 @@ impl Input {
                 return Err(Closed);
             }
         };
-        // There is no other event for the rest of the data or the end of the stream.
+        // Events are edge-triggered, so none will report the remaining data or EOF.
         if more || conn.peer_closed() {
             self.unread.insert(conn.token());
         }
@@ -109,7 +109,7 @@ impl Input {
     }
 }
 
-/// Whether a client's socket is not read until its wait has ended.
+/// Whether reading from a client is suspended until its wait ends.
 #[inline]
 pub(super) fn is_suspended(conn: &Conn) -> bool {
     let has_sent_much = || conn.input().len() >= MOST_WAITING_BYTES;

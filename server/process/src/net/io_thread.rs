@@ -28,11 +28,11 @@ pub(super) struct IoThread {
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) worker: Worker,
     pub(super) waits: Waits,
-    /// The connections that leave after the next batches.
+    /// The connections to move to other threads after the next batches.
     pub(super) plan: Option<Plan>,
 }
 
-/// The reply for a waiting client that another thread or client has sent.
+/// A reply for a waiting client, produced by another thread or by another client's command.
 pub(super) struct PostedReply<'a> {
     pub bytes: &'a [u8],
     /// The offset in the log after the write of the client's command.
@@ -71,7 +71,7 @@ impl IoThread {
             let (log_end, began) = (server.data.log().end(), self.worker.executor.start_batch());
             self.worker.meter.start_batch(began, server.gate.threads());
             self.worker.outbox.phase = Phase::Serving;
-            // Before new commands, because clients may know of the events that the messages are about.
+            // Handle mail before new commands, because clients may already know about the events that it reports.
             if has_mail {
                 self.read_mail(&mut turn, &mut mail);
             }
@@ -105,9 +105,9 @@ impl IoThread {
         })
     }
 
-    /// Runs the commands of a batch, and then sends what has waited for its end. The log ended at `log_end` before.
+    /// Runs a batch of commands, then sends the deferred output. `log_end` is the write log offset before the batch.
     fn run_batch(&mut self, turn: &mut Turn<'_>, events: &Events, mail: &mut Vec<Mail>, log_end: u64) {
-        // With `maxmemory-clients`, a client could be disconnected because its reply waits.
+        // Do not defer replies under `maxmemory-clients`: the buffered reply could get its client evicted.
         if turn.batch.settings.client_memory_limit_bytes == 0
             && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some()
         {
@@ -125,7 +125,7 @@ impl IoThread {
         self.worker.executor.help_expiry(&turn.batch);
         self.worker.outbox.end_batch(turn, turn.server.data.log().end() != log_end);
         self.flush_deferred(turn);
-        // After the short replies, so that they do not wait for the long ones.
+        // Continue long replies last, so that they do not delay short ones.
         for token in unwritten.into_iter().flatten() {
             self.worker.outbox.allow_next_part(token);
             self.flush(turn, token);
@@ -136,7 +136,8 @@ impl IoThread {
         }
     }
 
-    /// Sends the output whose writes the in-sync replicas have now. The thread that commits more sends a message.
+    /// Sends output whose writes have reached the in-sync replicas. The thread that commits further writes wakes this
+    /// one by mail.
     #[inline(never)]
     fn flush_committed(&mut self, turn: &mut Turn<'_>) {
         let commits = turn.server.data.commits();
@@ -154,7 +155,7 @@ impl IoThread {
             0 => None,
             client => turn.state().token_of(client).map(Token),
         };
-        // A client may know of a write by the reply of the master, which sent it here first.
+        // Serve the master first. It sends a write here before acknowledging it, so a client may expect to read it.
         let behind_since = link.and_then(|Token(link)| {
             if unread.remove(&link) {
                 self.serve(turn, link, Ready::READABLE);
@@ -206,12 +207,12 @@ impl IoThread {
         self.worker.memory.enforce(turn);
     }
 
-    /// Sends as much of a connection's output as may leave now.
+    /// Sends as much of a connection's output as is currently allowed.
     pub(super) fn flush(&mut self, turn: &mut Turn<'_>, token: usize) {
         self.work_on(turn, token, |worker, turn, conn| worker.flush(turn, conn));
     }
 
-    /// Sends the output that has waited for the end of the batch, or of the mail.
+    /// Sends output that was deferred until the batch ended or the mailbox was drained.
     #[inline]
     pub(super) fn flush_deferred(&mut self, turn: &mut Turn<'_>) {
         for token in self.worker.outbox.take_deferred() {
@@ -265,8 +266,7 @@ impl IoThread {
         }
     }
 
-    /// Ends the wait of a client, whatever it has waited for: sends its reply, and runs the commands that have arrived
-    /// meanwhile.
+    /// Resumes a waiting client: sends its reply, and runs the commands that arrived in the meantime.
     pub(super) fn resume(&mut self, turn: &mut Turn<'_>, token: usize, posted: Option<PostedReply<'_>>) {
         let Some(mut conn) = turn.state().take(token) else { return };
         let was_suspended = input::is_suspended(&conn);
@@ -307,17 +307,17 @@ impl IoThread {
             session.close_after_reply();
         }
         turn.batch.update_pauses(turn.server);
-        // Older output gets the user's budget before new commands do.
+        // Spend the user's budget on pending output before running new commands.
         let result = if conn.is_sent() { Ok(()) } else { worker.send_replies(turn, &mut conn) };
         let result = result.and_then(|()| worker.run_kept_input(turn, &mut conn));
         self.put_back(turn, conn, result);
         if was_suspended {
-            // There is no new event for what has arrived meanwhile.
+            // No new event will report the data that arrived while reading was suspended.
             self.serve(turn, token, Ready::READABLE);
         }
     }
 
-    /// Lets the worker work for the client of a connection, if it is still open.
+    /// Runs `work` on a connection if it is still open. Closes the connection if `work` fails.
     #[inline(always)]
     pub(super) fn work_on(
         &mut self,
@@ -331,7 +331,7 @@ impl IoThread {
         self.put_back(turn, conn, result);
     }
 
-    /// Returns a connection to the others after it was served, or closes it.
+    /// Returns a served connection to the thread's table, or closes it.
     pub(super) fn put_back(&mut self, turn: &mut Turn<'_>, mut conn: Box<Conn>, result: Result<(), Closed>) {
         if turn.cell.is_none() {
             busy_server::serve_until_script_ends(&mut self.worker, turn, &mut conn, result.is_ok());
@@ -371,21 +371,21 @@ impl IoThread {
             return self.close(turn, conn);
         }
         self.worker.executor.stats.connections.add(1);
-        // There is an event for the data in the socket, but none for what was read from it already.
+        // Data in the socket triggers an event, but data that is already buffered does not.
         if !conn.input().is_empty() || conn.is_interrupted() || conn.session().is(SessionFlags::TLS) {
             self.worker.input.unread.insert(conn.token());
         }
         self.put_back(turn, conn, Ok(()));
     }
 
-    /// Requests the events of a connection's socket. If it is ready already, that is an event, too.
+    /// Registers a connection's socket with the poller. A socket that is already ready triggers an event.
     pub(super) fn watch_socket(&self, conn: &mut Conn) -> io::Result<()> {
         let interest = Interest::READABLE | Interest::WRITABLE;
         let token = Token(conn.token());
         self.poll.registry().register(conn.source(), token, interest)
     }
 
-    /// Closes a connection, and removes it from everything that knows it.
+    /// Closes a connection and unregisters it from all subsystems.
     #[inline(never)]
     fn close(&mut self, turn: &mut Turn<'_>, mut owned: Box<Conn>) {
         let (server, conn) = (turn.server, &mut *owned);
@@ -395,7 +395,7 @@ impl IoThread {
         server.data.forget_waiter(conn.session_mut());
         if self.waits.end(&server.stats, conn).is_some_and(|waiting| matches!(waiting.wait, Wait::HandedOver))
         {
-            // The other thread has another handle for the socket, and must end too.
+            // The thread that took over this client holds a duplicate of the socket, and must stop too.
             conn.socket().shutdown();
         }
         server.stats.connected.fetch_sub(1, Ordering::Relaxed);
@@ -405,7 +405,7 @@ impl IoThread {
         server.mailboxes.forget(conn);
         server.replication.connection_ended(conn);
         if conn.feed().is_some() {
-            // The cursor of the feed keeps a part of the log.
+            // The feed's cursor pins part of the log, so drop it before trimming.
             drop(owned);
             server.data.log().trim();
         }

@@ -11,11 +11,11 @@ use stats::ThreadStats;
 const SPARE_ROOM_MS: i64 = 2_000;
 /// The maximum size of unread replies before authentication.
 const UNAUTHENTICATED_OUTPUT_BYTES: usize = SMALL_REPLIES_BYTES + 1024;
-/// The time for a login if connections are needed for other clients.
+/// The time allowed for authentication while connections are scarce.
 const LOGIN_MS: i64 = 10_000;
-/// A client that has closed its side waits this long for progress.
+/// How long a half-closed connection is kept without progress.
 const LINGER_MS: i64 = 10_000;
-/// A search of such a client gets less time, because it keeps a core busy.
+/// Replaces `LINGER_MS` during a search, which occupies a core.
 const SEARCH_LINGER_MS: i64 = 1_000;
 /// The maximum query buffer before authentication: an AUTH with the longest name and password.
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
@@ -28,20 +28,20 @@ pub(super) fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
     conn.exceeds(limit_of(&batch.settings, conn), batch.real_ms)
 }
 
-/// Whether this much output exceeds the hard limit. Then none of it is sent.
+/// Whether `bytes` of output exceed the hard limit, in which case none of it is sent.
 pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
     let limit_bytes = limit_of(&batch.settings, conn).hard_bytes;
     limit_bytes > 0 && bytes as u64 > limit_bytes
 }
 
-/// Logs and counts the end of a client that does not read its replies fast enough.
+/// Logs and counts the disconnection of a client that exceeded its output buffer limit.
 #[cold]
 pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
     note_disconnection(stats, &View::of(conn), batch.real_ms);
     Closed
 }
 
-/// Logs and counts the end of a client whose query buffer is too large.
+/// Logs and counts the disconnection of a client that exceeded the query buffer limit.
 #[cold]
 pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> Closed {
     const SHOWN_BYTES: usize = 64;
@@ -55,7 +55,7 @@ pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -
     Closed
 }
 
-/// Whether a client has sent more than it may, without a complete command.
+/// Whether a client's query buffer exceeds its limit.
 #[inline]
 pub(super) fn is_query_too_large(conn: &Conn, limit_bytes: usize) -> bool {
     let bytes = conn.unread_bytes();
@@ -74,8 +74,8 @@ pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
         || has_lingered(conn, batch.real_ms, is_full)
 }
 
-/// Whether a client that has closed its side has waited long enough for its last replies. Most such clients have given up,
-/// and while a disk hangs, their attempts would use up `maxclients`.
+/// Whether a half-closed connection has waited long enough for its last replies. Most such clients have timed out, and
+/// their reconnects would exhaust `maxclients` while a disk hangs.
 fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
     if conn.peer_closed() && matches!(conn.wait(), Some(Wait::Delayed | Wait::Search | Wait::Backlog)) {
         return is_full || is_abandoned(conn, now_ms);
@@ -86,8 +86,8 @@ fn has_lingered(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
         && (is_full || now_ms - conn.session().last_used_ms() > LINGER_MS)
 }
 
-/// Whether a waiting client has closed its side, and its remaining commands are dropped. They are kept during short waits that
-/// Redis does not have, for clients like `printf … | nc`.
+/// Whether a waiting client has closed its side and its remaining commands should be dropped. During short waits that
+/// do not exist in Redis, the commands are kept, so that `printf … | nc` works.
 pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()
@@ -122,7 +122,7 @@ fn is_in_the_way(conn: &Conn, now_ms: i64, is_full: bool) -> bool {
         && (conn.session().is(SessionFlags::RESERVED) || is_full && conn.session().is_anonymous())
 }
 
-/// Frees the spare room in the buffers of an idle connection, and in any case the sent part of a long reply.
+/// Frees the sent part of a long reply and, if the connection is idle, its spare buffer capacity.
 pub(super) fn shrink_if_idle(conn: &mut Conn, now_ms: i64) {
     conn.shrink(now_ms - conn.session().last_used_ms() > SPARE_ROOM_MS);
 }

@@ -5,11 +5,11 @@ use keyspace::hash::hash;
 use protocol::request::{Limits, Progress, Step};
 use protocol::{Argv, Slot};
 
-/// The maximum number of commands parsed ahead. A processor core can load about that much memory in parallel.
+/// The maximum number of commands parsed ahead. A core can handle about this many cache misses in parallel.
 const DEPTH: usize = 16;
 /// If this many consecutive commands use one slot, they probably name members of one collection, which are prefetched too.
 const MIN_RUN: usize = 4;
-/// Larger argument lists are freed after use.
+/// Argument lists with a larger capacity than this are freed instead of reused.
 const KEPT_RANGES: usize = 64;
 
 /// Complete commands at the beginning of the input that have not run yet.
@@ -40,7 +40,7 @@ impl ParsedCommand {
         Argv::new(data, &self.progress.ranges)
     }
 
-    /// Returns an argument. `input` is that of [`Lookahead::fill`].
+    /// Returns an argument. `input` must be the buffer passed to [`Lookahead::fill`].
     #[inline]
     fn argument<'a>(&self, input: &'a [u8], index: usize) -> Option<&'a [u8]> {
         let &(start, end) = self.progress.ranges.get(index)?;

@@ -1,4 +1,4 @@
-//! The messages of an IO thread's mailbox.
+//! Handles the messages in an IO thread's mailbox.
 
 use super::io_thread::PostedReply;
 use super::reassign::Plan;
@@ -18,7 +18,7 @@ impl IoThread {
         let mut plain_left = settings.max_new_connections_per_cycle;
         let mut tls_left = settings.max_new_tls_connections_per_cycle;
         let mut later = Vec::new();
-        // They are dropped when their messages have been offered to the sockets.
+        // Dropping a receipt confirms delivery, so keep these until their messages have been flushed.
         let mut receipts = Vec::new();
         for message in mail.drain(..) {
             if let Mail::Connection(conn) = &message {
@@ -40,11 +40,11 @@ impl IoThread {
         self.worker.memory.enforce(turn);
     }
 
-    /// Reads the mail before the batch ends, if replies wait for invalidation messages. So those for the clients of this
-    /// thread leave in the same batch.
+    /// Reads the mailbox before the batch ends if replies are waiting for invalidation messages. This lets
+    /// invalidations for this thread's own clients go out in the same batch.
     #[inline]
     pub(super) fn send_own_invalidations(&mut self, turn: &mut Turn<'_>, mail: &mut Vec<Mail>) {
-        /// One message leads to the next: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
+        /// The longest chain of messages: `Broadcast`, `Invalidate`, `Redirected`, `Confirmed`.
         const STEPS: usize = 4;
         if self.worker.outbox.take_awaits_mail() {
             (0..STEPS).for_each(|_| self.read_mail(turn, mail));
@@ -138,7 +138,8 @@ impl IoThread {
         }
     }
 
-    /// Keeps the receipts of an invalidation message until it is offered to its socket. `now` is dropped after this mail.
+    /// Keeps an invalidation message's receipts until the message is flushed. Unless it waits for a commit, they go
+    /// into `now`, which the caller drops after draining the mailbox.
     fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts, now: &mut Vec<Receipts>) {
         if ticket.is_none() {
             now.push(receipts)
@@ -147,7 +148,7 @@ impl IoThread {
         }
     }
 
-    /// Continues with a client that has waited for the invalidation messages of its writes, if it need not wait any more.
+    /// Resumes a client once the invalidation messages caused by its writes no longer hold it back.
     fn release(&mut self, turn: &mut Turn<'_>, token: usize) {
         self.work_on(turn, token, |worker, turn, conn| {
             if turn.holds_for_receipt(conn) {
@@ -161,15 +162,14 @@ impl IoThread {
         });
     }
 
-    /// Appends data to the output of a client that has not sent a command. It is written after the whole
-    /// mailbox was read.
+    /// Appends unsolicited output for a client. It is sent after the mailbox has been drained.
     fn push(&mut self, turn: &mut Turn<'_>, client: u64, append: impl FnOnce(&mut Session, &mut Vec<u8>)) {
         self.push_to_output(turn, client, Ticket::default(), |session, output| {
             append(session, output.for_appending())
         });
     }
 
-    /// Like [`IoThread::push`], for data that can contain shared strings, or tell of writes.
+    /// Like [`IoThread::push`], for output that can contain shared strings or reveal uncommitted writes.
     fn push_to_output(
         &mut self,
         turn: &mut Turn<'_>,
@@ -183,13 +183,13 @@ impl IoThread {
         self.put_back(turn, conn, Ok(()));
     }
 
-    /// Looks at all connections, because a slow script has read and written their sockets.
+    /// Rechecks all connections after another worker served them during a slow script.
     fn revisit_all(&mut self, turn: &mut Turn<'_>) {
         let tokens: Vec<usize> = turn.state().iter().map(|conn| conn.token()).collect();
         tokens.into_iter().for_each(|token| self.revisit(turn, token));
     }
 
-    /// Continues with the input and the output of a connection that another worker has served.
+    /// Resumes reading and writing on a connection that another worker has served.
     pub(super) fn revisit(&mut self, turn: &mut Turn<'_>, token: usize) {
         self.worker.input.unread.insert(token);
         self.work_on(turn, token, |worker, turn, conn| match conn.is_sent() && conn.is_waiting() {
@@ -198,8 +198,8 @@ impl IoThread {
         });
     }
 
-    /// Disconnects clients that were idle or over the soft limit of their output buffer for too long, or that would
-    /// wait for a node that is gone. Updates the memory of the others.
+    /// Disconnects clients that have been idle or over their soft output limit for too long, and waiting clients if
+    /// this node is [gone](Service::Gone). Updates the memory accounting for the rest.
     fn sweep(&mut self, turn: &mut Turn<'_>) {
         let (server, now_ms) = (turn.server, turn.batch.real_ms);
         let is_full = server.stats.connected.load(Relaxed) >= turn.batch.settings.maxclients as i64;
@@ -223,12 +223,12 @@ impl IoThread {
         }
         for token in to_check {
             if turn.state().get(token).is_some_and(|conn| conn.session().receipt().is_some()) {
-                // The thread that has to send the messages may run a slow script.
+                // The thread that must send the invalidations may be stuck in a slow script.
                 self.release(turn, token);
             }
             self.work_on(turn, token, |worker, turn, conn| {
                 if must_leave(conn) || limits::has_timed_out(&turn.batch, conn, is_full) {
-                    // Otherwise, it would stay open for replies that are held.
+                    // Otherwise the half-closed connection would stay open for its held replies.
                     if conn.peer_closed() {
                         conn.close_asap();
                     }

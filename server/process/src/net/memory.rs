@@ -1,4 +1,4 @@
-//! The limits for the memory of many connections together: `maxmemory-clients`, and those of users.
+//! Client eviction: enforces `maxmemory-clients` and per-user memory limits.
 
 use super::turn::Turn;
 use acl::{Resource, Usage};
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use threads::ExclusiveProof;
 
-/// Clients are disconnected in the order of the magnitude of their memory. Smaller clients than 2 to the
-/// power of this are equal.
+/// Clients are evicted by power-of-two size class, largest first. All clients below `1 << SMALLEST_BITS` bytes share
+/// one class.
 const SMALLEST_BITS: u32 = 15;
 /// The delay before another attempt, if disconnecting clients did not free enough memory.
 const RETRY_MS: i64 = 100;
@@ -18,11 +18,11 @@ const RETRY_MS: i64 = 100;
 /// A thread's state for `maxmemory-clients` and for the limits of users.
 #[derive(Default)]
 pub(super) struct ClientEviction {
-    /// The last value of the limit. After a change, it is enforced immediately.
+    /// The last seen value of `maxmemory-clients`. A changed limit is enforced immediately.
     bytes: u64,
-    /// The time before which no other attempt is made.
+    /// The earliest time to retry enforcing `maxmemory-clients`.
     retry_ms: i64,
-    /// The same for the limits of users.
+    /// The earliest time to retry enforcing per-user limits.
     retry_users_ms: i64,
     /// Users that exceed their limit.
     over_memory: Vec<Arc<Usage>>,
@@ -42,7 +42,7 @@ impl ClientEviction {
         }
     }
 
-    /// Remembers the user of a client if it exceeds its limit of memory.
+    /// Records the client's user if that user is over its memory limit.
     pub(super) fn note_user(&mut self, session: &Session) {
         let Some(membership) = session.membership() else { return };
         let is_known = |usage: &Arc<Usage>| Arc::ptr_eq(usage, &membership.usage);
@@ -51,8 +51,8 @@ impl ClientEviction {
         }
     }
 
-    /// Whether all clients, or those of this client's user, exceed their limit. Called between the commands of a pipeline:
-    /// the client is interrupted then, and continues after clients were disconnected, unless it is one of them.
+    /// Whether `maxmemory-clients` or the limit of this client's user is exceeded. If so, the caller interrupts the
+    /// pipeline, which resumes after eviction unless this client was evicted.
     pub(super) fn is_reached(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> bool {
         self.count(turn, conn);
         let limit_bytes = turn.batch.settings.client_memory_limit_bytes;
@@ -73,8 +73,8 @@ impl ClientEviction {
         }
     }
 
-    /// Disconnects clients of users that exceed their limit of memory. If a slow script prevents it, the next look at the
-    /// user's memory will try again.
+    /// Evicts clients of users that are over their memory limit. If a slow script prevents this, the next check
+    /// retries.
     #[cold]
     fn enforce_user_limits(&mut self, turn: &mut Turn<'_>) {
         let (server, now_ms) = (turn.server, turn.batch.real_ms);
@@ -116,8 +116,7 @@ impl ClientEviction {
     }
 }
 
-/// Disconnects clients for which `counts` is true, the largest first, as long as their memory `is_over` a limit. Returns how
-/// many.
+/// Evicts the clients selected by `counts`, largest first, until `is_over` returns false. Returns the number evicted.
 fn close_largest(
     server: &Server,
     exclusive: &mut dyn ExclusiveAccess,

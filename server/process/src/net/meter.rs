@@ -20,32 +20,32 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The maximum number of commands between two looks at the budgets of a user with limits.
+/// The maximum number of commands between budget checks for a rate-limited user.
 const COMMANDS_PER_CHECK: u64 = 64;
-/// With a limit of CPU time, no command begins later than this after a look at the budgets.
+/// The maximum time between budget checks for a user with a CPU limit. Running commands are not interrupted.
 const TIME_PER_CHECK: Duration = Duration::from_millis(1);
 /// Each connection may run this many probes per second without a delay, so that a server does not look dead because of the
 /// limits of a user. A probe is a short command about the connection itself, such as PING, AUTH or CLIENT SETNAME.
 const PROBES_PER_SECOND: u8 = 5;
 const PROBE_BYTES_MAX: usize = 512;
 
-/// The user for whom the thread works, and what it had done before.
+/// Attributes this thread's work to the user that it is currently serving.
 pub(super) struct Meter {
     stats: Arc<ThreadStats>,
-    /// The thread's counters do not include the time after this.
+    /// The instant up to which the thread's time counters are current.
     counted_until: Instant,
     /// `None` for the master, for commands between nodes, and for clients that have not authenticated.
     usage: Option<Arc<Usage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: Work,
-    /// The result of [`Meter::cpu_nanos`] at that time.
+    /// The result of [`Meter::cpu_nanos`] when `before` was sampled.
     cpu_nanos_before: Option<u64>,
     has_other_threads: bool,
     /// When the thread has run this many commands in total, the budgets must be checked.
     check_at: u64,
-    /// With a limit of CPU time, they must also be checked at this time.
+    /// With a CPU limit, the deadline for the next budget check.
     check_time: Option<Instant>,
-    /// The probes that each client has run without a look at the budgets, in the second `probed_second`.
+    /// The number of probes that each client has run during `probed_second`.
     probes: HashMap<u64, u8>,
     probed_second: i64,
 }
@@ -78,7 +78,7 @@ impl Meter {
         self.counted_until = now;
     }
 
-    /// Must be called before the thread works for a client: what it does from now on counts for the client's user.
+    /// Attributes the thread's work from now on to the session's user. Must be called before serving a client.
     #[inline]
     pub(super) fn work_for(&mut self, session: &Session) {
         let usage = session.metered_usage().map(Arc::as_ptr);
@@ -94,13 +94,14 @@ impl Meter {
         self.cpu_nanos_before = self.cpu_nanos();
     }
 
-    /// Returns the thread's CPU time, if the user would otherwise be delayed for having waited for the commands of other threads.
+    /// Returns the thread's CPU time if the user has a CPU limit and there are other IO threads. Wall time would charge
+    /// the user for waiting on those threads.
     fn cpu_nanos(&self) -> Option<u64> {
         (self.has_other_threads && self.usage.as_ref()?.limits_cpu()).then(clock::thread_cpu_nanos)
     }
 
-    /// Adds what the thread has done for the present user to the user's counters and budgets. The rates are checked
-    /// before the next command.
+    /// Charges the work since the last report to the current user's counters and budgets. Forces a budget check before
+    /// the next command.
     pub(super) fn report_usage(&mut self) {
         let uncounted = clock::monotonic().saturating_duration_since(self.counted_until);
         let total = Work {
@@ -120,7 +121,7 @@ impl Meter {
         }
     }
 
-    /// Whether a client with limits is delayed. If its user has used up a rate, the delay begins now.
+    /// Whether a rate-limited client is delayed. Starts a delay if its user has exhausted a budget.
     pub(super) fn is_delayed(&mut self, conn: &mut Conn) -> bool {
         match conn.waiting() {
             Some(waiting) => matches!(waiting.wait, Wait::Delayed),
@@ -140,7 +141,7 @@ impl Meter {
         }
         let next = peek(input);
         let is_exempt = next.is_some_and(|(command, _)| is_between_nodes(conn.session(), command));
-        // No check is scheduled for an exempt command, so the one after it gets here, too.
+        // An exempt command leaves the check due, so the next command is examined here too.
         conn.session_mut().switch(ClientMode::BetweenNodes, is_exempt);
         self.work_for(conn.session());
         let is_probe = next.is_some_and(|(command, is_short)| {
@@ -158,7 +159,7 @@ impl Meter {
         self.stats.processed.get() + self.stats.refused.get()
     }
 
-    /// Counts a probe. Returns whether it needs no budget.
+    /// Counts a probe. Returns whether it is within the free allowance.
     fn admit_probe(&mut self, conn: &Conn) -> bool {
         let second = clock::steady_ms() / 1000;
         if std::mem::replace(&mut self.probed_second, second) != second {
@@ -169,7 +170,7 @@ impl Meter {
         *count <= PROBES_PER_SECOND
     }
 
-    /// Delays a client if its user has used up a rate. Returns whether it has.
+    /// Delays a client if its user has exhausted a budget. Returns whether the client was delayed.
     pub(super) fn delay_if_over_rate(&mut self, conn: &mut Conn) -> bool {
         self.report_usage();
         let Some(usage) = conn.session().metered_usage() else { return false };
@@ -189,12 +190,12 @@ impl Meter {
     }
 }
 
-/// Whether a command belongs to replication, a backup, a slot migration or a search on all shards. Its delay would hold up
-/// other users. Only a user who may replicate is trusted with this, because a replica is never delayed anyway.
+/// Whether a command is part of replication, a backup, a slot migration or a cross-shard search. Delaying it would hold
+/// up other users. Only users with permission to replicate are exempt, since replicas are never delayed anyway.
 fn is_between_nodes(session: &Session, command: &Command) -> bool {
     let is_of_node = match command.full_name.as_str() {
         "replconf" | "psync" | "sync" => true,
-        // A replica asks these between REPLCONF and PSYNC.
+        // A replica sends these between REPLCONF and PSYNC.
         "info" | "cluster|myid" => session.is(SessionFlags::BETWEEN_NODES),
         _ => command.spec.all_keys.is_some(),
     };

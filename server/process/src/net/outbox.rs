@@ -1,14 +1,15 @@
 //! Sends the output of connections: replies, messages and acknowledgements.
 //!
 //! ```text
-//!  replies of the present client ──┐                         ┌─▶ the socket, up to a number of bytes
+//!  replies to the current client ──┐                         ┌─▶ the socket, up to a number of bytes
 //!                                  ├─▶ flush ─▶ allowance ──┤
 //!  output kept in its connection ──┘     ▲                   ╰─▶ kept until: the AOF has the writes · the batch ends ·
 //!                                        ╰───────────────────────  the next batch ends · the user's delay ends ·
 //!                                                                  the invalidations are sent · the writes are committed
 //! ```
 //!
-//! Everything else only appends to these two buffers. [`Outbox::allowance`] has all reasons why output waits.
+//! All other code only appends to these two buffers. [`Outbox::allowance`] is the one place that decides whether output
+//! must wait.
 
 use super::Closed;
 use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
@@ -37,10 +38,10 @@ const FLUSH_BYTES: usize = 256 * 1024;
 /// After this many bytes of a long reply, the other clients are served first. Otherwise, a client that reads fast would
 /// occupy the thread until the end of the reply.
 const WRITE_BYTES: usize = 2 << 20;
-/// The maximum size of replies that wait for those to other clients. Copying more costs more than it saves.
+/// The largest reply that is deferred in `Phase::Collecting`. Copying more would cost more than batching saves.
 const COLLECTED_BYTES: usize = 1024;
 
-/// What the thread is doing. It decides whether output can be left for later.
+/// The thread's current activity, which determines whether output can be deferred.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// The thread runs commands, and will send deferred output at the end of the batch.
@@ -56,11 +57,11 @@ pub(super) enum Phase {
     BesideScript,
 }
 
-/// How much of a connection's output may leave now.
+/// How much of a connection's output may be sent now.
 #[derive(Clone, Copy)]
 enum Allowance {
     UpTo(usize),
-    /// One part of this size after the other, as long as the user is within its rates.
+    /// Chunks of this size, for as long as the user stays within its rate limits.
     Metered(usize),
     Nothing(Until),
 }
@@ -80,12 +81,13 @@ enum Until {
     EndOfDelay,
 }
 
+/// An IO thread's reply buffer, and its connections whose output is waiting to be sent.
 pub(super) struct Outbox {
-    /// The new replies to the present client. Empty between clients.
+    /// New replies for the client being served. Empty between clients.
     pub replies: Replies,
-    /// The room that a long reply has left in that buffer. No key is evicted for it.
+    /// Accounts for the extra capacity that a long reply left in `replies`, so that it causes no key eviction.
     pub spare: Charge,
-    /// The length of the new replies up to the end of the last large string. They are in the connection already.
+    /// The number of new reply bytes already moved to the connection: everything through the last large string.
     string_bytes: usize,
     pub phase: Phase,
     /// Tokens of connections that wait for [`Until::EndOfBatch`].
@@ -96,8 +98,8 @@ pub(super) struct Outbox {
     held: Vec<usize>,
     held_from: u64,
     held_until: u64,
-    /// A held reply shows what other threads have written to the log. The cron does not write its entries, such as the
-    /// PINGs to replicas, to the AOF by itself.
+    /// A held reply depends on log entries from other threads, so this batch must trigger an AOF write. The cron thread
+    /// does not trigger one for its own entries, such as PINGs to replicas.
     awaits_log: bool,
     /// Output was held for invalidation messages, which may be in this thread's own mailbox.
     awaits_mail: bool,
@@ -130,7 +132,7 @@ impl Outbox {
         Some(self.replies.bytes.len() + self.string_bytes).filter(|&bytes| bytes >= FLUSH_BYTES)
     }
 
-    /// Inserts large strings into the replies, without a copy. Each belongs before the byte with its index.
+    /// Splices large strings into the replies without copying them. Each is inserted at its byte offset.
     pub(super) fn insert_strings(&mut self, conn: &mut Conn, strings: Vec<(usize, SharedString)>) {
         let mut moved = 0;
         for (at, string) in strings {
@@ -159,14 +161,14 @@ impl Outbox {
                 self.deferred.push(conn.token());
             }
         }
-        // Older output waits for an event already. But if there is too much, the client is disconnected.
+        // Existing output is already waiting for an event. Flush it early only to disconnect a client over its limit.
         let is_due = if was_empty { !conn.output().is_empty() } else { is_over_limit(&turn.batch, conn) };
         if is_due {
             self.deferred.push(conn.token());
         }
     }
 
-    /// Sends the replies to the commands that a client has just run, as far as they may leave now.
+    /// Sends the replies to the commands that a client has just run, or holds them if they must wait.
     #[inline]
     pub(super) fn send_replies(
         &mut self,
@@ -185,7 +187,7 @@ impl Outbox {
         let shows_keys = mem::take(&mut self.replies.show_keys);
         let mut shown_offset = conn.session().last_write_offset();
         if turn.batch.settings.appendfsync == AppendFsync::Always && !turn.batch.is(Conditions::DISK_FAILED) {
-            // The replies can show the writes of all clients, and clients must not see what a power failure could undo.
+            // Replies can reveal any client's writes, and clients must not see data that a power failure could undo.
             if shows_keys {
                 shown_offset = turn.server.data.log().end();
             }
@@ -200,7 +202,7 @@ impl Outbox {
         self.flush(turn, meter, conn)
     }
 
-    /// Lets the new replies wait for the writes that they show.
+    /// Holds the new replies until the writes that they depend on are committed.
     #[inline]
     fn hold_uncommitted(&mut self, conn: &mut Conn) {
         if !conn.session().ticket().is_none() {
@@ -208,7 +210,7 @@ impl Outbox {
         }
     }
 
-    /// Sends as much of a connection's output as may leave now, keeps the rest, and checks its limits.
+    /// Sends as much of a connection's output as is allowed, buffers the rest, and checks the output limits.
     pub(super) fn flush(
         &mut self,
         turn: &Turn<'_>,
@@ -238,7 +240,7 @@ impl Outbox {
                 conn.note_write_error(&error);
                 return self.handle_write_error(conn);
             }
-            // If the socket did not take everything, the connection stays open until it has.
+            // After a partial write, the connection stays open until the rest is sent.
             if is_closing && conn.is_sent() {
                 conn.end_output();
                 return Err(Closed);
@@ -252,7 +254,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Decides how much of a connection's output may leave now.
+    /// Decides how much of a connection's output may be sent now.
     #[inline]
     fn allowance(&self, turn: &Turn<'_>, meter: &mut Meter, conn: &mut Conn) -> Allowance {
         if conn.held_until() > 0 && awaits_disk(turn, conn) {
@@ -293,7 +295,7 @@ impl Outbox {
         }
     }
 
-    /// Moves the new replies to the connection, and remembers to look at it again.
+    /// Moves the new replies to the connection's output buffer, to be flushed when `until` occurs.
     #[inline]
     fn keep(&mut self, conn: &mut Conn, until: Until) {
         conn.output_mut().append(&mut self.replies.bytes);
@@ -310,7 +312,7 @@ impl Outbox {
         }
     }
 
-    /// Writes what is allowed, as far as the socket accepts it. The connection keeps the rest.
+    /// Writes as much as `allowance` and the socket permit. The connection buffers the rest.
     #[inline]
     fn write(
         &mut self,
@@ -388,7 +390,7 @@ impl Outbox {
         let _ = self.write(turn, meter, conn, allowance);
     }
 
-    /// Ends the commands of a batch: passes the log to the AOF and the replicas, so that the replies can follow.
+    /// Passes the batch's log entries to the AOF and the replicas, so that its replies can be sent.
     pub(super) fn end_batch(&mut self, turn: &Turn<'_>, has_log_grown: bool) {
         self.phase = Phase::Flushing;
         let (disk, settings) = (&turn.server.disk, &turn.batch.settings);
@@ -430,7 +432,7 @@ impl Outbox {
         (self.held.len() > 1).then_some(self.held_from)
     }
 
-    /// Asks for a message when more held output can be sent. Returns false if that is the case already.
+    /// Requests a wakeup for when more held output can be sent. Returns false if it can be sent already.
     pub(super) fn await_disk(&self, gate: &ReplyGate) -> bool {
         gate.wait_for(self.held_until)
     }
@@ -454,11 +456,11 @@ impl Outbox {
     }
 }
 
-/// Whether a connection's output shows writes that are not in the AOF yet. If not, the output is released.
+/// Whether a connection's output depends on writes that are not yet in the AOF. If not, releases the output.
 fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
     let disk = &turn.server.disk;
     if !disk.saves().aof_write_ok() {
-        // Reads go on while the disk fails. Only replies to writes wait for it.
+        // Reads are still served during a disk failure. Only replies to writes wait.
         conn.release_beyond(conn.session().last_write_offset());
     }
     if !disk.aof().replies().is_shut(conn.held_until()) {
@@ -467,8 +469,8 @@ fn awaits_disk(turn: &Turn<'_>, conn: &mut Conn) -> bool {
     conn.held_until() > 0
 }
 
-/// Returns the allowance of a client whose user has limits. New replies are sent at once, as far as the socket accepts
-/// them. Messages, and what the socket has left, follow at the user's rate.
+/// Returns the allowance of a rate-limited client. New replies are written immediately. Push messages, and output that
+/// the socket did not accept, are sent at the user's rate.
 #[cold]
 fn limited_allowance(meter: &mut Meter, conn: &mut Conn, new_bytes: usize) -> Allowance {
     const GETS_MESSAGES: SessionFlags =

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const MAX_REPLY_BYTES: usize = 1 << 20;
 /// A pipeline is interrupted after this time.
 const MAX_TIME: Duration = Duration::from_micros(500);
-/// The time is checked after this many bytes of commands. Redis reads and runs as many at once.
+/// Number of input bytes between deadline checks. Redis reads and runs the same amount in one pass.
 const CHECK_BYTES: usize = 16 * 1024;
 
 /// How much of a pipeline runs in one batch.

@@ -1,7 +1,7 @@
-//! Starts the IO threads, and keeps as many of them in use as `io-threads` and the load ask for.
+//! Starts the IO threads, and adjusts how many are active according to `io-threads` and the load.
 //!
-//! The threads in use are always the first ones. The others are parked: they have no connections, and sleep until they
-//! get some.
+//! The active threads always have the lowest indexes. The others are parked: they sleep until they are given
+//! connections.
 
 use super::IoThread;
 use super::balance::{Balancer, Load, Order, WINDOW};
@@ -31,9 +31,9 @@ pub struct IoPool {
 
 struct Started {
     stats: Arc<ThreadStats>,
-    /// Its counters at the beginning of the window.
+    /// The thread's counters at the start of the window.
     before: Counters,
-    /// A batch is counted at its end. What does not fit into that window counts for the next ones.
+    /// Busy time carried over to later windows. A batch is counted when it ends, so it can exceed one window.
     carried_seconds: f64,
 }
 
@@ -46,7 +46,7 @@ struct Counters {
 }
 
 impl IoPool {
-    /// Starts the threads that are in use without any load.
+    /// Starts the minimum number of threads.
     pub fn start(server: &Arc<Server>) -> io::Result<IoPool> {
         let mut pool = IoPool {
             server: server.clone(),
@@ -77,7 +77,7 @@ impl IoPool {
         Ok(())
     }
 
-    /// Makes threads hand connections over, if the setting or the load has changed. Must be called regularly.
+    /// Rebalances connections if the setting or the load has changed. Must be called regularly.
     pub fn adjust(&mut self, setting: IoThreads) {
         let orders = if !setting.is_auto {
             self.orders_for(setting.max)
@@ -99,19 +99,19 @@ impl IoPool {
         self.server.stalls.has_long_batch(WINDOW.as_millis() as i64, None)
     }
 
-    /// Returns the orders that lead to a fixed number of threads.
+    /// Returns the reassignments needed to reach a fixed number of threads.
     fn orders_for(&mut self, wanted: usize) -> Vec<Order> {
         let (in_use, threads) = (self.server.gate.threads(), self.try_to_start(wanted));
         let senders = match threads.cmp(&in_use) {
             std::cmp::Ordering::Greater => 0..in_use,
-            // The last thread passes the order on.
+            // Each thread forwards the reassignment to the previous one when it parks.
             std::cmp::Ordering::Less => in_use - 1..in_use,
             std::cmp::Ordering::Equal => 0..0,
         };
         senders.map(|thread| (thread, Reassignment::Distribute { threads })).collect()
     }
 
-    /// Starts threads until there are `wanted`. Returns how many of these exist.
+    /// Tries to grow the pool to `wanted` threads. Returns the number available, at most `wanted`.
     fn try_to_start(&mut self, wanted: usize) -> usize {
         let is_due = self.retry_at.is_none_or(|at| clock::monotonic() >= at);
         if is_due && let Err(error) = self.start_up_to(wanted) {

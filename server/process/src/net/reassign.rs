@@ -15,14 +15,14 @@ use node::Server;
 use session::{Exclusive, IoState, Mail, Reassignment};
 use std::cmp::Reverse;
 
-/// A smaller part of a thread's work is not worth another thread,
+/// The smallest share of a thread's work that is worth moving, unless it reaches `ENOUGH_WORK`.
 const MIN_SHARE_PERCENT: u64 = 5;
-/// unless it is as much as so many commands.
+/// The amount of work, measured in simple commands, that is always worth moving.
 const ENOUGH_WORK: u64 = 1000;
 /// The maximum number of connections that move after one batch. No command runs meanwhile.
 const MAX_MOVES: usize = 256;
 
-/// An order that a thread is carrying out.
+/// A reassignment in progress.
 pub(super) struct Plan {
     order: Reassignment,
     /// The clients that have not moved yet, with their new threads.
@@ -53,7 +53,7 @@ impl Plan {
 }
 
 impl IoThread {
-    /// Gives the next connections of the plan to other threads. Those that cannot leave now stay.
+    /// Moves the plan's next connections to other threads, skipping any that cannot move now.
     ///
     /// Requires: the batch has ended.
     #[cold]
@@ -61,7 +61,7 @@ impl IoThread {
         let Some(mut plan) = self.plan.take() else { return };
         let (server, threads) = (turn.server, plan.threads());
         let has_run = turn.try_with_exclusive(|exclusive| {
-            // CONFIG SET may have lowered the number since the order was sent.
+            // CONFIG SET may have lowered `io-threads` since the reassignment was requested.
             if threads > server.settings().io_threads.max {
                 return plan.moves.clear();
             }
@@ -105,7 +105,7 @@ impl IoThread {
             let token = source.get_mut(client).filter(|conn| mail.allows(conn)).map(|conn| conn.token());
             let Some(mut conn) = token.and_then(|token| source.take(token)) else { continue };
             source.release(&conn);
-            // Closing the socket removes it in any case.
+            // An error is harmless, because closing the socket also deregisters it.
             let _ = self.poll.registry().deregister(conn.source());
             self.waits.unwatch(&server.stats, &mut conn);
             self.worker.outbox.allow_next_part(conn.token());
@@ -128,7 +128,7 @@ impl IoThread {
         }
     }
 
-    /// Takes this thread out of use if it is the last one, has no connections, and only `threads` are wanted.
+    /// Parks this thread if it is the last active one, has no connections, and is not among the first `threads`.
     fn park_if_surplus<'s>(&mut self, server: &'s Server, exclusive: &mut Exclusive<'s>, threads: usize) {
         let index = self.index;
         if index < threads || index + 1 != server.gate.threads() || !exclusive.threads[index].is_empty() {
@@ -157,14 +157,15 @@ impl IoThread {
                 }
                 Mail::Broadcast => turn.server.data.tracking().broadcast(&turn.server.mailboxes, self.index),
                 Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
-                // The others are about connections of this thread.
+                // All other messages concern connections, and a parked thread has none.
                 _ => {}
             }
         }
     }
 }
 
-/// Returns the clients of thread `index` that belong to another one of the first `threads` threads, with that thread.
+/// Spreads clients over `threads` threads by ID. Returns the clients that must leave thread `index`, with their
+/// destinations.
 fn distribute(state: &IoState, index: usize, threads: usize) -> Vec<(u64, usize)> {
     let with_thread =
         state.iter().map(|conn| (conn.session().id(), (conn.session().id() % threads as u64) as usize));
@@ -178,7 +179,8 @@ fn share(state: &IoState, percent: u64) -> Vec<u64> {
     choose(movable.map(|conn| (conn.session().id(), conn.recent_work())).collect(), total, percent)
 }
 
-/// Chooses clients whose work is at most `percent` of `total`. Returns none if they would have too little.
+/// Chooses clients whose combined work is at most `percent` of `total`. Returns none if that is too little to be worth
+/// moving.
 fn choose(mut work_by_client: Vec<(u64, u64)>, total: u64, percent: u64) -> Vec<u64> {
     work_by_client.sort_by_key(|&(_, work)| Reverse(work));
     let (wanted, mut chosen, mut clients) = (total * percent / 100, 0, Vec::new());

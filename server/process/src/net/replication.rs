@@ -1,4 +1,4 @@
-//! Replies to the master or to a replica, which must not get any.
+//! Handles replies generated on replication links, where no replies may be sent.
 
 use config::OnPropagationError;
 use node::Server;
@@ -7,7 +7,8 @@ use protocol::{Argv, ErrorKind};
 use session::Conn;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Handles such a reply, which begins at `start`. An error in it means that this node lacks a write of its master.
+/// Handles a reply to a master or replica, which begins at `start` in `out`. An error reply to the master means that
+/// this node failed to apply a write.
 #[cold]
 pub(super) fn check_unwanted_reply(
     server: &Server,
@@ -51,7 +52,7 @@ fn handle_stream_error(server: &Server, conn: &mut Conn, kind: ErrorKind, reason
         let is_fatal = server.settings().on_propagation_error == OnPropagationError::Panic;
         assert!(!is_fatal, "This replica panicked sending an error to its master: {reason}");
     } else if kind == ErrorKind::State {
-        // The own writes of a writable replica can cause this, and the user has asked for them.
+        // Local writes on a writable replica can cause this error, and the operator has opted into them.
         return;
     }
     server.replication.stream_failed(conn, reason);

@@ -1,4 +1,4 @@
-//! A batch of commands of one thread, with the thread's lock of the gate.
+//! The guard that holds an IO thread's gate lock for one batch of commands.
 
 use commands::{Batch, Conditions};
 use node::Server;
@@ -10,11 +10,12 @@ use threads::Locked;
 /// A batch that has run for longer than this will probably not end soon.
 const SLOW_BATCH_MS: i64 = 20;
 
+/// One batch of commands on an IO thread. Holds the thread's gate lock, which prevents exclusive access.
 pub(super) struct Turn<'s> {
     pub server: &'s Arc<Server>,
-    /// The number of the thread.
+    /// The index of the IO thread.
     pub index: usize,
-    /// The connections of the thread. `None` beside a slow script, which has the lock.
+    /// The thread's connections. `None` during a slow script, which holds the lock.
     pub cell: Option<Locked<'s, IoState>>,
     pub batch: Batch,
 }
@@ -24,7 +25,7 @@ impl<'s> Turn<'s> {
         Turn::begin_in(server, index, server.gate.enter(index))
     }
 
-    /// Like [`Turn::begin`], but returns `None` if a slow script of another thread keeps the gate.
+    /// Like [`Turn::begin`], but returns `None` if a slow script on another thread holds the gate.
     pub(super) fn begin_unless_busy(server: &'s Arc<Server>, index: usize) -> Option<Turn<'s>> {
         loop {
             match server.gate.try_enter(index) {
@@ -41,7 +42,7 @@ impl<'s> Turn<'s> {
         Turn { server, index, cell: Some(cell), batch }
     }
 
-    /// Begins a batch beside a slow script, without the gate.
+    /// Begins a batch during a slow script, without locking the gate.
     pub(super) fn beside_script(server: &'s Arc<Server>, index: usize) -> Turn<'s> {
         Turn { server, index, cell: None, batch: Batch::begin_busy(server) }
     }
@@ -62,8 +63,9 @@ impl<'s> Turn<'s> {
         result
     }
 
-    /// Like [`Turn::with_exclusive`], while the thread serves a connection. If a slow script of another thread has taken the
-    /// gate meanwhile, the new batch is one beside it, because that thread cannot reach this connection.
+    /// Like [`Turn::with_exclusive`], for use while serving a connection. If another thread's slow script takes the
+    /// gate in the meantime, the new batch runs without the lock, because the script's thread cannot reach this
+    /// connection to serve it.
     pub(super) fn with_exclusive_for_client<R>(
         &mut self,
         f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
@@ -92,14 +94,15 @@ impl<'s> Turn<'s> {
         has_run
     }
 
-    /// Whether the limits of a client's user apply. Beside a slow script, they do not, so that SCRIPT KILL gets through.
+    /// Whether per-user limits apply to a client. They are suspended during a slow script, so that SCRIPT KILL gets
+    /// through.
     #[inline]
     pub(super) fn limits_user_of(&self, conn: &Conn) -> bool {
         conn.session().is(SessionFlags::LIMITED) && !self.batch.is(Conditions::BUSY)
     }
 
-    /// Whether a client's output waits for the invalidation messages of its writes. During a slow script, they may not be
-    /// sent for long, and SCRIPT KILL must get through.
+    /// Whether a client's output must wait for the invalidation messages caused by its writes. Always false during a
+    /// slow script, which can delay those messages indefinitely, so that SCRIPT KILL gets through.
     #[inline]
     pub(super) fn holds_for_receipt(&self, conn: &Conn) -> bool {
         conn.session().awaits_receipt() && !self.server.data.busy().is_any()

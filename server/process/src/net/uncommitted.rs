@@ -8,20 +8,20 @@ use store::{Commits, Fate};
 #[derive(Default)]
 pub(super) struct CommitWaits {
     tokens: BTreeSet<usize>,
-    /// The version of the commits before they were last looked at.
+    /// The value of `Commits::version` at the last check.
     version: u64,
-    /// The receipts of invalidation messages that wait.
+    /// The receipts of invalidation messages that are waiting for a commit.
     receipts: VecDeque<(Ticket, Receipts)>,
-    /// Output has begun to wait in this batch.
+    /// Output was held in this batch, so the replicas must be asked for acknowledgments.
     needs_acks: bool,
-    /// Something waits, or has waited since the last count.
+    /// Whether any output or receipt is held, or has been held since the last call to `count`.
     is_in_use: bool,
-    /// The part of [`Commits::waiting_clients`] that is from this thread.
+    /// This thread's contribution to [`Commits::waiting_clients`].
     counted: usize,
 }
 
 impl CommitWaits {
-    /// Holds the output of a connection that follows its first `free_bytes`.
+    /// Holds a connection's output beyond the first `free_bytes` until `ticket` is committed.
     pub(super) fn hold(&mut self, conn: &mut Conn, free_bytes: usize, ticket: Ticket) {
         conn.hold_for_commit(free_bytes, ticket);
         self.tokens.insert(conn.token());
@@ -35,13 +35,13 @@ impl CommitWaits {
         self.hold(conn, conn.output().len().saturating_sub(moved_bytes), ticket);
     }
 
-    /// Keeps the receipts of a message until its ticket has released it.
+    /// Keeps a message's receipts until `ticket` is resolved.
     pub(super) fn keep_receipts(&mut self, ticket: Ticket, receipts: Receipts) {
         self.receipts.push_back((ticket, receipts));
         (self.needs_acks, self.is_in_use) = (true, true);
     }
 
-    /// Releases the output whose writes are committed. `replies` are the end of that output.
+    /// Releases output whose writes are committed. `replies` holds the newest output, not yet moved to the connection.
     #[inline(never)]
     pub(super) fn release(&mut self, commits: &Commits, conn: &mut Conn, replies: &mut Vec<u8>) {
         while let Some(ticket) = conn.uncommitted().first() {
@@ -99,7 +99,7 @@ impl CommitWaits {
     }
 }
 
-/// Replaces the output that waits by one error, and ends the connection.
+/// Replaces the held output with a single error, and closes the connection.
 #[cold]
 pub(super) fn give_up(commits: &Commits, conn: &mut Conn) {
     conn.give_up_commits();

@@ -120,17 +120,18 @@ impl Waits {
     }
 }
 
-/// Whether the commands that wait for the end of a pause can get a reply, if only an error.
+/// Whether paused commands can now be answered, even if only with an error.
 fn is_pause_over(data: &Dataset) -> bool {
     !data.are_writes_paused() || data.holds().overdue().is_some()
 }
 
-/// Whether its timeout ends the wait of a client. If it was blocked on keys, it cannot be served any more afterwards.
+/// Handles a client's timeout, and returns whether it ends the wait. A client blocked on keys is unregistered, so that
+/// it can no longer be served.
 pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
     match conn.wait() {
         Some(Wait::Keys) => {
             let Some(waiter) = conn.session().blocked().cloned() else { return false };
-            // Otherwise, the client has been served, and its reply is in the mailbox.
+            // False if the client has already been served and its reply is in the mailbox.
             let was_blocked = data.forget_waiter(conn.session_mut());
             if was_blocked {
                 data.count_unblocked(stats, &waiter, None);
@@ -184,11 +185,11 @@ pub(super) fn write_reply(
     }
 }
 
-/// Checks the waits of many clients.
+/// Checks whether polled waits are over, sharing results between clients.
 pub(super) struct WaitCheck<'s> {
     server: &'s Server,
     now_ms: i64,
-    /// The last number of replicas and offset that were not reached. Waits for at least as much need no check.
+    /// The last WAIT condition (replica count, offset) that was not met. Conditions at least as strict need no check.
     unmet: Option<(usize, u64)>,
 }
 
@@ -213,7 +214,7 @@ impl<'s> WaitCheck<'s> {
                 enough || deadline_ms.is_some_and(|deadline_ms| self.now_ms >= deadline_ms)
             }
             Wait::Snapshot { taken } => {
-                // A save that has failed does not begin.
+                // A save can fail before its snapshot begins.
                 server.disk.snapshots().taken() > *taken || !server.disk.saves().is_saving()
             }
             Wait::Unpaused => is_pause_over(&server.data),
@@ -236,7 +237,7 @@ impl<'s> WaitCheck<'s> {
         }
     }
 
-    /// Whether so many replicas have acknowledged the log up to `offset`.
+    /// Whether at least `replicas` replicas have acknowledged the log up to `offset`.
     fn is_acked(&mut self, replicas: usize, offset: u64) -> bool {
         if self.unmet.is_some_and(|(fewer, earlier)| fewer <= replicas && earlier <= offset) {
             return false;

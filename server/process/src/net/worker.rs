@@ -24,6 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The maximum length of an argument in the master's stream.
 const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 
+/// The per-thread state for reading, executing and answering requests.
 pub(super) struct Worker {
     pub executor: Executor,
     pub input: Input,
@@ -37,9 +38,9 @@ pub(super) struct Worker {
 /// A command in a connection's input.
 struct Incoming<'a> {
     invocation: Invocation<'a>,
-    /// Its bytes, without those of large arguments.
+    /// The raw request, excluding large arguments.
     raw: &'a [u8],
-    /// The number of all its bytes.
+    /// The request's total length, including large arguments.
     len: usize,
 }
 
@@ -63,7 +64,7 @@ impl Worker {
         }
     }
 
-    /// Frees the room that a peak has needed. A thread without clients keeps no buffers.
+    /// Frees buffer capacity left over from a load spike. A thread without clients keeps no buffers.
     pub(super) fn shrink(&mut self, has_clients: bool) {
         self.executor.shrink();
         self.outbox.replies.bytes.shrink_to(if has_clients { REPLIES_BYTES } else { 0 });
@@ -73,13 +74,13 @@ impl Worker {
         }
     }
 
-    /// Sends as much of a connection's output as may leave now.
+    /// Sends as much of a connection's output as is currently allowed.
     #[inline]
     pub(super) fn flush(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         self.outbox.flush(turn, &mut self.meter, conn)
     }
 
-    /// Sends the new replies, as far as they may leave now.
+    /// Sends the new replies, or holds them if they must wait.
     #[inline]
     pub(super) fn send_replies(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         self.outbox.send_replies(turn, &mut self.meter, conn)
@@ -91,7 +92,7 @@ impl Worker {
             return if is_abandoned(conn, turn.batch.real_ms) { Err(Closed) } else { Ok(()) };
         }
         if turn.holds_for_receipt(conn) {
-            // Further writes would make the replies wait for ever more messages.
+            // More writes would cause more invalidations, and could delay the held replies indefinitely.
             conn.interrupt();
             return Ok(());
         }
@@ -101,7 +102,7 @@ impl Worker {
             return self.run_kept_input(turn, conn);
         }
         if self.outbox.replies.bytes.capacity() == 0 {
-            // A buffer that grows with the replies would cause evictions later.
+            // Allocate up front, because growing the buffer later could trigger evictions.
             self.outbox.replies.bytes.reserve(REPLIES_BYTES);
         }
         let len = self.input.receive(conn, &self.executor.stats, turn)?;
@@ -121,13 +122,13 @@ impl Worker {
         self.end_input(turn, conn)
     }
 
-    /// Runs the commands that the connection has kept, and sends the replies.
+    /// Runs the commands in the connection's query buffer, and sends the replies.
     pub(super) fn run_kept_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         conn.consume(|conn, input| self.run_input(turn, conn, input))?;
         self.end_input(turn, conn)
     }
 
-    /// Checks the input that has not run, and sends the replies to the rest.
+    /// Checks the remaining input against the query buffer limit, and sends the replies.
     #[inline]
     fn end_input(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<(), Closed> {
         if conn.is_closing() {
@@ -141,7 +142,7 @@ impl Worker {
         self.send_replies(turn, conn)
     }
 
-    /// Runs the commands in `data`. Returns the number of bytes they took.
+    /// Runs the commands in `data`. Returns the number of bytes consumed.
     fn run_input(&mut self, turn: &mut Turn<'_>, conn: &mut Conn, data: &[u8]) -> Result<usize, Closed> {
         turn.server.replication.check_link(conn);
         if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
@@ -172,7 +173,7 @@ impl Worker {
     ) -> Result<usize, Closed> {
         let mut at = 0;
         let mut limit = PipelineLimit::new(conn, data.len());
-        // The master has accepted the command, whatever the limit of this node is.
+        // The master has already accepted its commands, so this node's limit does not apply.
         let bulk_max =
             if conn.is_master() { MASTER_BULK_MAX } else { turn.batch.settings.proto_max_bulk_len };
         while self.may_run(turn, conn, &data[at..]) {
@@ -194,7 +195,7 @@ impl Worker {
             let limits = |session: &Session| Limits { bulk_max, unauthenticated: session.is_anonymous() };
             let parsed = match ahead.pop() {
                 None if buf[0] == b'*' && progress.is_fresh() && !limits(conn.session()).unauthenticated => {
-                    // The keys of a script follow its name and their number.
+                    // In EVAL and FCALL, the first key follows the script and `numkeys`.
                     let key_index = if runs_scripts(conn.session()) { 3 } else { 1 };
                     let db = turn.server.data.keyspace().db(conn.session().db());
                     ahead.fill(buf, &limits(conn.session()), db, key_index);
@@ -227,10 +228,10 @@ impl Worker {
                 && (!turn.limits_user_of(conn) || self.meter.may_run(conn, input))
     }
 
-    /// Sends the replies so far, in the middle of a pipeline. Returns false if they have reached a limit of memory or a
-    /// rate, or must wait for invalidation messages.
+    /// Sends the accumulated replies in the middle of a pipeline. Returns false if the client has hit a memory or rate
+    /// limit, or must wait for invalidation messages.
     fn send_between_commands(&mut self, turn: &Turn<'_>, conn: &mut Conn) -> Result<bool, Closed> {
-        // Commands remain, and they run even if the socket fails.
+        // Mark the pipeline as interrupted, so that its remaining commands run even if the write fails.
         conn.interrupt();
         let result = self.send_replies(turn, conn);
         conn.end_interruption();
@@ -242,15 +243,15 @@ impl Worker {
         Ok(!self.memory.is_reached(turn, conn) && !conn.is_waiting() && !turn.holds_for_receipt(conn))
     }
 
-    /// Lets the rest of a connection's input run in the next batch.
+    /// Defers the rest of a connection's input to the next batch.
     #[cold]
     fn interrupt(&mut self, conn: &mut Conn) {
         conn.interrupt();
         self.input.unread.insert(conn.token());
     }
 
-    /// Handles the beginning of `buf`, which was not parsed ahead. Returns the number of bytes that it took, or `None` if
-    /// they must stay in the input.
+    /// Parses and runs the first request in `buf`, which was not parsed ahead. Returns the number of bytes consumed, or
+    /// `None` if the request must stay in the input.
     #[inline(never)]
     fn parse_and_run(
         &mut self,
@@ -264,7 +265,7 @@ impl Worker {
         let consumed = match progress.resume(buf, limits) {
             Ok(Step::NeedMore) => return None,
             Ok(Step::Command { consumed }) if conn.has_large_arguments() => {
-                // If it must run again, its progress is kept, because its large arguments cannot be parsed again.
+                // Keep the parser state for a retry, because large arguments cannot be parsed twice.
                 if !self.run_large_command(turn, conn, progress, &buf[..consumed]) {
                     return None;
                 }
@@ -292,7 +293,7 @@ impl Worker {
         consumed
     }
 
-    /// As [`Worker::run_command`], for a command with large arguments, which are not in `raw`.
+    /// Like [`Worker::run_command`], for a command with large arguments, which are not in `raw`.
     #[cold]
     fn run_large_command(
         &mut self,
@@ -323,7 +324,8 @@ impl Worker {
         matches!(outcome, Outcome::Done) || self.continue_command(turn, conn, command, outcome)
     }
 
-    /// Runs a command again with the access that it needs, or lets its client wait. Returns as [`Self::run_command`].
+    /// Retries a command with the access that it needs, or makes its client wait. The result is the same as for
+    /// [`Self::run_command`].
     #[inline(never)]
     fn continue_command(
         &mut self,
@@ -446,7 +448,7 @@ impl Worker {
         }
         match conn.session_mut().take_request() {
             None => {}
-            // Beside a slow script, nothing is delayed or counted for users.
+            // Login delays and per-user accounting are suspended during a slow script.
             Some(Request::LoginFailed { .. } | Request::UserChanged) if batch.is(Conditions::BUSY) => {}
             Some(Request::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
             Some(Request::LoginFailed { delay_ms }) => {
@@ -474,7 +476,7 @@ impl Worker {
                         || !conn.uncommitted().is_empty()
                         || conn.is_master()
                     {
-                        // The stream would overtake replies that wait for a commit, or go back to its source.
+                        // The replication stream would overtake uncommitted replies, or loop back to the master.
                         conn.close_asap();
                         return;
                     }

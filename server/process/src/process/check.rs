@@ -1,4 +1,4 @@
-//! `balas check-config`, and the part of `balas check-aof` that runs the commands: a rehearsal of the start.
+//! A dry run of server startup, used by `balas check-config` and by `balas check-aof` to replay commands.
 //!
 //! ```text
 //!  parse ─▶ startup ─┬─ the start: bind ─▶ threads ─▶ load through Disk ─▶ serve
@@ -32,7 +32,7 @@ use thinning::Thinning;
 
 pub use aof::check_aof;
 
-/// The check has not come to an end, so it is unknown whether the server starts.
+/// The exit code when the check could not finish, so it is unknown whether the server would start.
 const EXIT_INCOMPLETE: i32 = 2;
 
 const LOAD_OPTION: &str = "--load-data";
@@ -42,7 +42,7 @@ enum Failure {
     /// The server would not start.
     Start(String),
     Load(LoadError),
-    /// All data was read, but it needs so many bytes, which this process may not have.
+    /// The data is valid, but needs this many bytes, which exceeds the process's memory limit.
     TooLarge(u64),
 }
 
@@ -83,8 +83,8 @@ impl Failure {
     }
 }
 
-/// Runs `balas check-config`. `args` are those of a server, and `--load-data`. `describe` formats an error without passwords.
-/// Returns the exit code.
+/// Runs `balas check-config` and returns the exit code. `args` are server arguments, plus an optional `--load-data`.
+/// `describe` formats an error without passwords.
 pub fn check_config(args: &[String], mode: Mode, describe: fn(&ConfigError) -> String) -> i32 {
     let loads = args.iter().any(|arg| arg == LOAD_OPTION);
     let args = Vec::from_iter(args.iter().filter(|arg| *arg != LOAD_OPTION).cloned());
@@ -156,7 +156,7 @@ fn rehearse(start: Start, loads: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Opens the manifest and all its files. A rewrite of the running server can remove one of them in between.
+/// Opens the manifest and all its files. Retries if the running server's AOF rewrite removes a file in the meantime.
 fn view_of_aof(settings: &Settings) -> Result<View, LoadError> {
     const ATTEMPTS: usize = 10;
     let mut left = ATTEMPTS;

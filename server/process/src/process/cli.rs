@@ -24,7 +24,7 @@ pub enum Asked {
 pub struct Start {
     pub purpose: Purpose,
     pub loaded: Loaded,
-    /// The `sentinel` lines. `None` starts a server.
+    /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
     pub sentinel: Option<sentinel::Conf>,
     pub file: Option<PathBuf>,
     /// There were arguments on the command line.
@@ -88,7 +88,7 @@ pub(super) fn parse_for(purpose: Purpose, args: &[String], mode: Mode) -> Result
 
 fn standard_input() -> String {
     let mut bytes = Vec::new();
-    // If this fails, the rest of the configuration is missing. A directive that is cut off is refused.
+    // A read error truncates the configuration. The parser rejects an incomplete directive.
     let _ = std::io::stdin().read_to_end(&mut bytes);
     text_of(&bytes)
 }

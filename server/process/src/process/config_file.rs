@@ -25,7 +25,7 @@ pub enum Purpose {
     Check,
 }
 
-/// The configuration from all sources: the values of the table, and directives outside of it.
+/// The configuration merged from all sources: parameter values, and directives that are not in the parameter table.
 #[derive(Default)]
 pub struct Loaded {
     mode: Mode,
@@ -34,7 +34,7 @@ pub struct Loaded {
     pub renamed: Vec<(String, String)>,
     /// The words of the `user` and `role` lines.
     pub users: Vec<Vec<String>>,
-    /// The position of each of these lines.
+    /// The source location of each entry in `users`.
     user_places: Vec<(Location, Origin)>,
     /// Lines for the log, which is not open while the configuration is read.
     pub warnings: Vec<String>,
@@ -45,7 +45,7 @@ pub struct Loaded {
     /// The rows that have been set. The first `save` line replaces the default save points, and later ones
     /// add to them.
     seen: HashSet<usize>,
-    /// The position of the first directive of a module. It is an error unless there is a `loadmodule`.
+    /// The location of the first module directive, which is an error unless there is a `loadmodule` line.
     module_directive: Option<Location>,
     loads_module: bool,
 }
@@ -57,7 +57,7 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    /// Returns the first word of the line if it is no directive, and whether it comes from the command line.
+    /// If the error is an unknown directive, returns its name and whether it came from the command line.
     pub fn unknown_directive(&self) -> Option<(String, bool)> {
         let Location::Line { source, line, .. } = &self.place else { return None };
         let word = text_of(line).split_ascii_whitespace().next()?.to_owned();
@@ -88,7 +88,7 @@ impl fmt::Display for ConfigError {
         writeln!(f, "\n*** FATAL CONFIG FILE ERROR ({name} {}) ***", identity::version_of(identity::own()))?;
         if let Location::Line { source, number, line } = &self.place {
             writeln!(f, "Reading the configuration file {source}, at line {number}")?;
-            // Not earlier, because this creates the command table, and the file may contain `rename-command`.
+            // Redact only now: it builds the command table, which must not happen before `rename-command` is read.
             writeln!(f, ">>> '{}'", redact::line(line))?;
         }
         write!(f, "{}", String::from_utf8_lossy(&identity::error_text(self.reason.as_bytes())))?;
@@ -107,7 +107,7 @@ impl fmt::Display for ConfigError {
     }
 }
 
-/// As [`fmt::Display`], so that no panic message contains a password.
+/// Delegates to [`fmt::Display`], so that panic messages contain no passwords.
 impl fmt::Debug for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
@@ -119,10 +119,10 @@ impl std::error::Error for ConfigError {}
 /// The port of a Sentinel if its configuration has none.
 const SENTINEL_PORT: &str = "26379";
 
-/// With the value `no`, protected mode is off unless the configuration turns it on. The image sets this, because the
-/// official image of Redis has the same default.
+/// Setting this environment variable to `no` disables protected mode by default. The container image does so to match
+/// the official Redis image.
 const PROTECTED_MODE_VARIABLE: &str = "BALAS_PROTECTED_MODE";
-/// With the value `auto`, this is the default of `io-threads`. The image sets it.
+/// Setting this environment variable to `auto` makes that the default for `io-threads`. The container image does so.
 const IO_THREADS_VARIABLE: &str = "BALAS_IO_THREADS";
 
 impl Loaded {
@@ -143,7 +143,7 @@ impl Loaded {
         loaded
     }
 
-    /// Returns the `sentinel` lines, or `None` if the process is no Sentinel.
+    /// Parses the `sentinel` lines. Returns `None` if the process is not a Sentinel.
     pub fn sentinel_conf(&self) -> Result<Option<sentinel::Conf>, ConfigError> {
         if self.mode != Mode::Sentinel {
             return Ok(None);
@@ -161,7 +161,7 @@ impl Loaded {
         Ok(self.read_path(path, Origin::File)?)
     }
 
-    /// Reads the text of a configuration. Errors call it `source`.
+    /// Parses configuration text. `source` identifies it in error messages.
     pub fn read_text(&mut self, text: &str, source: &str) -> Result<(), ConfigError> {
         Ok(self.read_lines(&bytes_of(text), source, Origin::Arguments)?)
     }
@@ -194,8 +194,8 @@ impl Loaded {
         Ok(())
     }
 
-    /// Adds a `user` or `role` line. Each can be defined only once, but a line of CONFIG REWRITE replaces that of an included file,
-    /// and is itself replaced by an argument.
+    /// Adds a `user` or `role` line. Duplicates are errors, except that a line written by CONFIG REWRITE overrides one
+    /// from an included file, and is itself overridden by a command-line argument.
     fn add_acl_line(&mut self, line: &[String], place: &Location, origin: Origin) -> Result<(), String> {
         if origin == Origin::Arguments {
             self.values.arguments.acl_names.push(line[1].clone());
@@ -246,7 +246,7 @@ impl Loaded {
             // Directives of older versions that have no effect any more.
             "list-max-ziplist-entries" | "list-max-ziplist-value" | "lua-replicate-commands"
                 if args.len() == 1 => {}
-            // No host has such a name.
+            // A trailing comment would otherwise be taken for a host name.
             "bind" if args.iter().any(|word| begins_comment(word)) => {
                 return Err("Invalid bind address".into());
             }
@@ -270,7 +270,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// Applies a `loadmodule` line. No library is loaded: a module is a part of Balas, or is missing.
+    /// Applies a `loadmodule` line. No library is loaded: a module is either built into Balas or unavailable.
     fn load_module(&mut self, args: &[String]) -> Result<(), String> {
         self.values.loads_valkey_json |= args.first().is_some_and(|path| path.contains("libjson."));
         let (path, options) = args.split_first().ok_or(BAD)?;
@@ -325,12 +325,12 @@ impl Loaded {
         Ok(())
     }
 
-    /// Gives the defaults of the identity to the directives that no source has set.
+    /// Applies the defaults for `server-identity` (Redis or Valkey) to all directives that were not set.
     pub fn adopt_defaults(&mut self) {
         self.values.adopt_defaults(|row| self.seen.contains(&row));
     }
 
-    /// Renames commands, and checks what depends on several directives. Must be called only once.
+    /// Applies `rename-command`, and validates constraints that span several directives. Must be called only once.
     pub fn settle(&self, purpose: Purpose) -> Result<(), ConfigError> {
         let fault = |reason| Err(ConfigError { place: Location::Whole, reason });
         if let Some(place) = self.module_directive.clone().filter(|_| !self.loads_module) {
@@ -344,7 +344,7 @@ impl Loaded {
             acl::check_declaration(line).map_err(|reason| ConfigError { place: place.clone(), reason })?;
         }
         let settings = Settings::from_values(&self.values);
-        // Once the process is a daemon, nobody would see this error.
+        // Check now, because errors are no longer visible after daemonizing.
         if let Err(error) = open_log(&settings, purpose) {
             return fault(format!("Can't open the log file: {}", config::strerror(&error)));
         }
@@ -398,7 +398,7 @@ fn open_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
     }
 }
 
-/// As [`open_log`], for the audit log.
+/// Like [`open_log`], for the audit log.
 fn open_audit_log(settings: &Settings, purpose: Purpose) -> std::io::Result<()> {
     match settings.audit_log_file.as_str() {
         "" => Ok(()),

@@ -12,7 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::{Cycles, Dataset};
 
-/// The time for each expire cycle in a turn between two ticks. After a turn, replicas and tracking clients get the news.
+/// The time slice for each expire cycle while catching up between ticks. Replicas and tracking clients are notified
+/// after each slice.
 const TURN: Duration = Duration::from_millis(5);
 
 /// Runs until the process ends.
@@ -87,8 +88,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     }
 }
 
-/// While expiry is behind, the time of a period goes to `catch_up`, which returns whether it still is: the cycles
-/// do not stop the writers, so a fixed share of the time would not keep up with them. Returns the time that is left.
+/// Calls `catch_up` for up to `period` while it reports that expiry is behind. Returns the unused time.
+///
+/// Expire cycles do not block writers, so a fixed share of the time might not keep up with them.
 fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnMut() -> bool) -> Duration {
     let began = clock::monotonic();
     while is_behind && began.elapsed() < period {
@@ -97,7 +99,7 @@ fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnM
     period.saturating_sub(began.elapsed())
 }
 
-/// Gives the expire cycles a turn. Returns whether they are behind.
+/// Runs the expire cycles for one time slice. Returns whether they are still behind.
 fn expire(
     config: &Config,
     data: &Dataset,

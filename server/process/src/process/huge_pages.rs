@@ -1,8 +1,8 @@
-//! Huge pages. As in Redis, the process uses them only where it asks for them, unless `disable-thp` is off.
+//! Transparent huge pages. As in Redis, they are not used by default unless `disable-thp` is off.
 //!
-//! They make address translation faster. But the first access to one has to wait until two megabytes have
-//! been cleared, which can take milliseconds. They also take more memory, because the allocator has separate
-//! pages for each size of block. Values of 64 MB or more ask for them: these use whole pages, and are faster to create.
+//! Huge pages speed up address translation, but the first access must zero two megabytes, which can take milliseconds.
+//! They also use more memory, because the allocator has separate pages for each size class. Values of 64 MB or more
+//! request huge pages explicitly: they fill whole pages, and are faster to create that way.
 
 use platform::kernel_file::HUGE_PAGES;
 

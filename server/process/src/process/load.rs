@@ -39,7 +39,8 @@ pub fn load(server: &Arc<Server>) -> Result<(), LoadError> {
     Ok(())
 }
 
-/// The part of the load that a check runs too. `is_chosen`: an operator has chosen these files, so they are no leftovers.
+/// Loads the data files, at startup or for `check-config`. `is_chosen` means that an operator selected them, so they
+/// are never skipped as leftovers from an old full sync.
 pub(super) fn load_files(
     server: &Arc<Server>,
     sole: &SoleAccess<'_>,
@@ -106,7 +107,7 @@ pub fn is_small(settings: &Settings) -> bool {
 pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
     if let Some(cluster) = &server.cluster {
-        // The state machine of the bus names the master later.
+        // The cluster state machine supplies the master's address later.
         server.data.history().set_replica(exclusive.proof(), cluster.view(|machine| !machine.is_master()));
     } else if let Some((host, port)) = &settings.replicaof {
         server.replication.follow(&mut exclusive, Master::at(host, *port), false);

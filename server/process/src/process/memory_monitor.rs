@@ -15,12 +15,13 @@ use store::memory_policy::{BUSY_INTERVAL, Decision, Limit, PassState, Plan, Poli
 use store::{Throttle, lazyfree};
 use threads::Loading;
 
-/// The wait for a slot that another thread has locked.
+/// How long defragmentation waits before retrying a slot that another thread has locked.
 const BLOCKED_DELAY: Duration = Duration::from_micros(500);
-/// The time between two readings of the control groups while there is a limit and keys are written, and otherwise.
+/// The interval between cgroup readings while there is a limit and keys are being written. Otherwise,
+/// `IDLE_READING_INTERVAL` applies.
 const BUSY_READING_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_READING_INTERVAL: Duration = Duration::from_secs(1);
-/// The large values of a snapshot are measured again after this many times the duration of a measurement.
+/// The interval between measurements of a snapshot's large values, as a multiple of the last measurement's duration.
 const MEASURING_REST_FACTOR: u32 = 10;
 
 /// Runs until the process ends.
@@ -33,7 +34,7 @@ pub(super) fn run(server: &Arc<Server>) {
         let settings = server.settings();
         if !compresses && server.data.keyspace().compression().is_on() {
             let server = server.clone();
-            // If this fails, it is tried again.
+            // On failure, the next iteration retries.
             compresses = super::spawn("compression", move || server.data.run_compression()).is_ok();
         }
         if clock::monotonic() >= check_at || monitor.pass == PassState::Complete {
@@ -62,14 +63,14 @@ struct MemoryMonitor<'a> {
     throttle: Throttle,
     limits: Vec<Limit>,
     limits_read_at: Option<Instant>,
-    /// The smallest limit to which the settings were adapted.
+    /// The effective container limit that the settings currently reflect.
     limit_bytes: Option<u64>,
     /// When the large values of the snapshot may be measured again.
     measure_at: Instant,
     /// The number of changes to the dataset at the last check.
     changes: u64,
     is_written: bool,
-    /// Writes had to wait after the last check.
+    /// Whether the last check left writes paused.
     holds_writes: bool,
 }
 
@@ -144,7 +145,7 @@ impl MemoryMonitor<'_> {
         }
     }
 
-    /// Returns the time until the next check.
+    /// Applies a plan, and returns the time until the next check.
     fn carry_out(&mut self, plan: &Plan, settings: &Settings) -> Duration {
         let server = self.server;
         let has_held_writes = self.holds_writes || server.data.limits().holds_writes();
@@ -170,7 +171,7 @@ impl MemoryMonitor<'_> {
             lazyfree::purge(&server.mailboxes);
         }
         if self.pass == PassState::None && plan.pass.is_some() {
-            // The number of IO threads can have changed.
+            // The number of IO threads may have changed.
             self.throttle = Throttle::new(server.gate.threads());
         }
         match plan.pass {
@@ -182,8 +183,8 @@ impl MemoryMonitor<'_> {
         if plan.evicts_while_idle && self.evict_while_idle(settings) { MIN_REST } else { plan.interval }
     }
 
-    /// Evicts keys in short steps, if no command arrives that would do it. While a script is running, no key is evicted, so that
-    /// the script finds the same keys until its end. Returns whether it has stopped only to take another sample.
+    /// Evicts keys in short steps while there are no commands to trigger eviction. Never evicts during a script, which
+    /// must see a stable set of keys. Returns true if eviction should continue after another sample.
     fn evict_while_idle(&self, settings: &Settings) -> bool {
         let (Server { data, gate, mailboxes, .. }, started) = (self.server, clock::monotonic());
         let _one_broadcast = data.tracking().begin_round(mailboxes);
@@ -209,7 +210,8 @@ impl MemoryMonitor<'_> {
         true
     }
 
-    /// Continues the pass for at most `active-defrag-cycle-us`. Returns how long it must rest then.
+    /// Continues the defragmentation pass for at most `active-defrag-cycle-us`. Returns how long to sleep before the
+    /// next cycle.
     fn defragment(&mut self, settings: &Settings) -> Duration {
         let (data, began) = (&self.server.data, clock::monotonic());
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
@@ -222,7 +224,7 @@ impl MemoryMonitor<'_> {
         if progress == Progress::Complete {
             self.pass = PassState::Complete;
         }
-        // Beyond this, the thread has had to wait for a core.
+        // Cap the measured time, because any excess was spent waiting for a core.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
         rest.saturating_sub(waited).max(if progress == Progress::Blocked {

@@ -1,7 +1,7 @@
 //! `--test-memory`: writes patterns to memory and reads them back.
 //!
-//! This finds defects only in the memory that the system gives to the process. Other tools test the rest, by
-//! running without an operating system. If no error is found, there may still be a defect.
+//! This covers only the memory that the operating system gives to the process, so a clean run does not rule out a
+//! defect. Testing all memory requires a bootable tool.
 
 use std::hint::black_box;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Hides passwords in directives: in errors of the configuration, and on the command line of the process.
+//! Redacts passwords from configuration errors and from the process's command line.
 
 use acl::shown_rules;
 use config::text_file::{begins_comment, is_false_space};
@@ -7,8 +7,8 @@ use protocol::request::split_quoted;
 
 const REDACTED: &str = "(redacted)";
 
-/// Whether the values of a directive are passwords. This is assumed for unknown names that look like it, because a
-/// typing error must not reveal a password.
+/// Whether a directive's values are passwords. Unknown names that resemble a password directive count too, so that a
+/// typo does not reveal a password.
 pub(super) fn is_secret(name: &str) -> bool {
     const PARTS: [&str; 3] = ["pas", "auth", "secret"];
     match row_of(name) {
@@ -30,11 +30,11 @@ pub(super) fn line(line: &[u8]) -> String {
     // `sentinel auth-pass …` is the only directive whose second word says that a password follows.
     let is_sentinel = name.eq_ignore_ascii_case("sentinel");
     if is_secret(name) || is_sentinel && shown.split_ascii_whitespace().any(is_secret) {
-        // `requirepass=x` is an error, too.
+        // In a malformed line such as `requirepass=x`, the first word contains the password.
         return format!("{} {REDACTED}", name.split(['=', ':', ',', ';']).next().unwrap_or_default());
     }
     if !has_rules {
-        // A comment can contain a password, and so can a directive that has lost its own line.
+        // A trailing comment can contain a password, and so can a directive joined to this line by mistake.
         let words: Vec<&str> = shown.split_ascii_whitespace().collect();
         let hides_rest = |word: &&str| begins_comment(word) || row_of(word).is_some() && is_secret(word);
         return match words.iter().position(hides_rest) {

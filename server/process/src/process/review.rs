@@ -1,4 +1,4 @@
-//! Tells what a start would make of another server's configuration, for `balas check-move`.
+//! Checks whether Balas would accept another server's configuration, for `balas check-move`.
 
 use super::config_file::is_of_module;
 use command_table::{Find, Flags, table};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 pub fn review(directives: &BTreeMap<String, String>, acl_lines: &[String]) -> (Vec<String>, Vec<String>) {
     let mut errors: Vec<String> = acl_lines.iter().filter_map(|line| acl::check_line(line).err()).collect();
     let (mut values, mut warnings) = (Values::default(), Vec::new());
-    // `dir` would be looked up on this machine.
+    // Skip `dir`, which would be validated against this machine's file system.
     for (name, value) in directives.iter().filter(|(name, _)| *name != "dir") {
         match row_of(name) {
             Some(row) => {

@@ -1,4 +1,4 @@
-//! The shutdown, which a signal or SHUTDOWN requests. The main thread carries it out.
+//! The shutdown sequence, which runs on the main thread after a signal or SHUTDOWN.
 //!
 //! ```text
 //!  SHUTDOWN, SIGTERM ─▶ ask ─▶ main thread: pause writes ─▶ hand over, or replicas catch up ─▶ stop commands ─▶ save ─▶ exit 0
@@ -20,7 +20,7 @@ use threads::{ExclusiveProof, Loading};
 
 /// How often the offsets of lagging replicas are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The time in which a replica can begin to take over, even with NOW or `shutdown-timeout 0`.
+/// The minimum time that a replica gets to start taking over, even with NOW or `shutdown-timeout 0`.
 const MIN_HANDOVER_MS: i64 = 1000;
 /// How long the shutdown waits for the first rewrite of the AOF.
 const FIRST_AOF_BASE_MS: i64 = 2000;
@@ -67,7 +67,7 @@ impl Attempt<'_> {
         server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
         // From here on, no command is acknowledged. If saving fails, the threads continue when this is dropped.
         let exclusive = server.gate.enter_exclusive();
-        // A part of a dataset must not replace the files on disk. A full sync may have begun since the request.
+        // A partial dataset must not replace the files on disk. A full sync may have begun since the request.
         if !self.has_whole_dataset() {
             self.how.saving = SaveMode::No;
         }
@@ -91,14 +91,14 @@ impl Attempt<'_> {
         }
     }
 
-    /// A Sentinel has no dataset.
+    /// Whether there is a complete dataset to save. False for a Sentinel, which has none.
     fn has_whole_dataset(&self) -> bool {
         self.server.data.loading().get() == Loading::No
             && !self.server.data.is_incomplete()
             && self.server.sentinel.is_none()
     }
 
-    /// Rewrites an AOF that lacks the writes of a replica's own clients, for at most `shutdown-timeout`.
+    /// Rewrites the AOF if it is missing a writable replica's local writes. Waits for at most `shutdown-timeout`.
     fn store_unlogged_writes(&self) {
         let (server, aof) = (self.server, self.server.disk.aof());
         if self.how.now || !aof.lacks_writes() || !self.has_whole_dataset() || server.data.busy().is_any() {
@@ -115,13 +115,14 @@ impl Attempt<'_> {
         }
     }
 
-    /// Gives the first rewrite of the AOF a moment to end, because it prevents the shutdown. Each full sync starts one.
+    /// Waits briefly for the initial AOF rewrite, which would otherwise make the shutdown fail. Every full sync
+    /// triggers such a rewrite.
     fn wait_for_first_aof_base(&self) {
         wait_while(clock::steady_ms() + FIRST_AOF_BASE_MS, || self.server.disk.aof().writes_first_base());
     }
 
-    /// Redis checks for signals periodically, which DEBUG PAUSE-CRON prevents. Waits until it is over. Returns
-    /// false if the shutdown is aborted meanwhile.
+    /// Delays a signal-triggered shutdown during DEBUG PAUSE-CRON, because Redis handles signals in its cron. Returns
+    /// false if the shutdown is aborted in the meantime.
     fn wait_for_cron(&self) -> bool {
         let by_signal = self.server.shutdown.is_by_signal();
         while by_signal && self.server.config.switches.cron_paused.load(Ordering::Relaxed) {
@@ -134,8 +135,8 @@ impl Attempt<'_> {
         true
     }
 
-    /// Pauses writes, and waits up to `shutdown-timeout` until a replica has taken over, if that is wanted, or until all have
-    /// acknowledged the whole log. Returns false if the shutdown is aborted.
+    /// Pauses writes, then waits up to `shutdown-timeout` for a requested failover, or for all replicas to acknowledge
+    /// the whole log. Returns false if the shutdown is aborted.
     fn wait_for_replicas(&self) -> bool {
         let timeout_ms =
             if self.how.now { 0 } else { self.server.settings().shutdown_timeout_seconds as i64 * 1000 };
@@ -166,7 +167,8 @@ impl Attempt<'_> {
         !self.server.shutdown.is_aborted()
     }
 
-    /// Pauses writes, which replicas might miss, and takes this node out of elections. Or undoes this.
+    /// If `is_leaving`, pauses writes, which replicas might miss, and withdraws this node from elections. Otherwise,
+    /// reverts both.
     fn set_leaving(&self, is_leaving: bool) {
         self.server.data.holds().set_writes_held(HoldOwner::Shutdown, is_leaving);
         if let Some(cluster) = &self.server.cluster {
@@ -174,7 +176,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Lets a replica take over. It must begin before `deadline_ms`.
+    /// Fails over to a replica. The failover must begin before `deadline_ms`.
     fn hand_over(&self, cluster: &Cluster, deadline_ms: i64) {
         if self.server.replication.is_replica() {
             return;
@@ -198,7 +200,7 @@ impl Attempt<'_> {
             std::thread::sleep(POLL_INTERVAL);
         }
         wait_while(deadline_ms, || !cluster.is_settled());
-        // The writes that have waited get a redirection, so their clients know that they have not run.
+        // Redirect the paused writes, so that their clients know that they were not executed.
         if self.server.replication.is_replica() {
             self.server.data.holds().release(HoldOwner::Shutdown);
             std::thread::sleep(REDIRECT_TIME);
@@ -234,7 +236,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Goes on serving, and replies to the clients that have sent SHUTDOWN.
+    /// Resumes normal service, and sends an error to the clients that sent SHUTDOWN.
     fn give_up(&self) {
         self.set_leaving(false);
         let error = ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
@@ -322,7 +324,7 @@ impl Attempt<'_> {
             log::notice("Removing the unix socket file.");
             let _ = std::fs::remove_file(&settings.unixsocket);
         }
-        // Before clients are disconnected.
+        // Stop listening before clients are disconnected.
         self.server.listeners.get().into_iter().for_each(|listeners| listeners.close());
         self.server.http_listeners.close();
         self.server.audit.stopped();

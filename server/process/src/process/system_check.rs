@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The result of a check.
 enum Finding {
     Fine,
-    /// This system does not have what is checked.
+    /// The check does not apply to this system.
     Skipped,
     Warning(String),
 }
@@ -56,9 +56,9 @@ fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &
     }
 }
 
-/// Reading the time must not need a system call.
+/// Checks that reading the clock needs no system call.
 fn clock_is_fast() -> Finding {
-    /// Five ticks of the kernel, which accounts for processor time in ticks.
+    /// Five kernel ticks, because the kernel accounts CPU time in whole ticks.
     const MEASURED_TIME: Duration = Duration::from_millis(50);
     let (before, start) = (cpu_of_process(), clock::monotonic());
     while clock::monotonic().duration_since(start) < MEASURED_TIME {}
@@ -83,7 +83,7 @@ fn clock_is_not_xen() -> Finding {
     check_setting(CLOCK, |clock| clock == "xen", warning)
 }
 
-/// In mode 2, the kernel can refuse memory that is not used yet.
+/// Checks that overcommit is not in mode 2, in which allocations can fail while memory is still free.
 fn overcommit_is_on() -> Finding {
     let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory \
         that the machine has. Set the sysctl vm.overcommit_memory to 0 or 1, and keep the setting in \
@@ -91,7 +91,8 @@ fn overcommit_is_on() -> Finding {
     check_setting(OVERCOMMIT, |mode| mode == "2", warning)
 }
 
-/// Not all memory of the server may be in huge pages. It prevents that itself, unless `disable-thp` is off.
+/// Checks that transparent huge pages are not forced on the process. The server normally opts out, unless `disable-thp`
+/// is off.
 fn huge_pages_are_off() -> Finding {
     let warning = "Transparent Huge Pages (THP) are set to 'always', and this process is not allowed to opt \
         out. It can therefore hold more memory than its data needs. Write 'madvise' to \

@@ -24,7 +24,7 @@ pub(super) fn start(server: Arc<Server>) -> io::Result<()> {
     ));
     let mut signals = Signals::new([SIGUSR2])?;
     set_offset(Request::read(&dir)?);
-    // This file shows that the signal is safe to send.
+    // The report file signals to the controller that the SIGUSR2 handler is installed.
     Report::default().write(&dir)?;
     thread::Builder::new().name("test-clock".into()).spawn(move || {
         let mut stats = None;
@@ -77,7 +77,7 @@ fn apply(server: &Server, request: Request, stats: &ThreadStats) -> Report {
     }
 }
 
-/// Returns whether expired keys remain.
+/// Deletes all expired keys. Returns whether any remain.
 fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
     let _one_broadcast = server.data.tracking().begin_round(&server.mailboxes);
     let turn = server.data.expire_all(now_ms);
@@ -85,7 +85,7 @@ fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
     turn.is_behind
 }
 
-/// Waits until the IO threads have offered all earlier events to the sockets of their subscribers.
+/// Waits until the IO threads have tried to write all earlier events to their subscribers' sockets.
 fn deliver_mail(server: &Server) {
     let (sender, all_dropped) = mpsc::channel();
     server.mailboxes.post_all(move || Mail::Barrier(sender.clone()));
@@ -93,7 +93,7 @@ fn deliver_mail(server: &Server) {
     between_batches(server, || ());
 }
 
-/// Runs `f` with exclusive access. Stays out of the way of SCRIPT KILL while a slow script runs.
+/// Runs `f` with exclusive access. Does not request access during a slow script, which would block SCRIPT KILL.
 fn between_batches<R>(server: &Server, f: impl FnOnce() -> R) -> R {
     let is_busy = || server.data.busy().is_any();
     loop {

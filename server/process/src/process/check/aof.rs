@@ -14,10 +14,11 @@ use std::path::Path;
 
 /// The check does not know the settings of the server, so it allows more databases than are in common use.
 const DATABASES: &str = "4096";
-/// The folder in which the view has an AOF of one file.
+/// The placeholder `appenddirname` for checking a single-file AOF. It exists only in the read-only view.
 const UNUSED_FOLDER: &str = "checked-aof";
 
-/// Returns the exit code. `is_balas`: it was called as `balas check-aof`. Then a valid AOF is also loaded, unless it is being repaired.
+/// Checks an AOF and returns the exit code. When invoked as `balas check-aof` (`is_balas`), also loads a valid AOF
+/// unless it is being repaired.
 pub fn check_aof(args: &[String], is_balas: bool) -> io::Result<i32> {
     let now_ms = clock::now_ms();
     let code =
@@ -49,7 +50,7 @@ fn give_up(shortage: Room) -> ! {
     std::process::exit(EXIT_OK)
 }
 
-/// Loads a manifest with its files, or a single file, as a server whose settings name it.
+/// Loads the manifest or single-file AOF at `path`, using a server configured for that path.
 fn load(path: &Path) -> Result<(), Failure> {
     let text = |part: Option<&std::ffi::OsStr>| part.map(|part| text_of(part.as_encoded_bytes()));
     let name = text(path.file_name()).unwrap_or_default();

@@ -7,14 +7,14 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{fmt, io};
 
-/// A load takes a few megabytes in this time.
+/// The interval between memory checks. Loading allocates only a few megabytes in this time.
 const INTERVAL: Duration = Duration::from_millis(5);
-/// This share of the memory of the machine and of each control group stays free, within the bounds below.
+/// The percentage of the machine's memory and of each cgroup limit to leave free, clamped to the bounds below.
 const RESERVE_PERCENT: u64 = 10;
 const RESERVE_BYTES_MIN: u64 = 32 << 20;
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
-/// The memory that one limit leaves.
+/// The memory still available under one limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Room {
     owner: &'static str,
@@ -23,13 +23,13 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// The room of a limit that other processes share.
+    /// Returns the headroom under a limit that is shared with other processes.
     fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> Room {
         let reserve_bytes = (limit_bytes / 100 * RESERVE_PERCENT).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
         Room { owner, free_bytes, reserve_bytes }
     }
 
-    /// Whether a fork of the running server, for example, could soon make it short.
+    /// Whether free memory could soon fall below the reserve, for example if the running server forks.
     fn is_scarce(&self) -> bool {
         self.free_bytes < 3 * self.reserve_bytes
     }
@@ -45,7 +45,7 @@ impl fmt::Display for Room {
     }
 }
 
-/// Reads all limits. Swap space does not count, because the server's keys would be moved there.
+/// Returns the headroom under each limit. Swap does not count, because the running server's data would be swapped out.
 fn rooms() -> impl Iterator<Item = Room> {
     let machine = MEMORY_INFO
         .bytes("MemAvailable:")
@@ -70,23 +70,23 @@ fn rooms() -> impl Iterator<Item = Room> {
         .chain(ulimits.into_iter().filter_map(of_ulimit))
 }
 
-/// Returns the memory that a server could use if it were alone, and started as this process was.
+/// Returns the memory available to a server that runs alone under this process's limits.
 pub(super) fn usable_bytes() -> u64 {
     let ulimits = [Resource::RLIMIT_AS, Resource::RLIMIT_DATA].map(getrlimit).into_iter().flatten();
     let of_machine = Some(usable_memory_bytes()).filter(|&bytes| bytes > 0);
     ulimits.map(|(soft, _)| soft).chain(of_machine).min().unwrap_or(u64::MAX)
 }
 
-/// Watches the free memory until it is dropped.
+/// Monitors free memory on a background thread until dropped.
 pub(super) struct Watch {
     _running: Sender<()>,
 }
 
 impl Watch {
-    /// Calls `economize` while memory is scarce. Calls `give_up` when it is short, and the check has taken a noticeable part.
-    /// If the kernel must end a process nevertheless, it chooses this one.
+    /// Calls `economize` while memory is scarce. Calls `give_up` if free memory falls below the reserve and the check
+    /// has allocated a significant amount. Also makes this process the OOM killer's first choice.
     pub(super) fn start(economize: impl Fn() + Send + 'static, give_up: fn(Room) -> !) -> io::Result<Watch> {
-        /// So little is no danger, and lets a check run on a full machine.
+        /// The check may always allocate this much, so that small datasets can be checked on a full machine.
         const NOTICEABLE_BYTES: u64 = 16 << 20;
         // Without `/proc`, the check runs unprotected.
         let _ = os::oom::volunteer();

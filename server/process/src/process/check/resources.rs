@@ -1,4 +1,5 @@
-//! Whether a start would get its sockets and could write its files. A check takes none of them, because another server has them.
+//! Checks that the server could bind its sockets and write its files, without acquiring them: a running server may be
+//! using them.
 
 use crate::process::{failed, group_named};
 use config::{Settings, path_of};
@@ -40,7 +41,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
             return writable(&folder);
         }
         replaceable(&folder.join(&settings.appendfilename))?;
-        // Damage is reported by the load.
+        // Ignore errors here. Loading the data reports a corrupt AOF.
         let found = plan(&View::of(Disk::new(".")), &disk::aof_names(settings)).ok();
         let last = found.and_then(|found| found.manifest.incrs.last().map(|last| folder.join(&last.name)));
         last.map_or(Ok(()), |last| writable(&last))?;

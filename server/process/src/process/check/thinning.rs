@@ -1,7 +1,7 @@
-//! Lets a check load a dataset that does not fit beside the running server.
+//! Lets a check load a dataset that does not fit in memory alongside the running server.
 //!
-//! Only a command of the AOF can depend on a loaded key. So when memory becomes scarce, the keys that no command names are
-//! decoded and built as usual, but then freed.
+//! Only AOF commands can depend on a loaded key. So when memory becomes scarce, keys that no command references are
+//! decoded and built as usual, then discarded.
 
 use command_table::table;
 use keyspace::hash::hash;
@@ -22,7 +22,7 @@ pub(super) struct Thinning {
     is_on: AtomicBool,
     /// One key is always kept, because the loader treats an empty dataset differently.
     has_kept_one: AtomicBool,
-    /// The hashes of the keys that commands name. They are collected when the first key could be freed.
+    /// Hashes of the keys that AOF commands reference. Computed on first use.
     named: OnceLock<HashSet<u64>>,
     freed_keys: AtomicU64,
     freed_bytes: AtomicU64,
@@ -60,7 +60,7 @@ impl Thinning {
         None
     }
 
-    /// Reads each file up to its first error, at which the load ends too.
+    /// Collects the hashes of all keys that AOF commands reference. Stops at each file's first error, as loading does.
     fn find_named(&self) -> HashSet<u64> {
         let mut named = HashSet::new();
         let Some((view, names)) = &self.aof else { return named };
