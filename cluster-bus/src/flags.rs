@@ -10,15 +10,15 @@ impl NodeFlags {
     pub const NONE: NodeFlags = NodeFlags(0);
     pub const MASTER: NodeFlags = NodeFlags(1);
     pub const REPLICA: NodeFlags = NodeFlags(2);
-    /// This node does not reach it ("possible failure").
+    /// Possible failure: the local node cannot reach the flagged node.
     pub const PFAIL: NodeFlags = NodeFlags(4);
-    /// A majority of the masters does not reach it.
+    /// A majority of the masters cannot reach the node.
     pub const FAIL: NodeFlags = NodeFlags(8);
     pub const MYSELF: NodeFlags = NodeFlags(16);
-    /// It has not replied yet, so its ID is not known and replaced by a random one.
+    /// The node has not replied yet, so it has a random placeholder ID.
     pub const HANDSHAKE: NodeFlags = NodeFlags(32);
     pub const NOADDR: NodeFlags = NodeFlags(64);
-    /// The first message on each link to it is MEET, until it answers.
+    /// Every new link to the node starts with MEET, until the node replies.
     pub const MEET: NodeFlags = NodeFlags(128);
     /// Replicas of other masters can migrate to this master if it has none.
     pub const MIGRATE_TO: NodeFlags = NodeFlags(256);
@@ -55,7 +55,7 @@ impl NodeFlags {
         NodeFlags(self.0 & !other.0)
     }
 
-    /// Returns the flags that `mask` contains too.
+    /// Returns the intersection with `mask`.
     pub const fn only(self, mask: NodeFlags) -> NodeFlags {
         NodeFlags(self.0 & mask.0)
     }
@@ -77,7 +77,7 @@ impl NodeFlags {
     }
 }
 
-/// The names of the flags, in the order of Redis.
+/// The flag names, in the order in which Redis prints them.
 const WORDS: [(NodeFlags, &str); 8] = [
     (NodeFlags::MYSELF, "myself"),
     (NodeFlags::MASTER, "master"),

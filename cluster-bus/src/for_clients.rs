@@ -1,8 +1,8 @@
-//! What a node announces only for clients: other addresses than those that nodes use, and its availability zone.
+//! The client-facing addresses and the availability zone that a node announces.
 
 use crate::id::{Address, NodeIp};
 
-/// The settings `cluster-announce-client-*` and `availability-zone` of a node. Those that are not set are empty or 0.
+/// A node's `cluster-announce-client-*` and `availability-zone` settings. Unset values are empty or 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForClients {
     pub ipv4: NodeIp,
@@ -12,17 +12,17 @@ pub struct ForClients {
     pub zone: String,
 }
 
-/// How a client is connected. This decides which address of a node it is told.
+/// How a client is connected, which determines the node addresses that it receives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClientKind {
     pub uses_tls: bool,
     pub uses_ipv6: bool,
-    /// The client is in the network of the nodes, and has asked for the addresses that they use.
+    /// The client is on the nodes' network, and has asked for their internal addresses.
     pub is_internal: bool,
 }
 
 impl ForClients {
-    /// Returns the address of a node for a client. `own` is the one that other nodes use.
+    /// Returns the address to report to `client`. `own` is the node's internal address, which other nodes use.
     pub fn address(&self, own: Address, client: ClientKind) -> Address {
         if client.is_internal {
             return own;

@@ -62,7 +62,7 @@ id_type! {
     MigrationId
 }
 
-/// A version number of the cluster: `currentEpoch` for elections, or `configEpoch` for claims of slots.
+/// A cluster-wide logical clock value: `currentEpoch` for elections, or `configEpoch` for slot claims.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Epoch(pub u64);
 
@@ -170,7 +170,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Returns the port for clients that use TLS, or for those that do not.
+    /// Returns the TLS client port if `uses_tls` is set, and the plain TCP port otherwise.
     pub fn client_port(&self, uses_tls: bool) -> u16 {
         if uses_tls { self.tls_port } else { self.tcp_port }
     }

@@ -1,12 +1,12 @@
-//! What the masters store about the synchronous shards, and its text in nodes.conf.
+//! The in-sync sets and pledges that masters store for synchronous shards, and their format in nodes.conf.
 
 use crate::id::{Epoch, NodeId, ShardId};
 use std::fmt;
 
-/// Orders the sets of one shard.
+/// Orders a shard's in-sync sets: first by epoch, then by version.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Stamp {
-    /// The configuration epoch of the master that has proposed the set.
+    /// The configuration epoch of the master that proposed the set.
     pub epoch: Epoch,
     pub version: u64,
 }
@@ -16,13 +16,13 @@ pub struct Stamp {
 pub struct InSyncSet {
     pub shard: ShardId,
     pub stamp: Stamp,
-    /// The number of recent failovers whose old master was back at once.
+    /// The number of recent failovers that proved unnecessary, because the old master reappeared right afterward.
     pub false_failovers: u8,
     /// The master and the replicas. Empty if the shard has become asynchronous.
     pub members: Vec<NodeId>,
 }
 
-/// A vote with which a candidate may have won. No time ends it.
+/// A voter's record of a vote that may have elected its candidate. A pledge never expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pledge {
     pub shard: ShardId,

@@ -1,15 +1,35 @@
 //! The Redis Cluster bus: the message format, the state machine of a node, and nodes.conf.
 //!
-//! * [`wire`] decodes and encodes messages, and splits byte streams into messages.
-//! * [`Machine`] is the state machine of one node: it gets events and returns actions.
-//! * [`RoutingTable`] contains the owners of all slots, for the threads that run commands.
+//! * [`Machine`] is the state machine of one node. Start with [`Machine::step`], which turns an [`Event`] into
+//!   [`Action`]s for the caller to execute.
+//! * [`wire`] encodes and decodes messages, and splits byte streams into frames.
+//! * [`RoutingTable`] is a snapshot of slot ownership, for the threads that run commands.
 //! * [`Roster`] decides which replicas a synchronous master waits for.
-//! * [`NodesConf`] is the content of nodes.conf.
-//! * `sim`, with the feature of that name, simulates a cluster in one thread, repeatable by seed.
+//! * [`NodesConf`] is the parsed content of nodes.conf.
+//! * `sim`, behind the feature of the same name, is a deterministic, single-threaded cluster simulator.
 //!
 //! **Invariant:** this crate opens no socket or file and reads no clock.
 //!
-//! `docs/internals/cluster-bus.md` describes the message format and a failover.
+//! `docs/internals/cluster-bus.md` describes the message format and the steps of a failover.
+//!
+//! # Example
+//!
+//! After CLUSTER MEET, the next tick asks the caller to open a connection:
+//!
+//! ```
+//! use balas_cluster_bus::{Action, Config, Cx, Event, Machine};
+//!
+//! let now_ms = 1_700_000_000_000;
+//! let mut rng = fastrand::Rng::with_seed(1);
+//! let mut actions = Vec::new();
+//! let mut cx = Cx::new(now_ms, &mut rng, &mut actions);
+//!
+//! let mut machine = Machine::new(&mut cx, Config::default());
+//! machine.meet(&mut cx, "192.0.2.1", 6379, 16379).unwrap();
+//! machine.step(&mut cx, Event::Tick);
+//!
+//! assert!(actions.iter().any(|action| matches!(action, Action::Connect { bus_port: 16379, .. })));
+//! ```
 
 mod flags;
 mod id;

@@ -7,12 +7,12 @@
 //!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…]
 //! ```
 //!
-//! Redis 7.2 writes aux fields, and Redis 7.0 does not know them. Both formats can be read, and that of 7.2 is
-//! written. Redis 7.0 takes the aux fields for a host name, and removes them after the first heartbeats. Addresses are
-//! only hints: a node with a known ID is accepted from another address.
+//! Redis 7.2 added the aux fields. This module reads both formats, and writes the 7.2 format. Redis 7.0 treats the aux
+//! fields as a host name, and drops them after the first heartbeats. Addresses are only hints: a node with a known ID
+//! is accepted from another address.
 //!
-//! The aux fields of Valkey [for clients](ForClients) are read, but not written: servers that do not know a field
-//! refuse the file, and each heartbeat contains them.
+//! Valkey's aux fields for [client-facing addresses](ForClients) are read but not written. Servers reject a file with
+//! unknown fields, and every heartbeat carries these values anyway.
 //!
 //! CLUSTER NODES returns the same lines without aux fields.
 
@@ -31,7 +31,7 @@ const BUS_PORT_OFFSET: u16 = 10_000;
 /// The content of nodes.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodesConf {
-    /// In the order of the file. Exactly one has the flag MYSELF.
+    /// The nodes, in file order. Exactly one is flagged MYSELF.
     pub nodes: Vec<NodeRecord>,
     pub current_epoch: Epoch,
     pub last_vote_epoch: Epoch,
@@ -42,7 +42,8 @@ pub struct NodesConf {
     pub pledges: Vec<Pledge>,
     /// The replicas that this master is dropping from its set.
     pub leaving_members: Vec<NodeId>,
-    /// Each node has said that it knows the re-election of a master. One that is down cannot repeat that.
+    /// All nodes have reported that they support re-election. This is saved because a node that is down cannot report
+    /// it again.
     pub all_know_reelection: bool,
     /// The atomic migrations of this node's shard, and the slots whose keys were deleted after earlier ones.
     pub transfers: Vec<Transfer>,
@@ -74,7 +75,7 @@ pub struct NodeRecord {
     pub importing: Vec<(Slot, NodeId)>,
 }
 
-/// The reader of a line.
+/// The format of a node's line, which depends on its destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LineFor {
     /// nodes.conf, with aux fields.
@@ -86,7 +87,7 @@ pub enum LineFor {
 /// An error in nodes.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfError {
-    /// The number of the line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
     /// The offset of the line's first byte.
     pub offset: usize,

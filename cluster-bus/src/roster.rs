@@ -1,4 +1,5 @@
-//! Which replicas a synchronous master waits for. A master outside a cluster uses this policy too.
+//! Decides which replicas a synchronous master waits for, in both cluster and standalone mode. A replica is *listed* if
+//! it is in the newest in-sync set.
 //!
 //! ```text
 //!               keeps up              has all committed writes
@@ -8,21 +9,23 @@
 //!     ╰── the set is stored ─ dropped ◀───────────────────────────╯
 //! ```
 //!
-//! **Invariant:** the master waits for a replica before it lists it, and until a set without it is stored.
+//! **Invariant:** the master starts waiting for a replica before listing it, and keeps waiting until a set without it
+//! is stored.
 
-/// A replica that does not answer, or acknowledges nothing more, is dropped after this time.
+/// How long a replica may be silent, or make no progress, before it is dropped.
 const PATIENCE_MS: i64 = 600;
-/// A replica that has lost its connection tries again after 100 ms.
+/// How long a replica may be disconnected before it is dropped. This allows for its reconnect delay of 100 ms.
 const RECONNECT_MS: i64 = 200;
-/// The patience with a replica that answers, and without which writes would be refused.
+/// The longer timeout for a responsive but lagging replica, if dropping it would cause writes to be refused.
 const PATIENCE_IF_NEEDED_MS: i64 = 5000;
-/// A longer time between two rounds or ticks means that this process has not run, so the rest does not count against others.
+/// The maximum time that one round or tick counts toward a peer's timeout. A longer gap means that this process was
+/// stalled.
 pub(crate) const STEP_MAX_MS: i64 = 200;
 
-/// The state of the master at one look at its replicas, of which there are about ten per second.
+/// The master's state during one review of its replicas. There are about ten rounds per second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Round {
-    /// By the steady clock.
+    /// Monotonic time.
     pub now_ms: i64,
     pub log_end: u64,
     /// The offset that the replicas have been asked to acknowledge.
@@ -33,18 +36,18 @@ pub struct Round {
     pub is_busy: bool,
 }
 
-/// A replica in one round.
+/// A replica's status in one review round.
 #[derive(Clone, Debug)]
 pub struct Peer<Id> {
     pub id: Id,
-    /// The offset that it has acknowledged on its present connection.
+    /// The offset that the replica has acknowledged on its current connection.
     pub acked_offset: Option<u64>,
-    /// It has shown since the last round that it hears the master.
+    /// The replica has confirmed since the last round that it receives the master's messages.
     pub has_answered: bool,
-    /// It says that it is receiving or running a write. That time does not count against it.
+    /// The replica reports that it is receiving or applying a write. That time does not count as lag.
     pub is_applying: bool,
     pub is_eligible: bool,
-    /// It would stand for election as a member.
+    /// The replica would be able to run for election if it were in the in-sync set.
     pub is_ready: bool,
     pub must_stay: bool,
 }
@@ -66,7 +69,7 @@ pub enum RosterChange {
 }
 
 impl RosterChange {
-    /// Returns the line for the log.
+    /// Returns the log message for this change.
     pub fn describe(self, replica: &str) -> String {
         let reason = match self {
             RosterChange::Listed => return format!("Replica {replica} joins the in-sync set."),
@@ -81,7 +84,8 @@ impl RosterChange {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// It is listed when it has reached the offset, which the round after the beginning of the wait sets.
+    /// The replica will be listed once it reaches this offset, which is set in the first round after the master starts
+    /// waiting for it.
     Joining(Option<u64>),
     Listed,
     Dropped,
@@ -91,9 +95,10 @@ enum State {
 struct Awaited<Id> {
     id: Id,
     state: State,
-    /// A voter may take it for a member.
+    /// A voter may consider the replica a member of the in-sync set.
     is_electable: bool,
-    /// It has come back from a drop since the last set was stored. A second return would delay the next one again.
+    /// The replica has already rejoined once since the last set was stored. Rejoining again would further delay the
+    /// next set.
     has_returned: bool,
     acked_offset: u64,
     offline_ms: i64,
@@ -129,7 +134,7 @@ impl<Id> Awaited<Id> {
         self.state == State::Dropped
     }
 
-    /// Adds the time since the `last` round to the faults that have lasted.
+    /// Updates how long the replica has been silent, disconnected or lagging.
     fn measure(&mut self, peer: Option<&Peer<Id>>, round: &Round, last: &Round) {
         let step_ms = (round.now_ms - last.now_ms).clamp(0, STEP_MAX_MS);
         let lasted = |ms: i64, lasts: bool, step_ms: i64| if lasts { ms + step_ms } else { 0 };
@@ -161,7 +166,7 @@ impl<Id> Awaited<Id> {
 }
 
 impl<Id: Clone + PartialEq> Roster<Id> {
-    /// Begins with replicas that have all acknowledged writes.
+    /// Creates a roster from replicas that have all acknowledged writes.
     pub fn new(members: impl IntoIterator<Item = Id>) -> Roster<Id> {
         let awaited = members.into_iter().map(|id| Awaited::new(id, State::Listed)).collect();
         Roster { awaited, still_complete: Vec::new(), last: None }
@@ -193,7 +198,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         self.awaited.iter().any(|replica| replica.id == *id && replica.silent_ms >= PATIENCE_MS)
     }
 
-    /// Waits for a replica that may be elected although it is not listed.
+    /// Starts waiting for a replica that may be elected although it is not listed.
     pub fn admit(&mut self, id: Id) {
         match self.awaited.iter_mut().find(|replica| replica.id == id) {
             Some(replica) if replica.is_dropped() => {
@@ -206,7 +211,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         }
     }
 
-    /// Takes one look at the replicas. After a change, a new set must be stored.
+    /// Runs one review round, and returns the membership changes. If there are any, a new set must be stored.
     ///
     /// Requires: `round` was read while replies waited for all of [`Roster::awaited`].
     pub fn review(&mut self, round: Round, peers: &[Peer<Id>]) -> Vec<(Id, RosterChange)> {
@@ -248,7 +253,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         changes
     }
 
-    /// Ends the wait for the dropped replicas. Requires: the set of the last change is stored.
+    /// Stops waiting for dropped replicas. Requires: the set with the latest change is stored.
     pub fn set_stored(&mut self) {
         for replica in self.awaited.extract_if(.., |replica| replica.is_dropped()) {
             if replica.is_electable && !self.still_complete.contains(&replica.id) {
@@ -259,7 +264,7 @@ impl<Id: Clone + PartialEq> Roster<Id> {
         self.forget_complete();
     }
 
-    /// With enough members, writes go on without the dropped replicas.
+    /// Clears `still_complete` if there are enough members for writes to continue without the dropped replicas.
     fn forget_complete(&mut self) {
         if self.listed().count() >= self.last.map_or(0, |round| round.min_replicas) {
             self.still_complete.clear();

@@ -21,7 +21,7 @@ pub struct RouteNode {
     pub is_master: bool,
     /// If it is a replica: the index of its master in [`RoutingTable::nodes`].
     pub master: Option<u16>,
-    /// It has the FAIL flag.
+    /// The node is flagged FAIL.
     pub failed: bool,
 }
 
@@ -31,7 +31,7 @@ pub struct RouteNode {
 pub struct RoutingTable {
     /// The index of each slot's owner in `nodes`, or `NO_OWNER`.
     pub(crate) owners: Arc<[u16; SLOT_COUNT]>,
-    /// The slots of this node. Unlike `owners`, they stay in the processor's cache.
+    /// This node's slots. Unlike `owners`, this bitmap is small enough to stay in the CPU cache.
     pub(crate) mine: SlotSet,
     /// All nodes, except those in the handshake.
     pub nodes: Vec<RouteNode>,
@@ -45,13 +45,13 @@ pub struct RoutingTable {
     pub hidden: SlotSet,
     /// The slots that this master is handing over. Commands for them wait.
     pub held: SlotSet,
-    /// Like `held`, if the target has failed. Commands for them fail.
+    /// The slots that this master is handing over to a failed target. Commands for them fail.
     pub stranded: SlotSet,
     /// None of the slots is migrating, importing, held or stranded.
     pub(crate) is_settled: bool,
     /// The cluster state is ok.
     pub state_ok: bool,
-    /// Why the state has not been ok since the start of this node.
+    /// What this node is waiting for, if the cluster state has not been ok since startup.
     pub restart_wait: Option<RestartWait>,
     /// This node may accept writes only until [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
     pub needs_lease: bool,
@@ -108,7 +108,7 @@ impl RoutingTable {
         Slot::all().filter(|&slot| before.is_in_my_shard(slot) && is_elsewhere(slot)).collect()
     }
 
-    /// Returns whether this node is migrating, importing and handing over no slot.
+    /// Returns true unless this node is migrating, importing or handing over a slot.
     #[inline]
     pub fn is_settled(&self) -> bool {
         self.is_settled

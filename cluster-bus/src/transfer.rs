@@ -1,10 +1,10 @@
-//! What a shard remembers of an atomic slot migration. `docs/internals/slot-migration.md` has the protocol.
+//! The persistent state of an atomic slot migration. `docs/internals/slot-migration.md` describes the protocol.
 
 use crate::id::{MigrationId, NodeId};
 use protocol::slot_set::SlotSet;
 use std::fmt;
 
-/// How far a migration has come on one side. No master reaches a stage twice.
+/// The progress of one side of a migration. A master never enters the same stage twice.
 ///
 /// ```text
 ///  source   Exporting ─▶ Offered ─▶ Released ─▶ Left
@@ -17,7 +17,7 @@ pub enum Stage {
     Exporting,
     /// The source may release the slots at any moment. Its successor must assume that it has.
     Offered,
-    /// The target may take the slots. Only its refusal gives them back.
+    /// The target may take the slots. The source gets them back only if the target refuses them.
     Released,
     /// The slots have another owner, and their keys must be deleted.
     Left,
@@ -27,12 +27,12 @@ pub enum Stage {
     /// The target's shard has all keys and writes, and takes the slots if they are released.
     Prepared,
     Taken,
-    /// The target never takes the slots, and their keys must be deleted.
+    /// The target will never take the slots, and must delete their keys.
     Abandoned,
 }
 
 impl Stage {
-    /// The position is the number in messages, and the word is that in nodes.conf.
+    /// Each stage with its name in nodes.conf. The index is its encoding in messages.
     const ALL: [(Stage, &'static str); 9] = [
         (Stage::Exporting, "exporting"),
         (Stage::Offered, "offered"),
@@ -75,7 +75,7 @@ pub struct Transfer {
     pub stage: Stage,
     /// The master of the other side.
     pub peer: NodeId,
-    /// The other side hands slots over as Valkey does: the grant is final, and the bus says nothing about it.
+    /// The peer uses Valkey's protocol: the grant is final, and no stages are exchanged on the bus.
     pub has_stock_peer: bool,
     pub slots: SlotSet,
 }

@@ -1,4 +1,4 @@
-//! The addresses of this node and of others.
+//! Tracking the addresses of this node and its peers.
 
 use super::links::Link;
 use super::node::NodeIdx;
@@ -23,8 +23,7 @@ impl Machine {
         if self.config.tls_cluster { address.tls_port } else { address.tcp_port }
     }
 
-    /// Returns the address that the sender of a message announces. If it announces no IP, this is the one of the
-    /// connection.
+    /// Returns the address that the sender of a message announces. The IP defaults to the connection's peer address.
     pub(super) fn announced_address(&self, link: LinkId, header: &Header<'_>) -> Option<Address> {
         let seen = self.links.get(link)?.peer_ip;
         let ip = if header.ip.is_empty() { seen } else { header.ip };
@@ -50,8 +49,8 @@ impl Machine {
         }
     }
 
-    /// Takes the address of a link that was not opened for the node that has answered, if that node is not reached at
-    /// its known address.
+    /// Updates the sender's address if it is unreachable at its known one. Used when a node replies on a link that was
+    /// not opened to that node.
     pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         if let Some(idx) = self.nodes.find(&header.sender).filter(|idx| self.answered_link_to(*idx).is_none())
         {
@@ -76,8 +75,8 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Removes the address of a node, because another one has answered there. The node timeout applies as to any node
-    /// that does not answer.
+    /// Clears a node's address, because a different node has replied there. The node then times out like any other
+    /// unresponsive node.
     pub(super) fn remove_address(&mut self, idx: NodeIdx) {
         let node = &mut self.nodes[idx];
         node.flags.insert(NodeFlags::NOADDR);
@@ -86,8 +85,11 @@ impl Machine {
         self.todo.routing = true;
     }
 
-    /// Sets this node's own IP to the local address of a link with a PING or MEET, unless `cluster-announce-ip` is set.
-    /// A PING of a member changes it if no member reaches this node at the old one, or back to the preferred one.
+    /// Learns this node's IP from the local address of a link that received a PING or MEET, unless
+    /// `cluster-announce-ip` is set.
+    ///
+    /// A PING replaces a known IP only to return to the preferred IP, or if it comes from a cluster member and no
+    /// member is still connected to the old IP.
     pub(super) fn learn_own_ip(&mut self, cx: &mut Cx<'_>, link: LinkId, is_meet: bool) {
         let Some(&Link { local_ip, node: sender, .. }) = self.links.get(link) else { return };
         if self.config.announce_ip.is_some() || local_ip.is_empty() {

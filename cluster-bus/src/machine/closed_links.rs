@@ -1,24 +1,24 @@
-//! What a living master concludes when a direct link is closed: the other node may have taken that for the
-//! [end of its process](super::process_end).
+//! Protects a running master whose peer may have mistaken a closed link for a [process exit](super::process_end).
 //!
-//! A transparent proxy closes both of its connections in order, and passes on a reset as an orderly close. So each
-//! direct link counts that was closed in order, or by this node. The other node is then *in doubt*, until it has
-//! answered a lease request that was sent after the links to it were working again. By then, it has left the closed
-//! link, so a close that reaches it late has no effect.
+//! A transparent proxy closes both of its connections with a FIN, and also turns a reset into a FIN. The mistake is
+//! therefore possible whenever a direct link is closed gracefully, or closed by this node. The peer is then *in doubt*
+//! until it answers a lease request that was sent after its links were restored. By then the peer has discarded the
+//! closed link, so a late FIN has no effect.
 //!
-//! **Invariant:** while a replica of this master is in doubt, the support of voters in doubt does not count. An early
-//! election needs the evidence of both.
+//! **Invariant:** while a replica of this master is in doubt, leases from voters in doubt do not count. A fast failover
+//! requires both the replica and the voters to have seen the link close.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
 
-/// A doubt ends after this many node timeouts. The evidence of a replica lasts for one, and so does a lease.
+/// The maximum time that a peer stays in doubt, in node timeouts: one for a replica's evidence of the exit to expire,
+/// and one for a lease.
 const DOUBT_TIMEOUTS: i64 = 2;
 
 impl Machine {
-    /// Notes that a link was closed in order, or by this node. Requires: it is not removed yet.
+    /// Records that a link was closed gracefully, or by this node. Requires: the link has not been removed yet.
     pub(super) fn note_close(&mut self, cx: &Cx<'_>, link: LinkId) {
-        // The node that accepts an idle link relies on it before its answer has arrived.
+        // The node that accepts an idle link relies on it even before its PONG arrives here.
         let is_idle = self.is_idle_link(link) && self.links.is_up(link);
         if let Some(idx) =
             self.links.get(link).filter(|link| link.is_direct() || is_idle).and_then(|link| link.node)
@@ -30,7 +30,8 @@ impl Machine {
         }
     }
 
-    /// Returns the time after which a lease request can end the doubt about a node, if there is one.
+    /// Returns the time after which a lease request must be sent to clear the doubt about a node. Returns `None` if the
+    /// node is not in doubt, or its links are not restored yet.
     pub(super) fn can_clear_doubt_after_ms(&self, idx: NodeIdx) -> Option<i64> {
         let node = &self.nodes[idx];
         let answered_ms = |link: Option<LinkId>| self.links.get(link?)?.answered_ms;
@@ -39,7 +40,7 @@ impl Machine {
         links.try_fold(node.in_doubt_since_ms?, |after_ms, link| Some(after_ms.max(answered_ms(link)?)))
     }
 
-    /// Notes that a node had no evidence when it got the lease request of `sent_ms`.
+    /// Records that a node had no evidence of a process exit when it received the lease request sent at `sent_ms`.
     pub(super) fn clear_doubt(&mut self, idx: NodeIdx, sent_ms: i64) {
         if self.can_clear_doubt_after_ms(idx).is_some_and(|after_ms| sent_ms > after_ms) {
             self.nodes[idx].in_doubt_since_ms = None;
@@ -51,7 +52,7 @@ impl Machine {
         self.nodes[idx].in_doubt_since_ms.take_if(|since_ms| cx.steady_ms - *since_ms > lasts_ms);
     }
 
-    /// Whether a replica of this master may start an early election.
+    /// Whether a replica of this master might start a fast failover.
     pub(super) fn has_replica_in_doubt(&self) -> bool {
         self.me().replicas.iter().any(|idx| self.nodes[*idx].in_doubt_since_ms.is_some())
     }

@@ -10,10 +10,10 @@ use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::net::IpAddr;
 
-/// For how many node timeouts this node defends an imported slot, see
+/// How long this node reclaims an imported slot from stale claims, in node timeouts. See
 /// [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
 const IMPORT_PROTECTION_TIMEOUTS: i64 = 2;
-/// How often this node defends an imported slot.
+/// The maximum number of times that this node reclaims an imported slot.
 const IMPORT_RECLAIMS: u8 = 16;
 
 impl Machine {
@@ -31,7 +31,7 @@ impl Machine {
         Ok(())
     }
 
-    /// CLUSTER FORGET. Succeeds too if the node was forgotten recently.
+    /// CLUSTER FORGET. Also succeeds if the node was forgotten recently.
     pub fn forget(&mut self, cx: &mut Cx<'_>, id: &[u8]) -> Result<(), CommandError> {
         let Some(idx) = self.lookup(id) else {
             let blacklisted = NodeId::parse(id).is_some_and(|id| self.is_blacklisted(&id, cx.now_ms));
@@ -113,7 +113,7 @@ impl Machine {
         cx.out.push(Action::FlushData);
         self.master_open_slots.clear();
         self.transfers.clear();
-        // Otherwise, the nodes would take it for a former master of its old shard.
+        // Otherwise, other nodes would mistake this one for a former master of its old shard.
         self.me_mut().shard = ShardId::random(cx.rng);
     }
 
@@ -219,7 +219,7 @@ impl Machine {
     /// CLUSTER SETSLOT … NODE, the end of a migration. `keys` is the number of keys that this node has in the slot.
     ///
     /// A node that imported the slot takes a new configuration epoch without an election, so that its claim has
-    /// priority over that of the old owner on all nodes.
+    /// priority over the old owner's on all nodes.
     pub fn set_slot_node(
         &mut self,
         cx: &mut Cx<'_>,
@@ -259,7 +259,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Tells all nodes that this one owns a slot that it was importing.
+    /// Completes the import of a slot, and announces the new ownership to all nodes.
     pub(super) fn end_import(&mut self, cx: &mut Cx<'_>, slot: Slot) {
         self.slots.importing.remove(&slot);
         self.defend(cx, slot);
@@ -272,7 +272,7 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Keeps a slot for a while if its former owner claims it with a greater epoch.
+    /// Temporarily protects an imported slot from claims that its former owner makes with a greater epoch.
     pub(super) fn defend(&mut self, cx: &Cx<'_>, slot: Slot) {
         let until_ms = cx.now_ms + IMPORT_PROTECTION_TIMEOUTS * self.config.node_timeout_ms;
         self.slots.imported.insert(slot, Imported { until_ms, reclaims_left: IMPORT_RECLAIMS });

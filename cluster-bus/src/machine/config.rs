@@ -8,7 +8,7 @@ use crate::id::NodeIp;
 /// [`Machine::reconfigure`](super::Machine::reconfigure).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// `cluster-node-timeout`: a node that does not reply for this time is marked as PFAIL.
+    /// `cluster-node-timeout`: a node that does not reply within this time is marked as PFAIL.
     pub node_timeout_ms: i64,
     /// `cluster-ping-interval`, which Redis does not document. 0 means half the node timeout.
     pub ping_interval_ms: i64,
@@ -57,14 +57,14 @@ pub struct Config {
     pub shows_open_slots_of_master: bool,
     /// `cluster-seeds`.
     pub seeds: Vec<Seed>,
-    /// Uses nothing that Redis lacks on the bus: no leases, short messages or additional fields. The simulator mixes
-    /// such nodes with others.
+    /// Disables all Balas extensions to the bus protocol: leases, short messages and additional fields. The simulator
+    /// uses this to model mixed clusters.
     pub speaks_like_redis: bool,
 }
 
-/// With a shorter node timeout, which only tests use, leases would end between two ticks.
+/// The minimum node timeout for leases. With a shorter one, which only tests use, leases would expire between ticks.
 const MIN_TIMEOUT_FOR_LEASES_MS: i64 = 500;
-/// By how much a promise is longer than the node timeout and the time between two requests.
+/// The safety margin in a voter's promise not to replace a master, added to the node timeout and the renewal interval.
 const LEASE_MARGIN_MS: i64 = 350;
 
 impl Default for Config {
@@ -114,12 +114,12 @@ impl Config {
         !self.speaks_like_redis && self.node_timeout_ms >= MIN_TIMEOUT_FOR_LEASES_MS
     }
 
-    /// The longest time between two requests for a lease. Small clusters use a shorter one.
+    /// The maximum interval between lease requests. Small clusters renew more often.
     pub(crate) fn lease_interval_ms(&self) -> i64 {
         (self.node_timeout_ms / 10).clamp(100, 1100)
     }
 
-    /// By how much the longest promise exceeds the node timeout.
+    /// The amount by which the longest promise exceeds the node timeout.
     pub(crate) fn promise_margin_ms(&self) -> i64 {
         self.lease_interval_ms() + LEASE_MARGIN_MS
     }
@@ -132,12 +132,12 @@ impl Config {
         self.node_timeout_ms.min(i64::from(u32::MAX)) + self.promise_margin_ms()
     }
 
-    /// After this time, a node in the handshake is removed.
+    /// The timeout after which a node with an incomplete handshake is removed.
     pub(crate) fn handshake_timeout_ms(&self) -> i64 {
         self.node_timeout_ms.max(1000)
     }
 
-    /// After this time, an election has failed.
+    /// The election timeout.
     pub(crate) fn auth_timeout_ms(&self) -> i64 {
         (self.node_timeout_ms * 2).max(2000)
     }

@@ -1,10 +1,10 @@
-//! Finds nodes that have new addresses, by their host names and by the seeds.
+//! Finds nodes whose addresses have changed, by resolving their host names and the seeds.
 //!
-//! A node that moves tells its address when it connects to the others. If all have moved, nobody reaches anybody. So
-//! while a node is missing, names are resolved, and each new address gets a *probe*: a link that ends after one PING
-//! and its PONG. Both nodes take the other's address from these messages.
+//! A node that moves announces its new address when it connects to the others. That fails if all nodes have moved.
+//! While a node is missing, names are therefore resolved, and each new address gets a *probe*: a link that closes after
+//! one PING and PONG. Both nodes learn the other's address from these messages.
 //!
-//! **Invariant:** a probe adds no node. An address may belong to another cluster.
+//! **Invariant:** a probe never adds a node, because the address may belong to another cluster.
 
 use super::node::{Node, NodeIdx};
 use super::{Action, Cx, LinkId, Machine};
@@ -14,14 +14,13 @@ use crate::wire::Header;
 use protocol::Seed;
 use std::net::IpAddr;
 
-/// A node is missing if it has not answered on a new link for this time.
+/// A node counts as missing if it has not replied on a new link within this time.
 pub(super) const MISSING_AFTER_MS: i64 = 500;
-/// Names are resolved after a tenth of the time for which a node is missing, within these limits.
+/// Bounds for the interval between name lookups, which is a tenth of the time that a node has been missing.
 const MIN_INTERVAL_MS: i64 = 1000;
 const MAX_INTERVAL_MS: i64 = 10_000;
-/// The time that a probe may take.
 const PROBE_TIMEOUT_MS: i64 = 3000;
-/// For this time, the node that has answered a probe is assumed to have that address.
+/// How long the result of a successful probe is cached.
 const ANSWER_VALID_MS: i64 = 60_000;
 /// The maximum number of probes that are running or remembered.
 const PROBES_MAX: usize = 2048;
@@ -40,7 +39,7 @@ struct Probe {
 }
 
 impl Machine {
-    /// Returns for how long a node has not been reached, or `None` if it is not missing.
+    /// Returns how long a node has been unreachable, or `None` if it is not missing.
     pub(super) fn missing_for_ms(&self, cx: &Cx<'_>, idx: NodeIdx) -> Option<i64> {
         let node = &self.nodes[idx];
         let is_awaited = idx != self.me && !node.in_handshake() && node.ping_sent_ms != 0;
@@ -49,7 +48,7 @@ impl Machine {
             .then_some(missing_ms)
     }
 
-    /// Ends old probes, and asks for the addresses of the seeds and of the missing nodes if this is due.
+    /// Expires old probes, and periodically resolves the names of the seeds and the missing nodes.
     pub(super) fn search_missing_nodes(&mut self, cx: &mut Cx<'_>) {
         let now_ms = cx.now_ms;
         let is_over = |probe: &mut Probe| {
@@ -76,12 +75,12 @@ impl Machine {
         }
     }
 
-    /// Starts a probe, unless it is known who is at this address.
+    /// Starts a probe, unless the node at this address is already known or being probed.
     pub(super) fn probe(&mut self, cx: &mut Cx<'_>, ip: NodeIp, bus_port: u16) {
         let address = (ip, bus_port);
         let is_reached = |idx: NodeIdx| idx == self.me || self.answered_link_to(idx).is_some();
         let is_there = |(idx, node): (NodeIdx, &Node)| {
-            // At the other node, a probe would displace a link that is being opened.
+            // On the peer, a probe would replace the regular link that is still being opened.
             let is_connecting = node
                 .link
                 .and_then(|link| self.links.get(link))
@@ -107,7 +106,7 @@ impl Machine {
         }
     }
 
-    /// Ends a probe with its answer.
+    /// Processes the reply to a probe, and closes its link.
     pub(super) fn finish_probe(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         if let Some(probe) = self.discovery.probes.iter_mut().find(|probe| probe.link == link) {
             probe.answered_by = Some(header.sender);
@@ -117,11 +116,12 @@ impl Machine {
     }
 }
 
-/// Returns where a missing node can be found by name.
+/// Returns the host name and port at which to look for a missing node.
 fn seed_of(node: &Node) -> Option<Seed> {
     let address = if node.has(NodeFlags::NOADDR) { node.former_address } else { node.address };
     let ip = address.ip.as_str();
-    // Each attempt to connect resolves a name in the place of the IP, as long as the node has that address.
+    // A host name in the IP field is resolved on every connection attempt, so it needs a lookup here only after the
+    // address has been cleared.
     let is_former_name = node.has(NodeFlags::NOADDR) && ip.parse::<IpAddr>().is_err();
     let host = if node.hostname.is_empty() && is_former_name { ip } else { &node.hostname };
     let bus_port = Some(address.bus_port).filter(|port| *port != 0);

@@ -1,4 +1,5 @@
-//! Two processes with one node ID, because a directory was copied with its nodes.conf. The one that already answers keeps the ID.
+//! Detects two processes with the same node ID, which happens when a directory is copied with its nodes.conf. The
+//! process that is already in the cluster keeps the ID.
 //!
 //! ```text
 //!  copy                        this node                       original
@@ -16,15 +17,15 @@ use super::node::NodeIdx;
 use super::{Cx, LinkId, LogLevel, Machine, log};
 use crate::wire::{Header, Heartbeat, ShortMessage};
 
-/// The original has a quarter of the node timeout to answer, but at most this time.
+/// The upper limit for the original process's reply timeout, which is otherwise a quarter of the node timeout.
 const ANSWER_MAX_MS: i64 = 2000;
 const CHALLENGES_MAX: usize = 64;
 
-/// A question to the known process of a node, because another process has used its ID.
+/// A PING that checks whether a node's known process is still running, after another process has used its ID.
 pub(super) struct Challenge {
     /// The run ID of the other process.
     run: u64,
-    /// The link to the known process, and the number of its PONGs with the answer.
+    /// The link to the known process. The challenge is answered when the link's PONG count reaches `pongs`.
     link: LinkId,
     pongs: u32,
     sent_ms: i64,
@@ -61,14 +62,14 @@ impl Machine {
             }
         };
         if must_wait {
-            // Some process with this ID runs, so the node has not failed. The sender connects again at its next tick.
+            // A process with this ID is running, so the node has not failed. The sender reconnects on its next tick.
             self.nodes[idx].data_received_ms = cx.now_ms;
             self.close_link(cx, link);
         }
         must_wait
     }
 
-    /// Pings the known process of a node, unless that was done for this run. Returns the index of the challenge.
+    /// Pings a node's known process, once per competing run ID. Returns the index of the challenge.
     fn challenge(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, link: LinkId, run: u64) -> usize {
         self.challenges.retain(|challenge| self.links.get(challenge.link).is_some());
         if let Some(at) = self.challenges.iter().position(|other| (other.link, other.run) == (link, run)) {
@@ -96,7 +97,8 @@ impl Machine {
         self.send_short(cx, link, ShortMessage::Duplicate);
     }
 
-    /// Leaves the bus because another process has this node's ID. One node's word is not enough if most masters accept this process.
+    /// Leaves the bus because another process has this node's ID. The report is ignored if at least half of the other
+    /// voters accept this process.
     pub(super) fn process_duplicate(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let voters = self.nodes.iter().filter(|(idx, node)| *idx != self.me && node.is_voter());
         let (accepting, others): (Vec<_>, Vec<_>) =

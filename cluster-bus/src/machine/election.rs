@@ -9,7 +9,7 @@
 //!               └───4 × node-timeout── expired
 //! ```
 //!
-//! If the cause disappears, the candidate gives up, and tells the voters.
+//! If the cause disappears, the candidate withdraws and notifies the voters.
 
 use super::node::{Node, NodeIdx};
 use super::reelection::Reelection;
@@ -19,10 +19,10 @@ use crate::flags::NodeFlags;
 use crate::id::Epoch;
 use crate::wire::Header;
 
-/// In this time, the replicas of a master exchange their offsets.
+/// The delay that lets a master's replicas exchange their offsets.
 pub(super) const EXCHANGE_DELAY_MS: i64 = 200;
-/// The delay after the end of the master's process. A master that is back by then stays the master, and so do those of
-/// a cluster that is killed as a whole.
+/// The delay after the master's process exits. It avoids a failover if the master restarts quickly, or if the whole
+/// cluster is being killed.
 const RESTART_DELAY_MS: i64 = 300;
 /// The delay for each replica of the same master that has more data.
 const RANK_DELAY_MS: i64 = 1000;
@@ -30,29 +30,31 @@ const RANK_DELAY_MS: i64 = 1000;
 const TIE_DELAY_MS: i64 = 250;
 /// The delay for each other absent master with a smaller ID, so that their replicas use different epochs.
 const SHARD_DELAY_MS: i64 = 50;
-/// A candidate asks again after one to three times this delay, which doubles with every second attempt.
+/// The base delay between vote requests. It doubles every second attempt, and is multiplied by a random factor of 1 to
+/// 3.
 const RETRY_DELAY_MS: i64 = 100;
-/// For this time, the FAIL flag of the master may not have reached the voters.
+/// How long the master's FAIL flag may take to reach the voters.
 const FAIL_SPREADS_MS: i64 = 1000;
-/// Times from gossip and from the record of a node have whole seconds.
+/// The tolerance for comparing timestamps from gossip and from a node's record file, which have one-second resolution.
 const TIMES_DIFFER_MS: i64 = 2000;
-/// A member whose election has expired pauses for this time, in which its master can drop it. It waits as long for a rival.
+/// How long an in-sync member waits after its election expires, so that its master can drop it from the set. It also
+/// waits this long for a competing candidate.
 const MEMBER_PAUSE_MS: i64 = 500;
-/// The same reason against a failover is logged at most this often.
+/// The minimum interval between log lines that give the same reason for not failing over.
 const RELOG_MS: i64 = 10_000;
 
-/// Why a node stands for election.
+/// Why a node runs for election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
     /// The master has the FAIL flag.
     Failed,
-    /// The [process of the master has ended](super::process_end) at this time, and this replica is in sync.
+    /// The master's [process exited](super::process_end) at `at_ms`, and this replica is in sync.
     Ended {
         at_ms: i64,
     },
-    /// This replica is a [member](super::in_sync), and its master sends no beats.
+    /// This replica is an [in-sync member](super::in_sync), and its master has stopped sending beats.
     Silent,
-    /// This node is a master, and voters have pledged themselves to a candidate that has disappeared.
+    /// This node is a master that needs re-election, because voters hold pledges for a candidate that has disappeared.
     Opposed(Reelection),
     Manual,
 }
@@ -62,14 +64,14 @@ pub(super) enum Cause {
 pub(crate) struct Election {
     /// `None` if there is no election.
     cause: Option<Cause>,
-    /// When it starts or started.
+    /// The scheduled start time, which may be in the past.
     starts_ms: i64,
     /// The part of the delay that is due to other replicas of the same master.
     turn_ms: i64,
-    /// It has waited for the election of another replica of the same master.
+    /// Whether this election was already postponed for another replica of the same master.
     has_yielded: bool,
     phase: Phase,
-    /// What the log has said last, and when.
+    /// The most recent reason for not failing over, kept to limit repeated log lines.
     obstacle: Option<Obstacle>,
     logged_ms: i64,
 }
@@ -84,12 +86,14 @@ enum Phase {
         attempts: Vec<Attempt>,
         /// When to request votes again, because the voters may have refused.
         retry_ms: Option<i64>,
-        /// When a member or a master does so without such a sign. The late votes of slow disks still count then.
+        /// When an in-sync member or a master requests votes again even without a sign of refusal. Earlier votes that
+        /// were delayed by slow disks still count.
         repeat_ms: Option<i64>,
     },
     Expired,
 }
 
+/// The votes received in one epoch.
 struct Attempt {
     epoch: Epoch,
     voters: Vec<NodeIdx>,
@@ -124,7 +128,7 @@ impl Election {
         }
     }
 
-    /// Notes a request for votes in a new epoch.
+    /// Records a vote request in a new epoch.
     fn ask(&mut self, epoch: Epoch, repeat_ms: Option<i64>) {
         let mut attempts = match std::mem::take(&mut self.phase) {
             Phase::Asking { attempts, .. } => attempts,
@@ -134,7 +138,7 @@ impl Election {
         self.phase = Phase::Asking { attempts, retry_ms: None, repeat_ms };
     }
 
-    /// Gives up the votes, and starts at this time at the earliest.
+    /// Discards the votes, and delays the start until at least `until_ms`.
     fn postpone(&mut self, until_ms: i64) {
         (self.phase, self.starts_ms) = (Phase::Scheduled, self.starts_ms.max(until_ms));
     }
@@ -143,7 +147,8 @@ impl Election {
         self.attempts_mut().iter_mut().for_each(|attempt| attempt.voters.retain(|voter| *voter != idx));
     }
 
-    /// Lets a member ask again at this time. Voters that know no sets vote only when its master has the FAIL flag.
+    /// Reschedules an in-sync member's next vote request. Voters that do not support in-sync sets vote only after its
+    /// master is flagged FAIL.
     pub(super) fn repeat_at(&mut self, at_ms: i64) {
         if let Phase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
             *repeat_ms = at_ms;
@@ -180,7 +185,7 @@ impl Obstacle {
 }
 
 impl Machine {
-    /// Does the next step of the election, if it is due. Called at each tick and when something relevant has changed.
+    /// Runs the next step of the election, if it is due. Called on every tick and after relevant state changes.
     pub(super) fn advance_election(&mut self, cx: &mut Cx<'_>) {
         self.expire_manual_failover(cx);
         let Some((master, cause)) = self.master_to_replace(cx) else { return self.withdraw(cx) };
@@ -202,7 +207,7 @@ impl Machine {
         if won.is_none()
             && self.election.attempts().last().is_some_and(|attempt| attempt.voters.len() >= quorum)
         {
-            // The voters disagree about each other, because another election is under way.
+            // The voters disagree about which nodes are voters, because another election is in progress.
             if self.yields_to_other_shard() {
                 self.election.postpone(cx.now_ms + MEMBER_PAUSE_MS);
                 return self.announce_withdrawal(cx);
@@ -227,7 +232,8 @@ impl Machine {
         }
     }
 
-    /// A voter that is re-elected needs half of the voters, without itself. One of them is in each quorum of a successor.
+    /// Returns the number of votes needed to win. For re-election, a voter needs votes from half of all voters, not
+    /// counting its own. That overlaps with every quorum that could elect a successor.
     fn votes_needed(&self) -> usize {
         if self.me().is_voter() { self.state.size.div_ceil(2) } else { self.quorum() }
     }
@@ -241,7 +247,7 @@ impl Machine {
         if self.manual.can_start() {
             return Some((idx, Cause::Manual));
         }
-        // Only an operator replaces a master that has no keys to serve.
+        // A master with no keys to serve is only replaced manually.
         let is_needed =
             self.nodes[idx].is_voter() || !self.master_open_slots.is_empty() || self.transfers.has_prepared();
         if !self.may_take_over() || !is_needed {
@@ -257,8 +263,8 @@ impl Machine {
         if is_member.is_some() {
             return None;
         }
-        // The writes that this node would accept alone are lost if it fails, too. With `appendfsync always`, that is worse
-        // than waiting for a master that may be back in a moment.
+        // Without another replica, the writes accepted by this node are lost if it also fails. With `appendfsync
+        // always`, it is better to wait for the master, which may restart soon.
         let is_available = |other: &NodeIdx| *other != self.me && !self.nodes[*other].has(NodeFlags::FAILING);
         let may_return = !self.nodes[idx].has(NodeFlags::NOADDR);
         if self.replication.syncs_each_write
@@ -280,7 +286,7 @@ impl Machine {
             && !self.handover.is_leaving()
     }
 
-    /// Whether enough masters understand a request before the node timeout.
+    /// Whether the master and a quorum of the voters support fast failover.
     fn can_be_elected_early(&self, master: NodeIdx) -> bool {
         let understands =
             |node: &Node| node.is_voter() && node.abilities.is_balas && node.abilities.grants_leases;
@@ -288,7 +294,7 @@ impl Machine {
         understands(&self.nodes[master]) && voters >= self.quorum()
     }
 
-    /// Ends an election whose cause has disappeared. Until the voters hear of it, they grant the master no lease.
+    /// Cancels an election whose cause has disappeared. The voters deny the master a lease until they are notified.
     fn withdraw(&mut self, cx: &mut Cx<'_>) {
         let was_candidate = self.election.is_candidate();
         self.election.forget();
@@ -297,10 +303,11 @@ impl Machine {
         }
     }
 
-    /// Tells all nodes that this node is no candidate. Voters with a pledge also hear it on the link of the election.
+    /// Announces to all nodes that this node is no longer a candidate. Voters with a pledge are also notified on the
+    /// link that carried the vote request.
     fn announce_withdrawal(&mut self, cx: &mut Cx<'_>) {
         if self.me().is_master() {
-            // Its newest set must be on its disk before others get it.
+            // A master must save its newest in-sync set before sending it.
             self.todo.save_and_sync();
         }
         self.broadcast_pong(cx, Audience::Everybody);
@@ -318,8 +325,8 @@ impl Machine {
         let age_ms = match (self.replication.master_link, self.replication.provenance) {
             (MasterLink::Up { last_interaction_ms: at_ms } | MasterLink::Down { since_ms: at_ms }, _)
             | (MasterLink::Never, Provenance::Replica { until_ms: at_ms }) => now_ms - at_ms,
-            // Redis would not have replaced this node before its successor failed. A failure is noticed up to half a node
-            // timeout late.
+            // A former master is eligible if its successor failed before Redis would even have failed over. Failure
+            // detection can take an extra half of the node timeout.
             (MasterLink::Never, Provenance::Master { until_ms }) => {
                 let served_ms = self.nodes[master].reported_alive_ms.unwrap_or(now_ms) - until_ms;
                 return served_ms
@@ -333,8 +340,8 @@ impl Machine {
         age_ms <= limit_ms.saturating_add(self.config.repl_ping_period_ms)
     }
 
-    /// Whether another node answers at the address of `master`, which has probably lost its files then. The same goes for a
-    /// predecessor that would still be the master without an early failover.
+    /// Whether a different node replies at the address of `master`, which suggests that the master has lost its files.
+    /// Also checks any predecessor that would still be the master without a fast failover.
     fn has_lost_master_for_good(&self, master: NodeIdx) -> bool {
         let successor = &self.nodes[master];
         let was_replaced_early = |node: &Node| {
@@ -342,7 +349,7 @@ impl Machine {
             node.is_master()
                 && node.shard == successor.shard
                 && times.is_some_and(|(from_ms, to_ms)| (0..self.config.node_timeout_ms).contains(&(to_ms - from_ms)))
-                // After a restart, Redis reports the same time for all nodes that it misses.
+                // After a restart, Redis reports the same timestamp for all unreachable nodes.
                 && self.nodes.iter().all(|(idx, other)| idx == master || !other.is_voter() || other.abilities.is_balas)
         };
         self.nodes
@@ -361,12 +368,12 @@ impl Machine {
         self.rivals(master).filter(|node| node.repl_offset > self.replication.repl_offset).count()
     }
 
-    /// Returns for how long this replica lets the other replicas of `master` go first.
+    /// Returns the election delay that lets better-ranked replicas of `master` go first.
     pub(super) fn turn_ms(&self, master: NodeIdx) -> i64 {
         self.rank(master) as i64 * RANK_DELAY_MS + self.lost_ties(master) as i64 * TIE_DELAY_MS
     }
 
-    /// Returns how many other replicas of `master` have as much data, and go first in a tie.
+    /// Returns how many other replicas of `master` have the same offset and win the tie-break.
     fn lost_ties(&self, master: NodeIdx) -> usize {
         let wins_tie = |node: &&Node| {
             node.repl_offset == self.replication.repl_offset && node.tie_order() < self.me().tie_order()
@@ -402,7 +409,7 @@ impl Machine {
         self.broadcast_pong(cx, Audience::MyShard);
     }
 
-    /// Delays the election if more replicas go first than was known before.
+    /// Extends the election delay if this replica's rank has worsened.
     fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: Cause) {
         let added_ms = self.turn_ms(master) - self.election.turn_ms;
         let has_started = !matches!(self.election.phase, Phase::Scheduled);
@@ -426,7 +433,7 @@ impl Machine {
         let repeat_ms = opposed_ms.or(self.master_silent_ms()).map(|waited_ms| cx.now_ms + 2 * waited_ms);
         self.election.ask(self.current_epoch, repeat_ms);
         notice(cx, format!("Starting a failover election for epoch {}.", self.current_epoch));
-        // On the same links, this arrives before the request.
+        // The FAIL message uses the same links as the vote request, so it arrives first.
         if self.nodes[master].is_failed() && cx.now_ms - self.nodes[master].fail_ms < FAIL_SPREADS_MS {
             self.broadcast_fail(cx, master);
         }
@@ -436,8 +443,8 @@ impl Machine {
         self.todo.update_state = true;
     }
 
-    /// Plans another attempt if a message shows that the voters may have refused the latest one: another node has asked
-    /// for votes in its epoch or has won it, or there is a greater epoch.
+    /// Schedules a retry if a message suggests that the voters refused the latest attempt: another node has requested
+    /// votes in the same epoch or won it, or a greater epoch exists.
     pub(super) fn watch_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, is_vote_request: bool) {
         let Some(epoch) = self.election.attempts().last().map(|attempt| attempt.epoch) else { return };
         let is_taken = header.config_epoch == epoch || (is_vote_request && header.current_epoch == epoch);
@@ -446,7 +453,7 @@ impl Machine {
         }
     }
 
-    /// Plans another attempt after a random delay, which grows, so that competing candidates soon miss each other.
+    /// Schedules a retry with randomized exponential backoff, so that competing candidates stop colliding.
     pub(super) fn retry_election(&mut self, cx: &mut Cx<'_>) {
         if let Phase::Asking { attempts, retry_ms: retry_ms @ None, .. } = &mut self.election.phase {
             let delay_ms = RETRY_DELAY_MS << ((attempts.len() - 1) / 2).min(6);
@@ -454,8 +461,9 @@ impl Machine {
         }
     }
 
-    /// Lets another replica of the same master finish its election, unless it has less data. Its votes may have to wait
-    /// for promises, and a request in a greater epoch would make them invalid.
+    /// Lets another replica of the same master finish its election, unless it has less data. Voters may be deferring
+    /// their votes until their promises to the master expire, and a request in a greater epoch would invalidate those
+    /// votes.
     pub(super) fn yield_to_candidate(&mut self, cx: &Cx<'_>, candidate: NodeIdx) {
         let node = &self.nodes[candidate];
         let election = &self.election;
@@ -495,7 +503,7 @@ impl Machine {
 
     fn win_election(&mut self, cx: &mut Cx<'_>, epoch: Epoch) {
         notice(cx, "Failover election won: I'm the new master.".to_owned());
-        // The old master may have voted in these epochs, and its shard has one vote.
+        // The old master may have voted in these epochs, and a shard gets only one vote per epoch.
         self.obligations.abstain_until(self.current_epoch);
         if self.me().config_epoch < epoch {
             self.me_mut().config_epoch = epoch;
@@ -504,8 +512,8 @@ impl Machine {
         if self.me().is_master() { self.continue_as_master(cx) } else { self.replace_master(cx) }
     }
 
-    /// Becomes a master, takes the slots of the old master, and sends this to all nodes. Requires: this node already
-    /// has its new configuration epoch.
+    /// Becomes a master, takes the old master's slots, and announces the change. Requires: this node already has its
+    /// new configuration epoch.
     pub(super) fn replace_master(&mut self, cx: &mut Cx<'_>) {
         let Some(old) = self.me().master.filter(|_| self.me().is_replica()) else { return };
         let took_ms = self.failover_began_ms(old).map_or(0, |began_ms| (cx.now_ms - began_ms).max(0));
@@ -525,7 +533,7 @@ impl Machine {
         self.reset_manual_failover(cx);
     }
 
-    /// Returns the first of these times: the end of the master's process, the first ping that it has not answered, and
+    /// Returns when the failover began: the earliest of the master's process exit, its first unanswered ping, and
     /// CLUSTER FAILOVER.
     fn failover_began_ms(&self, master: NodeIdx) -> Option<i64> {
         let ended_ms = match self.election.cause {

@@ -26,8 +26,8 @@ impl Machine {
         true
     }
 
-    /// Returns the members of this master's synchronous shard that may not know the greatest epoch. A new epoch of the master
-    /// could be greater than that in which one of them is elected.
+    /// Returns the members of this master's synchronous shard that may not know the greatest epoch. If the master
+    /// bumped its epoch now, it could exceed the epoch in which one of them is elected.
     pub(super) fn members_behind(&self) -> impl Iterator<Item = NodeIdx> {
         let (awaited, epoch) =
             (self.commit_rule().into_iter().flat_map(|rule| &rule.awaited), self.max_epoch());
@@ -35,7 +35,7 @@ impl Machine {
     }
 
     /// If this node and another master have the same epoch, the one with the smaller ID takes a new epoch. The node
-    /// with the greatest ID never changes its epoch, so this ends.
+    /// with the greatest ID never changes its epoch, so the process terminates.
     pub(super) fn resolve_epoch_collision(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let (other, me) = (&self.nodes[sender], self.me());
         let collides = other.is_master()
@@ -45,7 +45,7 @@ impl Machine {
         if !collides || other.id <= me.id {
             return;
         }
-        // A synchronous master that does not serve may have been replaced, and must not outbid its successor.
+        // A synchronous master without a lease may have been replaced, and must not overtake its successor's epoch.
         let may_be_replaced = me.shard != other.shard
             && self
                 .in_sync

@@ -4,7 +4,7 @@ use crate::id::Epoch;
 use protocol::Slot;
 use std::fmt;
 
-/// The error of a CLUSTER subcommand. `Display` returns the text of Redis or Valkey without `ERR `.
+/// An error from a CLUSTER subcommand. `Display` produces the Redis or Valkey message, without the `ERR ` prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
     InvalidAddress {
@@ -47,7 +47,7 @@ pub enum CommandError {
     ManualImport,
     ManualExport,
     NotServingYet,
-    /// An earlier migration of the slots is decided, but has not ended.
+    /// An earlier migration of the slots is still finishing, although its outcome is decided.
     EarlierMigration,
     NotServedHere,
     TargetIsMyself,

@@ -6,12 +6,12 @@ use protocol::link::Endpoints;
 use std::fmt;
 use std::sync::Arc;
 
-/// The time, the random numbers and the list of actions for one call of the machine.
+/// The context for one call into the state machine: clocks, random number generator and output buffer.
 pub struct Cx<'a> {
     /// Unix time. It can be the same in several calls, but should not decrease.
     pub now_ms: i64,
-    /// The time of a clock that cannot be set, in milliseconds since any moment. It continues while the process is
-    /// stopped or the host sleeps.
+    /// Monotonic time, in milliseconds since an arbitrary origin. It keeps advancing while the process is stopped or
+    /// the host sleeps.
     pub steady_ms: i64,
     pub rng: &'a mut fastrand::Rng,
     /// The actions are appended here. The caller must carry them out in this order.
@@ -19,14 +19,14 @@ pub struct Cx<'a> {
 }
 
 impl<'a> Cx<'a> {
-    /// Uses `now_ms` as the steady time too. Requires: the clock is never set.
+    /// Creates a context that also uses `now_ms` as the monotonic time. Requires: the clock never jumps.
     pub fn new(now_ms: i64, rng: &'a mut fastrand::Rng, out: &'a mut Vec<Action>) -> Cx<'a> {
         Cx { now_ms, steady_ms: now_ms, rng, out }
     }
 }
 
-/// A connection between two nodes. The machine chooses the IDs of outgoing links ([`Action::Connect`]), and the caller
-/// those of incoming links ([`LinkId::incoming`]). An outgoing and an incoming link never have the same ID.
+/// Identifies a connection between two nodes. The state machine assigns outgoing IDs ([`Action::Connect`]), and the
+/// caller assigns incoming IDs ([`LinkId::incoming`]). The two ranges do not overlap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(u64);
 
@@ -54,22 +54,22 @@ impl fmt::Debug for LinkId {
     }
 }
 
-/// An input of the machine. Events about closed links are ignored.
+/// An input to the state machine. Events for closed links are ignored.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// Time has passed. Redis does the same work every 100 ms. With a longer interval, reactions are later.
+    /// Runs periodic work, which Redis does every 100 ms. A longer interval only delays reactions.
     Tick,
     /// An outgoing connection is established.
     LinkUp { link: LinkId, endpoints: Endpoints },
     /// A connection has broken or was reset, or an attempt to connect has failed.
     LinkDown { link: LinkId },
-    /// The other side has closed a connection in order (FIN).
+    /// The peer has closed a connection gracefully (FIN).
     LinkClosed { link: LinkId },
     /// The caller has closed a link because its output buffer exceeded `cluster-link-sendbuf-limit`.
     LinkOverflowed { link: LinkId },
     /// The caller has closed a link for another reason.
     LinkAborted { link: LinkId },
-    /// Another node has connected. The addresses are those of the socket.
+    /// Another node has connected. The addresses come from the socket.
     IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, endpoints: Endpoints },
     /// An answer to [`Action::Resolve`], one for each address.
     Resolved { ip: NodeIp, bus_port: u16 },
@@ -78,9 +78,10 @@ pub enum Event<'a> {
     /// The state of replication. Send it before each tick, and at each change of the offset while
     /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true.
     Replication(ReplicationFacts),
-    /// The answer to [`Action::PauseWrites`]: all writes have ended, and this is the final offset.
+    /// The response to [`Action::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
     WritesPaused { repl_offset: u64 },
-    /// nodes.conf is on disk. Its text is from a time when [`Machine::set_changes`](super::Machine::set_changes) returned this.
+    /// nodes.conf is on disk. `set_changes` is the value of [`Machine::set_changes`](super::Machine::set_changes) when
+    /// the text was generated.
     Saved { set_changes: u64 },
 }
 
@@ -89,18 +90,19 @@ pub enum Event<'a> {
 pub struct ReplicationFacts {
     /// The offset that a master has written, or that a replica has processed.
     pub repl_offset: u64,
-    /// On a master: the offset up to which clients may have got replies to their writes.
+    /// On a master: the offset up to which writes may have been acknowledged to clients.
     pub acknowledged_offset: u64,
     pub master_link: MasterLink,
     /// On a master: the number of replicas that are connected.
     pub connected_replicas: usize,
-    /// The server is still loading the files that it has started with.
+    /// The server is still loading its files at startup.
     pub is_starting: bool,
-    /// On a master: these files had no keys, or are older than its last writes.
+    /// On a master: the files loaded at startup were empty, or predate its last writes.
     pub may_lack_data: bool,
-    /// On such a master: the node that it had replaced early, less than a node timeout before, and at which offset.
+    /// On a master that may lack data: the node that it replaced in a fast failover less than a node timeout earlier,
+    /// and the offset of that failover.
     pub predecessor: Option<(NodeId, u64)>,
-    /// On a master: it was stopped in order, and no node of its shard persists data.
+    /// On a master: the previous process shut down cleanly, and no node in the shard persists data.
     pub is_stopped_cache: bool,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
@@ -109,29 +111,30 @@ pub struct ReplicationFacts {
     pub has_unapplied_writes: bool,
     /// On a replica: its link last ended with a clean shutdown of its master.
     pub master_has_shut_down: bool,
-    /// On a replica: it is receiving or running a write of its master.
+    /// On a replica: a write from the master is being received or applied.
     pub is_applying: bool,
-    /// On a replica: it keeps its data, because it is newer than that of its master.
+    /// On a replica: it refuses to sync, because its data is newer than its master's.
     pub master_lost_data: bool,
-    /// On a replica: it could not apply a write of its master.
+    /// On a replica: a write from the master could not be applied.
     pub has_skipped_writes: bool,
     /// On a replica: a full sync is replacing its data, or has removed it.
     pub is_replacing_data: bool,
-    /// The files of the start have all that the last process has acknowledged in a synchronous shard.
+    /// The files loaded at startup contain every write that the previous process acknowledged in a synchronous shard.
     pub has_intact_files: bool,
-    /// The dataset has changed since the start.
+    /// The dataset has changed since startup.
     pub has_written: bool,
 }
 
-/// What the dataset of a replica has to do with its current master. Times are Unix time.
+/// Where a replica's dataset came from, relative to its current master. Times are Unix time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Provenance {
-    /// Nothing, or this node is a master.
+    /// The dataset is unrelated to the master, or this node is a master.
     #[default]
     Foreign,
-    /// It came from this master or from an earlier one of the shard. Only the [`MasterLink`] can tell its age.
+    /// The dataset came from the shard's current master or an earlier one. Its age is known only from the
+    /// [`MasterLink`].
     Copy,
-    /// An operator has said that it is right.
+    /// An operator has declared the dataset authoritative.
     Restored,
     /// This node followed an earlier master of the shard until this time.
     Replica { until_ms: i64 },
@@ -177,7 +180,7 @@ pub enum Action {
     },
     /// Replicate from this node. If this is already the master, it has a new address.
     ReplicateFrom {
-        /// It is of the same shard as the last master, which can be this node.
+        /// The new master is in the same shard as the previous master, which may have been this node.
         is_successor: bool,
         node: NodeId,
         ip: NodeIp,
@@ -198,7 +201,7 @@ pub enum Action {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
-        /// The deletion has waited until this node was confirmed as a master. The server then keeps the files that it has
+        /// The deletion was deferred until this node was confirmed as a master. The server then keeps the files that it
         /// loaded, even if clients have written since.
         was_postponed: bool,
     },
@@ -221,8 +224,8 @@ pub enum Action {
     },
     /// Close the link, without an event.
     ///
-    /// **Invariant:** for whatever reason the caller closes a link, it resets the connection. Other nodes take
-    /// [`Event::LinkClosed`] for the end of this process.
+    /// **Invariant:** the caller always closes a link with a TCP reset, whatever the reason. Other nodes interpret
+    /// [`Event::LinkClosed`] as the exit of this process.
     Close {
         link: LinkId,
     },
@@ -251,7 +254,7 @@ impl Action {
             | Action::ResumeAsMaster
             | Action::FlushData => 1,
             Action::RoutingChanged => 2,
-            // The sort is stable, so the last of these two stays the last.
+            // The sort is stable, so pauses and resumes keep their relative order.
             Action::PauseWrites { .. } | Action::ResumeWrites => 3,
             Action::DeleteSlotKeys { .. } => 4,
             _ => Action::LAST_PHASE,

@@ -1,5 +1,4 @@
-//! Failure detection: PFAIL for a node that this node does not reach, the reports of other masters, and FAIL when a
-//! majority agrees.
+//! Failure detection: an unreachable node is flagged PFAIL, and then FAIL once a majority of the masters report it.
 
 use super::node::NodeIdx;
 use super::{Cx, LogLevel, Machine, log, notice};
@@ -10,10 +9,10 @@ use crate::wire::Heartbeat;
 const REPORT_VALIDITY: i64 = 2;
 /// FAIL is removed from a master that is reachable and still owns slots after this many node timeouts.
 const FAIL_UNDO: i64 = 2;
-/// The masters are informed about new nodes in PFAIL at most this often.
+/// The minimum interval between announcements of new PFAIL nodes to the masters.
 const PFAIL_ANNOUNCEMENT_INTERVAL_MS: i64 = 1000;
-/// In a large cluster, the interval is this long for each master. On overloaded machines, the announcements would
-/// otherwise delay the replies to pings, and so cause the next announcements.
+/// Scales the announcement interval with the number of masters. Otherwise, on overloaded hosts, announcements would
+/// delay replies to pings and trigger further announcements.
 const PFAIL_ANNOUNCEMENT_MS_PER_MASTER: i64 = 200;
 
 impl Machine {
@@ -21,13 +20,13 @@ impl Machine {
         self.state.size / 2 + 1
     }
 
-    /// Whether the opinion of a node counts for the FAIL flag: it belongs to the masters of which the quorum is a
-    /// majority. While no master has slots, all of them count.
+    /// Whether a node's failure reports count toward the FAIL quorum. Only voters count, or all masters if none has
+    /// slots.
     pub(super) fn reports_failures(&self, idx: NodeIdx) -> bool {
         self.nodes[idx].is_voter() || (self.state.size == 0 && self.nodes[idx].is_master())
     }
 
-    /// Processes the information whether a master reaches a node.
+    /// Records whether the master `sender` considers node `idx` to be failing.
     pub(super) fn process_failure_report(
         &mut self,
         cx: &mut Cx<'_>,
@@ -65,7 +64,7 @@ impl Machine {
         self.nodes[idx].fail_reports.len()
     }
 
-    /// Changes PFAIL to FAIL if a majority of the masters agrees, and sends this to all nodes.
+    /// Changes PFAIL to FAIL if a majority of the masters agrees, and broadcasts the failure.
     pub(super) fn fail_if_quorum(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         if !self.nodes[idx].is_pfail() || self.nodes[idx].is_failed() {
             return;
@@ -92,7 +91,7 @@ impl Machine {
         self.todo.failover = true;
     }
 
-    /// Marks a node as FAIL because `sender` says that a majority does not reach it.
+    /// Marks a node as FAIL because `sender` reports that a majority cannot reach it.
     pub(super) fn adopt_fail(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, failing: NodeIdx) {
         if self.nodes[failing].has(NodeFlags::FAIL.with(NodeFlags::MYSELF)) {
             return;
@@ -125,8 +124,8 @@ impl Machine {
         self.todo.save_and_update();
     }
 
-    /// Sets the PFAIL flag of a node that does not reply. For a master with replicas, this waits until the promise to it
-    /// has ended: with the FAIL flag, all shards stop until the election is over.
+    /// Flags an unresponsive node as PFAIL. For a master with replicas, this is deferred until this node's promise not
+    /// to replace it expires, because the FAIL flag stops all shards until the election is over.
     pub(super) fn mark_pfail(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let delays_election =
             !self.nodes[idx].replicas.is_empty() && self.obligations.has_promised(cx.steady_ms, idx);
@@ -138,13 +137,14 @@ impl Machine {
         self.todo.update_state = true;
         self.todo.routing = true;
         log(cx, LogLevel::Debug, format!("*** NODE {} possibly failing", self.nodes[idx].id));
-        // Redis does this only if there is one master. Here, enough reports of other masters may have arrived before.
+        // Enough reports from other masters may have arrived already. Redis checks here only if there is a single
+        // master.
         self.fail_if_quorum(cx, idx);
         self.pfail_announcement_pending |= self.me().is_voter();
     }
 
-    /// Informs the other masters about new nodes in PFAIL at once, and not only with the next ping: sends them a PONG,
-    /// whose gossip contains every node in PFAIL.
+    /// Notifies the other masters of new PFAIL nodes without waiting for the next ping. Sends each a PONG, whose gossip
+    /// lists every PFAIL node.
     pub(super) fn announce_pfail(&mut self, cx: &mut Cx<'_>) {
         let interval_ms =
             PFAIL_ANNOUNCEMENT_INTERVAL_MS.max(self.state.size as i64 * PFAIL_ANNOUNCEMENT_MS_PER_MASTER);

@@ -1,7 +1,7 @@
-//! The exchange of what nodes announce [for clients](ForClients).
+//! Exchanges the nodes' [client-facing addresses](ForClients).
 //!
-//! Redis 8 would take the extension with the IPv4 address for its secret, and a node can come back as another server. So
-//! these extensions are sent only on a link whose other side has shown that it is Valkey or Balas.
+//! Redis 8 would misread the IPv4 extension as its internal secret, and a node can restart with different server
+//! software. These extensions are therefore sent only on links whose peer has identified itself as Valkey or Balas.
 
 use super::node::NodeIdx;
 use super::{Cx, LinkId, Machine};
@@ -10,17 +10,17 @@ use crate::id::NodeIp;
 use crate::wire::{Extension, Header, Heartbeat};
 
 impl Machine {
-    /// Notes which extensions the other side of a link understands.
+    /// Records which extensions a link's peer supports.
     pub(super) fn note_fork(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         let Some(entry) = self.links.get_mut(link) else { return };
         let was_known = std::mem::replace(&mut entry.has_valkey_extensions, header.has_valkey_extensions());
-        // The first ping had to go without them, so the other node has removed what it knew.
+        // The first ping was sent without these extensions, so the peer has cleared the values.
         if !was_known && !link.is_incoming() && !self.extensions_for_clients(link).is_empty() {
             self.send_heartbeat(cx, link, Heartbeat::Pong);
         }
     }
 
-    /// Returns the extensions with what this node announces for clients, for a heartbeat on `link`.
+    /// Returns the extensions that carry this node's client-facing addresses and zone in a heartbeat on `link`.
     pub(super) fn extensions_for_clients(&self, link: LinkId) -> Vec<Extension<'_>> {
         if !self.links.get(link).is_some_and(|link| link.has_valkey_extensions) {
             return Vec::new();
@@ -36,7 +36,7 @@ impl Machine {
         extensions.into_iter().flatten().collect()
     }
 
-    /// Stores what the sender of a heartbeat announces for clients.
+    /// Stores the client-facing addresses and zone from a heartbeat.
     pub(super) fn process_for_clients(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
         let mut announced = ForClients::default();
         for extension in extensions {

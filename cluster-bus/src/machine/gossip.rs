@@ -6,19 +6,19 @@ use crate::flags::NodeFlags;
 use crate::id::{Address, ShardId};
 use crate::wire::Gossip;
 
-/// The minimum number of entries per heartbeat, if there are so many nodes.
+/// The minimum number of entries per heartbeat, if the cluster has enough nodes.
 const MIN_ENTRIES: usize = 3;
 
-/// A gossiped pong time that is later than this is ignored, because the clock of the sender is wrong.
+/// How far in the future a gossiped pong time may be. A later time is ignored, because the sender's clock is wrong.
 const CLOCK_TOLERANCE_MS: i64 = 500;
 
 impl Machine {
-    /// Returns entries about a tenth of the nodes, chosen at random, and about all nodes in PFAIL. A tenth is enough
-    /// for a majority of the masters to be informed about a failure within twice the node timeout.
+    /// Returns entries for a random tenth of the nodes, plus all PFAIL nodes. A tenth is enough for a majority of the
+    /// masters to learn of a failure within twice the node timeout.
     pub(super) fn pick_gossip(&mut self, cx: &mut Cx<'_>) -> Vec<Gossip> {
         self.heartbeats_sent += 1;
         let serial = self.heartbeats_sent;
-        // There are no entries about this node and the receiver.
+        // Do not count this node or the receiver.
         let mut fresh = self.nodes.len().saturating_sub(2);
         let wanted = (self.nodes.len() / 10).max(MIN_ENTRIES).min(fresh);
         let mut entries = Vec::with_capacity(wanted + self.pfail_nodes);
@@ -48,7 +48,7 @@ impl Machine {
 
     fn gossip_about(&self, node: &Node) -> Gossip {
         let (port, second_port) = self.ports_for_wire(node.address.tcp_port, node.address.tls_port);
-        // A former master needs to know for how long its successor has served.
+        // A former master uses these times to work out how long its successor served.
         let missed_ms = node.missed_before_ms.filter(|_| !node.seen_alive);
         Gossip {
             node: node.id,
@@ -91,11 +91,12 @@ impl Machine {
             return;
         }
         self.use_gossiped_pong_time(cx, idx, entry);
-        // The sender reaches this node at another address, and this node does not reach it: try that address.
+        // If this node has lost contact with the gossiped node but the sender has not, try the address that the sender
+        // uses.
         let address = self.gossiped_address(entry);
         let node = &self.nodes[idx];
         let reachable_there = !entry.flags.any(NodeFlags::NOADDR) && address.bus_port != 0;
-        // Before the node timeout, only if the sender has had an answer since this node has been waiting for one.
+        // Before the node timeout, switch only if the sender received a pong after this node's unanswered ping.
         let is_newer = entry.ping_sent_s == 0 && i64::from(entry.pong_received_s) * 1000 > node.ping_sent_ms;
         let is_lost = node.has(NodeFlags::FAILING) || (is_newer && self.missing_for_ms(cx, idx).is_some());
         if idx != self.me && is_lost && reachable_there {
@@ -134,7 +135,8 @@ impl Machine {
         if flags.any(NodeFlags::FAIL) {
             node.fail_ms = cx.now_ms;
         }
-        // It may never tell its release. Until it does, it takes part in no election of this node.
+        // A failing node may never report its capabilities. Assuming support is safe, because until then it takes no
+        // part in this node's elections.
         node.abilities.knows_reelection = flags.any(NodeFlags::FAILING);
         log(cx, LogLevel::Debug, format!("Learned of node {} at {}", entry.node, address.ip));
         self.nodes.add(node);

@@ -1,4 +1,4 @@
-//! Manual failovers that need no operator: from a master that shuts down, and from one that has lost its data.
+//! Handovers: manual failovers that start automatically when a master shuts down or has lost its data.
 //!
 //! ```text
 //!  master that shuts down                 its replicas
@@ -16,24 +16,26 @@ use crate::wire::ShortMessage;
 
 /// A replica that needs longer than this to reach the offset of its master does not take over.
 const REQUEST_VALID_MS: i64 = 10_000;
-/// The request is repeated this often, because a replica that has just started may not be able to follow it.
+/// The interval between requests. They are repeated because a replica that has just started may not be ready to act.
 const REQUEST_INTERVAL_MS: i64 = 100;
-/// For this time, a master waits for missing links. After a restart, they take a few ticks.
+/// How long a master waits for missing links, which take a few ticks to connect after a restart.
 const AWAIT_LINKS_MS: i64 = 500;
 
-/// The state of the handover of a node that shuts down.
+/// The progress of a handover during shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandoverProgress {
     /// No replica has reached the offset yet, or a link is still missing.
     Waiting,
-    /// A replica is taking over. This ends after five seconds at the latest.
+    /// A replica is taking over. This is limited by the manual failover timeout, five seconds by default.
     Running,
     /// This node has no slots, and imports none.
     Done,
-    /// No replica can take over, or one has tried in vain.
+    /// No replica can take over, or an attempt has failed.
     Impossible,
 }
 
+/// The stages of a handover on the node that is shutting down.
+///
 /// ```text
 ///  No ─▶ Leaving ─▶ Asked ─MFSTART─▶ Accepted
 ///  ▲────────┴─────────┴─────────────────┘ the shutdown is aborted
@@ -50,12 +52,12 @@ enum Departure {
 #[derive(Default)]
 pub(crate) struct Handover {
     departure: Departure,
-    /// On a master: when it began to hand over, and when it asked its replicas last.
+    /// On a master: when the handover began. `asked_ms` is the time of its latest request to the replicas.
     began_ms: Option<i64>,
     asked_ms: i64,
-    /// On a replica: the offset at which its master wants it to take over, and until when.
+    /// On a replica: the offset at which to take over, and the time at which the master's request expires.
     request: Option<(u64, i64)>,
-    /// On a replica: since when it knows that its master has lost data.
+    /// On a replica: when it noticed that its master had lost data.
     loss_noticed_ms: Option<i64>,
 }
 
@@ -77,20 +79,20 @@ impl Handover {
         before != Departure::Accepted
     }
 
-    /// Forgets what concerned the former master of this node.
+    /// Clears the state that relates to this node's former master.
     pub(super) fn forget_master(&mut self) {
         (self.request, self.loss_noticed_ms) = (None, None);
     }
 }
 
 impl Machine {
-    /// Sets whether this node is shutting down. Meanwhile, it replaces no master by itself.
+    /// Sets whether this node is shutting down. During a shutdown, it starts no automatic failover.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         self.handover.departure = if is_leaving { Departure::Leaving } else { Departure::No };
         self.handover.began_ms = None;
     }
 
-    /// Asks the replicas of this master to take over, and returns the progress. Call it until that is final.
+    /// Asks this master's replicas to take over. Call repeatedly until the result is `Done` or `Impossible`.
     ///
     /// Requires: [`set_leaving`](Machine::set_leaving), and writes are paused at `repl_offset`.
     pub fn hand_over(&mut self, cx: &mut Cx<'_>, repl_offset: u64) -> HandoverProgress {
@@ -164,9 +166,11 @@ impl Machine {
             && self.handover.request.is_some_and(|(offset, _)| self.replication.repl_offset >= offset)
     }
 
-    /// Whether it is this replica's turn to replace a master that has lost data. The replica with the most goes first.
+    /// Whether it is this replica's turn to replace a master that has lost data. The replica with the most data goes
+    /// first.
     fn is_rescue_due(&mut self, cx: &mut Cx<'_>, master: NodeIdx) -> bool {
-        // A replica that has kept running has at least as much as one that has restarted.
+        // A replica that kept running has at least as much data as a restarted one, so only a restarted replica waits
+        // for others to load.
         let awaits_rival =
             self.replication.master_link == MasterLink::Never && self.rivals(master).any(Node::is_loading);
         if !self.replication.master_lost_data || self.manual.is_active() || awaits_rival {

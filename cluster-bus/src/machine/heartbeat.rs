@@ -37,7 +37,7 @@ impl Machine {
         let Some(sender) = sender else { return };
         self.copy_no_failover(sender, header);
         if !link.is_incoming() && self.nodes[sender].is_voter() && self.answered_link_to(sender).is_none() {
-            // This link is new, so a request has not reached the voter.
+            // The link is new, so the voter may have missed earlier requests.
             self.retry_election(cx);
             self.repeat_rescue(cx, sender);
         }
@@ -72,7 +72,8 @@ impl Machine {
     /// an old message can arrive after newer ones.
     fn is_from_before_election(&self, sender: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[sender];
-        // A candidate has the epoch of its election already, but still names the master that it has replaced since.
+        // A message from a candidate already carries the election's epoch, but still names the master that it later
+        // replaced.
         let named_master = header.master.and_then(|id| self.nodes.find(&id)).map(|idx| &self.nodes[idx]);
         let names_predecessor = node.is_voter()
             && header.config_epoch < node.config_epoch
@@ -87,8 +88,8 @@ impl Machine {
             if full { SupportedExtensions::All } else { SupportedExtensions::HostnameOnly };
     }
 
-    /// Starts a handshake with the unknown node that sent a MEET. Its ID is accepted from its reply to the PING that
-    /// it gets now.
+    /// Starts a handshake with an unknown node that sent a MEET. Its ID is accepted only from its reply to this node's
+    /// PING.
     fn accept_meet(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         if header.sender == self.me().id {
             return;
@@ -136,7 +137,7 @@ impl Machine {
             if self.finish_handshake(cx, link, idx, sender, header) {
                 self.update_supported_extensions(Some(idx), extensions);
                 self.learn_about_link(cx, link, header);
-                // The reply has the slots and the role of the node. The next regular ping can be seconds away.
+                // Ping now to learn the node's slots and role. The next regular ping can be seconds away.
                 self.send_heartbeat(cx, link, Heartbeat::Ping);
             }
             return false;
@@ -153,7 +154,8 @@ impl Machine {
         false
     }
 
-    /// Ends a handshake: the node gets the ID from its reply. Returns false if this ID is already known.
+    /// Completes a handshake, replacing the placeholder ID with the one in the reply. Returns false if that ID is
+    /// already known.
     fn finish_handshake(
         &mut self,
         cx: &mut Cx<'_>,
@@ -207,7 +209,8 @@ impl Machine {
         }
     }
 
-    /// The vote request of a replaced master can arrive before the heartbeat that shows it as a replica.
+    /// Marks a replaced master as a replica when it requests votes. The request can arrive before the heartbeat that
+    /// announces its new role.
     pub(super) fn process_role_of_candidate(&mut self, sender: NodeIdx, header: &Header<'_>) {
         let node = &self.nodes[sender];
         let is_successor = |master: &Node| master.shard == node.shard && master.is_voter();
@@ -230,7 +233,8 @@ impl Machine {
             return;
         };
         let master = self.nodes.find(&master);
-        // After a failover, the message of the old master can arrive first. Its slots must not be without an owner.
+        // After a failover, the old master's message can arrive before the new master's. Move the slots now, so that
+        // they always have an owner.
         let is_successor = |idx: &NodeIdx| *idx != self.me && self.nodes[*idx].master == Some(sender);
         if let Some(successor) = master.filter(is_successor).filter(|_| self.nodes[sender].is_voter()) {
             self.set_node_as_master(successor);

@@ -1,18 +1,20 @@
-//! A third link between two masters, which carries one PING and its PONG, and nothing after them.
+//! Idle links: a third connection between two masters, which stays silent after one PING and PONG.
 //!
-//! The kernel resets the connections of a dead process that have unread data, and leases keep both other links busy. An idle
-//! link is always closed in order, which is [evidence](super::process_end). The master with the smaller ID opens it.
+//! When a process dies, the kernel resets any of its connections that have unread data, and lease traffic keeps both
+//! regular links busy. An idle link always closes with a FIN, which is [evidence of the exit](super::process_end). The
+//! master with the smaller ID opens it.
 
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, Machine};
 use crate::wire::{Header, Heartbeat};
 use std::ops::RangeInclusive;
 
-/// Fewer masters elect nobody. With more, an election can do without many voters, so the connections are saved.
+/// Cluster sizes that use idle links. Failover needs three masters. Above 16, a quorum is likely without the extra
+/// connections.
 const MASTERS: RangeInclusive<usize> = 3..=16;
 
 impl Machine {
-    /// Opens the idle link to a node. Replaces one that gets no answer, or that leads to an earlier process.
+    /// Opens the idle link to a node. Replaces a link that gets no reply, or that predates the node's restart.
     pub(super) fn keep_idle_link(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let node = &self.nodes[idx];
         let is_wanted = MASTERS.contains(&self.state.size)

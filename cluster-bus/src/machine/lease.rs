@@ -13,15 +13,15 @@
 //! needs the votes of a majority. So at least one voter belongs to both majorities, and it votes only after M has
 //! stopped accepting writes.
 //!
-//! A promise is a little longer than the node timeout. So M continues for about a node timeout whatever happens to
-//! other nodes, as in Redis. All times are from a clock that cannot be set ([`Cx::steady_ms`]).
+//! A promise lasts slightly longer than the node timeout, so M keeps serving for about one node timeout whatever
+//! happens to other nodes, as in Redis. All times are monotonic ([`Cx::steady_ms`]).
 //!
-//! A request and its grant use the link that M has opened. If no grant arrives, both use both links. Nodes publish only
-//! on their outgoing links, so each link has one direction in which nothing waits.
+//! Requests and grants use the link that M opened. If no grant arrives, they are sent on both links. Nodes send Pub/Sub
+//! messages only on their outgoing links, so each link has one direction that is free of that traffic.
 //!
 //! * CLUSTER FAILOVER FORCE and TAKEOVER do not wait for promises, as in Redis.
-//! * Redis masters grant no lease. One supports M as long as M does not consider it as failing.
-//! * With less than three masters, no replica can be elected, so no lease is needed.
+//! * Redis masters grant no leases. They count as supporting M unless M considers them failing.
+//! * With fewer than three masters, no replica can be elected, so no lease is needed.
 
 use super::node::{Node, NodeIdx};
 use super::{Cx, LinkId, Machine};
@@ -29,28 +29,29 @@ use crate::flags::NodeFlags;
 use crate::wire::{Heartbeat, ShortMessage};
 use std::cmp::Reverse;
 
-/// The promise to a master with the FAIL flag. Its replica can ask for a vote at any moment, and should not wait long.
+/// The duration of a promise to a master flagged FAIL. It is short because a replica may request a vote at any moment.
 const PROMISE_TO_FAILED_MS: i64 = 1000;
-/// A master of Redis or Valkey stops when it misses the other masters. It gets this time for that after its FAIL flag.
+/// How long a Redis or Valkey master gets, after being flagged FAIL, to notice that it is isolated and stop accepting
+/// writes.
 const STOCK_STOPS_MS: i64 = 500;
-/// A lease is requested at least this often per promise.
+/// The minimum number of renewals within the duration of one promise.
 const REQUESTS_PER_PROMISE: i64 = 5;
-/// The time between two requests to the same voter, for each voter of the cluster. So a master sends about 30 requests
-/// per second, within the limits of the interval.
+/// The renewal interval is this value times the number of voters. A master therefore sends about 30 requests per
+/// second, unless the interval is clamped.
 const INTERVAL_PER_VOTER_MS: i64 = 33;
 const MIN_INTERVAL_MS: i64 = 200;
-/// The time between the requests to one voter and to the next one: a tick.
+/// The offset between requests to consecutive voters: one tick.
 const STAGGER_MS: i64 = 100;
-/// Requests use both links after this fraction of the node timeout without a grant. If they did at once, the end of a
-/// large process would leave unread data on both, and the kernel would reset both.
+/// Requests use both links once no grant has arrived for the node timeout divided by this value. Using both immediately
+/// would leave unread data on both while a large process exits, and the kernel would reset both.
 const BOTH_LINKS_AFTER: i64 = 4;
 
-/// The lease that this node has from one other node. Times are from the steady clock; `None` means never.
+/// The lease that one peer has granted this node. Times are monotonic; `None` means never.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lease {
-    /// Until when the other node supports this one.
+    /// When the lease expires.
     supported_until_ms: Option<i64>,
-    /// When the newest request that it has granted was sent.
+    /// When the most recently granted request was sent.
     granted_ms: Option<i64>,
     /// When the next request to the other node is due.
     request_due_ms: Option<i64>,
@@ -64,14 +65,14 @@ impl Lease {
     }
 }
 
-/// Returns for how long a master uses a promise. The rest allows for clocks whose speeds differ by up to 4 %, and for
-/// commands that began just before the end.
+/// Returns the part of a promise that a master may rely on. The remainder allows for clock drift of up to 4%, and for
+/// commands that start just before expiry.
 fn usable_ms(promise_ms: i64) -> i64 {
     promise_ms - (promise_ms / 25 + 150).min(promise_ms / 5)
 }
 
 impl Machine {
-    /// Returns until when this node may accept writes, by the steady clock. Relevant only if
+    /// Returns the monotonic time until which this node may accept writes. Relevant only if
     /// [`RoutingTable::needs_lease`](crate::RoutingTable::needs_lease) is true.
     pub fn writes_until_ms(&self) -> i64 {
         self.writes_until_ms
@@ -82,8 +83,8 @@ impl Machine {
         self.config.grants_leases() && self.me().is_voter() && self.count_masters().0 >= 3
     }
 
-    /// Whether the leases of this master show that no replica has replaced it. The support of a Redis master shows
-    /// nothing.
+    /// Whether this master's leases prove that no replica has replaced it. Redis masters grant no leases, so their
+    /// support proves nothing.
     pub(super) fn is_confirmed_by_leases(&self, cx: &Cx<'_>) -> bool {
         let grants = |(idx, node): (NodeIdx, &Node)| {
             idx == self.me || !node.is_voter() || node.abilities.grants_leases
@@ -91,7 +92,8 @@ impl Machine {
         self.needs_lease() && cx.steady_ms < self.writes_until_ms && self.nodes.iter().all(grants)
     }
 
-    /// Whether a quorum has taken this node for a master with slots after this time. Redis masters do not tell.
+    /// Whether a quorum has recognized this node as a master with slots since `since_ms`. Redis masters do not report
+    /// this, and are assumed to agree.
     pub(super) fn is_supported_after(&self, since_ms: i64) -> bool {
         !self.needs_lease() || self.has_grants_after(since_ms, |node| !node.abilities.grants_leases)
     }
@@ -104,7 +106,7 @@ impl Machine {
         self.me().is_voter() && self.nodes.iter().filter(has_granted).count() > self.count_masters().0 / 2
     }
 
-    /// Returns the time between two requests. The shorter it is, the sooner a master that hangs can be replaced.
+    /// Returns the renewal interval. The shorter it is, the sooner a hung master can be replaced.
     pub(super) fn lease_interval_ms(&self) -> i64 {
         (self.state.size as i64 * INTERVAL_PER_VOTER_MS)
             .max(MIN_INTERVAL_MS)
@@ -116,13 +118,13 @@ impl Machine {
         self.config.grants_leases() && self.me().is_voter() && node.is_voter() && node.abilities.grants_leases
     }
 
-    /// Whether a master of Redis or Valkey has only just failed, and may not have noticed that.
+    /// Whether a Redis or Valkey master was flagged FAIL so recently that it may still accept writes.
     pub(super) fn is_stock_master_stopping(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
         let node = &self.nodes[master];
         !node.abilities.is_balas && node.is_failed() && cx.now_ms - node.fail_ms < STOCK_STOPS_MS
     }
 
-    /// Computes until when this master has the support of a majority, and so may accept writes.
+    /// Recomputes the time until which this master has the support of a majority, and may accept writes.
     pub(super) fn update_lease(&mut self) {
         self.todo.lease = false;
         // A master without slots needs no new lease. It may accept writes until the server uses the new routing table.
@@ -143,7 +145,7 @@ impl Machine {
         self.writes_until_ms = ends[majority - 1];
     }
 
-    /// Forgets the leases of an earlier time as master. The voters may have released their promises since then.
+    /// Discards the leases from this node's previous term as master. The voters may since have released their promises.
     pub(super) fn forget_leases(&mut self) {
         for idx in self.nodes.indices() {
             let lease = &mut self.nodes[idx].lease;
@@ -151,7 +153,7 @@ impl Machine {
         }
     }
 
-    /// Gives up the part of the leases that a lower node timeout does not allow. The next requests tell the voters.
+    /// Shortens the leases after the node timeout is lowered. The next requests inform the voters.
     pub(super) fn shorten_leases(&mut self, cx: &Cx<'_>) {
         self.leases_shortened_ms = cx.steady_ms;
         let end_ms = cx.steady_ms + usable_ms(self.config.promise_ms());
@@ -163,15 +165,15 @@ impl Machine {
         self.todo.lease = true;
     }
 
-    /// Sends the requests that are due. Also if no lease is needed yet, because a third master can be added at any time. A
-    /// master that is loading its data requests none, so that a replica can replace it meanwhile.
+    /// Sends the lease requests that are due, even if no lease is needed yet, because a third master can join at any
+    /// time. A master that is loading its data sends none, so that a replica can replace it meanwhile.
     pub(super) fn renew_lease(&mut self, cx: &mut Cx<'_>) {
         self.update_lease();
         if !self.config.grants_leases() || !self.me().is_voter() || self.replication.is_starting {
             return;
         }
         let has_ended = self.writes_until_ms <= cx.steady_ms;
-        // In a larger cluster, a request to each master at each tick would delay the grants, and so feed itself.
+        // In a larger cluster, asking every master on every tick would delay the grants and cause still more requests.
         let asks_all = has_ended && self.lease_interval_ms() <= MIN_INTERVAL_MS;
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
@@ -196,7 +198,8 @@ impl Machine {
             - (cx.steady_ms + i64::from(idx.0) * STAGGER_MS).rem_euclid(interval_ms);
         let limit_ms = u32::try_from(self.config.promise_ms()).unwrap_or(0);
         for link in self.answered_links(idx).take(if is_urgent || is_overdue { 2 } else { 1 }) {
-            // A request does not name its sender. The voter may have learned of this node after the last heartbeat.
+            // A request has no sender ID, and the voter may not have known this node at the last heartbeat. Identify
+            // the link first.
             if is_urgent && lease.supported_until_ms.is_none() && !link.is_incoming() {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -238,7 +241,8 @@ impl Machine {
         self.send_grant(cx, link, sent_ms, promise_ms as u32);
     }
 
-    /// Answers a request on its link. If this node publishes on that link, it answers on the other one too.
+    /// Sends a grant on the link that carried the request. If Pub/Sub traffic could delay it there, also sends it on
+    /// the other link.
     fn send_grant(&self, cx: &mut Cx<'_>, link: LinkId, sent_ms: i64, promise_ms: u32) {
         let twin = if link.is_incoming() { None } else { self.twin_of(link) };
         for link in [link].into_iter().chain(twin) {
@@ -247,7 +251,8 @@ impl Machine {
     }
 
     pub(super) fn process_lease_grant(&mut self, cx: &Cx<'_>, voter: NodeIdx, sent_ms: i64, promise_ms: i64) {
-        // A time in the future is not from a request of this node. A later request may have shortened an old promise.
+        // Ignore timestamps in the future, which this node cannot have sent, and old promises that a later request may
+        // have shortened.
         if sent_ms > cx.steady_ms || sent_ms <= self.leases_shortened_ms {
             return;
         }

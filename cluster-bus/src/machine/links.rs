@@ -1,7 +1,7 @@
 //! The connections to other nodes.
 //!
-//! A direct link that is replaced is *retired*: it stays open for a node timeout, but is not used. Closing it at once
-//! could [cost a master its lease](super::closed_links).
+//! A link is *direct* if both ends see the same addresses. A direct link that is replaced is *retired*: it stays open,
+//! unused, for one node timeout. Closing it immediately could [cost a master its lease](super::closed_links).
 
 use super::node::NodeIdx;
 use super::{Action, Cx, LinkId, LogLevel, Machine, log};
@@ -21,33 +21,33 @@ pub(crate) struct Link {
     pub created_ms: i64,
     pub peer_ip: NodeIp,
     pub local_ip: NodeIp,
-    /// Its addresses as this node sees them, once it is established.
+    /// The socket addresses as this node sees them, once connected.
     pub endpoints: Option<Endpoints>,
-    /// Its addresses as the other node sees them, if it has sent them.
+    /// The socket addresses as the peer sees them, if it has reported them.
     pub peer_endpoints: Option<Endpoints>,
-    /// When the first heartbeat of `node` arrived on it, by the steady clock.
+    /// When the peer's first heartbeat arrived on this link, in monotonic time.
     pub answered_ms: Option<i64>,
-    /// When the last message arrived on it.
+    /// When the last message arrived.
     pub received_ms: i64,
-    /// A lease request or an offset has arrived on it. So the other node knows whether it is direct.
+    /// A lease request or an offset has arrived, which implies that the peer knows whether the link is direct.
     pub is_used_by_master: bool,
     pub is_retired: bool,
     /// The number of pings without a reply.
     pings_pending: u32,
     /// The number of PONGs so far. It wraps around.
     pongs: u32,
-    /// The number of replies that are missing to show that all published messages have arrived.
+    /// The number of PONGs still needed to confirm that the peer has received all Pub/Sub messages.
     pongs_until_drained: u32,
     /// The run ID of the process on the other side, if it sends one.
     pub peer_run: Option<u64>,
     /// The other side is Valkey or Balas, see [`Header::has_valkey_extensions`].
     pub has_valkey_extensions: bool,
-    /// On a link to a replica: the offset that this master has sent last.
+    /// On a link to a replica: the last offset that this master announced.
     pub announced_offset: Option<u64>,
 }
 
 impl Link {
-    /// Whether both sides see the same addresses, so that an orderly close is evidence.
+    /// Whether both sides see the same addresses, so that a graceful close is evidence of a process exit.
     pub(super) fn is_direct(&self) -> bool {
         self.endpoints.is_some_and(|own| is_evidence(LinkEnd::Closed, own, self.peer_endpoints))
     }
@@ -90,7 +90,7 @@ impl Link {
 pub(crate) struct Links {
     by_id: HashMap<LinkId, Link>,
     outgoing_count: u64,
-    /// The retired links, and when each is closed.
+    /// The retired links, with the times at which to close them.
     retired: Vec<(LinkId, i64)>,
 }
 
@@ -182,23 +182,23 @@ impl Machine {
         self.answered_links(entry.node?).filter(|other| *other != link).find(has_same_run)
     }
 
-    /// Returns those replicas of this node that understand all short messages.
+    /// Returns this node's replicas that run Balas, and therefore support short messages.
     pub(super) fn balas_replicas(&self) -> impl Iterator<Item = NodeIdx> {
         let understands =
             |idx: &NodeIdx| self.nodes[*idx].abilities.is_balas && !self.config.speaks_like_redis;
         self.me().replicas.iter().copied().filter(understands)
     }
 
-    /// Notes what a heartbeat from the node of a link says about this link.
+    /// Updates a link with the run ID and endpoints from its peer's heartbeat.
     pub(super) fn learn_about_link(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
         let Some(entry) = self.links.get_mut(link) else { return };
         entry.peer_run = header.balas.map(|fields| fields.run_id);
         entry.peer_endpoints = header.balas.and_then(|fields| fields.endpoints);
         let (Some(idx), None) = (entry.node, entry.answered_ms) else { return };
         entry.answered_ms = Some(cx.steady_ms);
-        // It may have been reset.
+        // The peer may have been reset, and lost the in-sync set that it stored.
         self.nodes[idx].in_sync.stored = None;
-        // What an earlier process has sent on the other link must not be taken for news.
+        // If the other link leads to an earlier process of the peer, replace it so that its stale messages are ignored.
         let twin = self.twin_of(link);
         if let Some(old) = self.answered_links(idx).find(|other| *other != link && Some(*other) != twin) {
             self.replace_link(cx, old);
@@ -253,7 +253,6 @@ impl Machine {
         self.remove_link(link);
     }
 
-    /// Closes a link.
     pub(super) fn close_link(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         self.note_close(cx, link);
         if self.remove_link(link) {
@@ -271,15 +270,16 @@ impl Machine {
         self.links.retired.push((link, cx.now_ms + self.config.node_timeout_ms));
     }
 
-    /// Handles a message on a retired link, which is only a sign of life.
+    /// Handles a message on a retired link: ignores the content, but records that the peer is alive.
     pub(super) fn receive_on_retired_link(&mut self, cx: &Cx<'_>, link: LinkId) {
         if let Some(idx) = self.links.get(link).and_then(|entry| entry.node) {
             self.nodes[idx].data_received_ms = cx.now_ms;
         }
     }
 
-    /// Closes the retired links whose time is over, and incoming ones whose replacement is gone. That may have been meant
-    /// for the former node at this address. Its sender then still uses the retired link, and must open another.
+    /// Closes expired retired links, and retired incoming links whose replacement has closed. The replacement may have
+    /// been meant for the previous node at this address. In that case the peer still uses the retired link, and must be
+    /// made to reconnect.
     pub(super) fn close_retired_links(&mut self, cx: &mut Cx<'_>) {
         let (Links { by_id, retired, .. }, nodes) = (&mut self.links, &self.nodes);
         let lacks_inbound = |entry: &Link| entry.node.is_some_and(|idx| nodes[idx].inbound.is_none());
@@ -289,7 +289,7 @@ impl Machine {
         let due: Vec<_> = retired.extract_if(.., is_due).collect();
         for (link, _) in due {
             let Some(idx) = self.links.get(link).and_then(|entry| entry.node) else { continue };
-            // A node that has answered on the next link has left this one.
+            // A peer that has replied on the replacement link no longer uses this one.
             if !self.answered_links(idx).any(|next| next.is_incoming() == link.is_incoming()) {
                 self.note_close(cx, link);
             }

@@ -1,7 +1,8 @@
-//! When a master deletes its keys in slots that it has lost.
+//! Decides when a master deletes the keys in slots that it has lost.
 //!
-//! A master that was replaced learns of that claim by claim. If slots have moved on from its successor, no single claim takes
-//! them all, so it seems to stay a master for a moment. As a replica, it needs all its keys, because it can be elected.
+//! A replaced master learns of the failover one slot claim at a time. If its successor has since migrated some slots,
+//! no single claim covers them all, so the node briefly appears to remain a master. Once it becomes a replica, it needs
+//! all its keys, because it can be elected.
 //!
 //! **Invariant:** a master that may have been replaced deletes no keys until the other masters have confirmed its role.
 
@@ -20,9 +21,9 @@ pub(super) struct LostSlots {
     pub slots: SlotSet,
     /// Slots with [foreign keys](super::foreign_keys) whose owners have not replied yet.
     pub unconfirmed: SlotSet,
-    /// When the last one was lost, by the steady clock.
+    /// When a slot was most recently lost, in monotonic time.
     since_ms: i64,
-    /// Since when a quorum has answered after that, and takes this node for a master.
+    /// When, after that loss, a quorum began recognizing this node as a master.
     supported_ms: Option<i64>,
 }
 
@@ -50,7 +51,7 @@ impl Machine {
         self.broadcast_pong(cx, Audience::Everybody);
     }
 
-    /// Takes back the slots that another node of this shard has taken, if their keys are still here.
+    /// Reclaims slots lost to another node of this shard, if this node still has their keys.
     pub(super) fn take_back_from_successor(&mut self) {
         for slot in self.lost.slots.clone().iter() {
             if self.slots.owner(slot).is_some_and(|owner| self.nodes[owner].shard == self.me().shard) {
@@ -60,7 +61,8 @@ impl Machine {
         }
     }
 
-    /// Does the postponed deletions that are due. Called at the end of each call, so before any key of an import arrives.
+    /// Runs the deferred deletions that are due. This happens at the end of every call, and therefore before any
+    /// imported key arrives.
     pub(super) fn advance_lost_slots(&mut self, cx: &mut Cx<'_>) {
         if self.lost.slots.is_empty() {
             return;
@@ -85,7 +87,7 @@ impl Machine {
         }
     }
 
-    /// Whether a quorum has taken this node for a master since it lost the last slot.
+    /// Whether a quorum has recognized this node as a master since it last lost a slot.
     fn has_kept_role(&mut self, cx: &Cx<'_>) -> bool {
         let lost_ms = self.lost.since_ms;
         let is_supported =

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Redis pauses writes and reads the offset in one thread. Here, writes run on other threads, so the offset is sent
-//! only after the server has answered that all writes have ended.
+//! only after the server confirms that all running writes have finished.
 
 use super::node::NodeIdx;
 use super::send::Audience;
@@ -33,19 +33,19 @@ pub enum FailoverMode {
 /// A manual failover in progress, as master or as replica.
 #[derive(Default)]
 pub(crate) struct ManualFailover {
-    /// When it times out. `None` if there is no manual failover.
+    /// The deadline, or `None` if no manual failover is in progress.
     ends_ms: Option<i64>,
     /// On the master: the replica that replaces it.
     pub replica: Option<NodeIdx>,
-    /// The run ID of the process that has asked for that.
+    /// The run ID of the replica process that requested the failover.
     pub replica_run: Option<u64>,
-    /// On the master: the server has answered that all writes have ended.
+    /// On the master: the server has confirmed that all running writes have finished.
     writes_paused: bool,
-    /// On the master: the replica takes over with its own data, because it is newer than the files of the start.
+    /// On the master: the replica keeps its own data, which is newer than the files that this master loaded at startup.
     is_rescue: bool,
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,
-    /// On the replica: the stamp of its in-sync set when it got that offset.
+    /// On the replica: the stamp of its in-sync set when it received `master_offset`.
     stamp: Option<Stamp>,
     /// On the replica: the election can start.
     can_start: bool,
@@ -56,7 +56,7 @@ impl ManualFailover {
         self.ends_ms.is_some()
     }
 
-    /// Returns when it has begun. `timeout_ms` is the time that it may take.
+    /// Returns when the failover began, given the configured timeout.
     pub(super) fn began_ms(&self, timeout_ms: i64) -> Option<i64> {
         self.ends_ms.map(|ends_ms| ends_ms - timeout_ms)
     }
@@ -65,7 +65,7 @@ impl ManualFailover {
         self.is_active() && self.can_start
     }
 
-    /// Whether the master has paused its writes for this replica.
+    /// Whether this replica has caught up with its paused master.
     pub(super) fn has_caught_up(&self) -> bool {
         self.can_start && self.master_offset.is_some()
     }
@@ -126,7 +126,7 @@ impl Machine {
         self.manual.ends_ms = Some(cx.now_ms + self.config.manual_failover_timeout_ms);
         // An earlier election must not delay this one.
         self.election.forget();
-        // A node that has just met this one may not know yet whose replica it is, and would ignore its request.
+        // A node that has just met this replica may not know its master yet, and would ignore its vote request.
         self.broadcast_pong(cx, Audience::Everybody);
     }
 
@@ -136,7 +136,7 @@ impl Machine {
         self.send_mf_start(cx, master);
     }
 
-    /// Asks a master that has lost data again. The first request can have gone to its earlier process.
+    /// Resends MFSTART to a master that has lost data. The first request may have gone to its previous process.
     pub(super) fn repeat_rescue(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let is_unanswered =
             self.manual.is_active() && !self.manual.can_start && self.manual.master_offset.is_none();
@@ -150,7 +150,7 @@ impl Machine {
         self.manual.is_active()
     }
 
-    /// Whether the caller should report each change of the replication offset at once.
+    /// Whether the caller should report every change of the replication offset immediately.
     pub(super) fn wants_offsets(&self) -> bool {
         (self.manual.master_offset.is_some() && !self.manual.can_start)
             || self.handover.is_requested()
@@ -248,8 +248,8 @@ impl Machine {
         }
     }
 
-    /// On the replica: starts the election when it has processed the whole replication stream of the master. The stream
-    /// of a master that has lost its data is not wanted.
+    /// On the replica: starts the election once the master's whole replication stream is processed. If the master has
+    /// lost its data, the replica does not wait for the stream.
     pub(super) fn advance_manual_failover(&mut self, cx: &mut Cx<'_>) {
         let has_all = |offset| offset == self.replication.repl_offset || self.replication.master_lost_data;
         let ready = self.manual.is_active()

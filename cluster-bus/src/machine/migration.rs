@@ -1,4 +1,4 @@
-//! Replica migration: a replica of a master with several ones moves to a master without any.
+//! Replica migration: moves a spare replica to an orphaned master, which has none.
 
 use super::node::{Node, NodeIdx};
 use super::{Cx, Machine, MasterLink, notice};
@@ -8,7 +8,7 @@ use crate::flags::NodeFlags;
 /// announce their new master.
 const ORPHANED_MS: i64 = 5000;
 
-/// The numbers of working replicas of the masters.
+/// A summary of how working replicas are distributed across the masters.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ReplicaCounts {
     pub orphaned_masters: usize,
@@ -19,7 +19,7 @@ pub(super) struct ReplicaCounts {
 }
 
 impl Machine {
-    /// Returns the replicas of a master. Among synchronous shards, only those count that can be members.
+    /// Returns a master's replicas. If this shard is synchronous, omits replicas that cannot join an in-sync set.
     fn useful_replicas(&self, master: NodeIdx) -> impl Iterator<Item = NodeIdx> {
         let can_join =
             |node: &Node| !node.has(NodeFlags::NOFAILOVER) && node.abilities.knows_sets != Some(false);
@@ -31,7 +31,8 @@ impl Machine {
         self.useful_replicas(master).filter(|idx| !self.nodes[*idx].is_failed()).count()
     }
 
-    /// Whether the shard keeps enough working replicas without this one. In a synchronous shard, they must be members.
+    /// Whether the shard has enough working replicas without this one. In a synchronous shard, they must be in the
+    /// in-sync set.
     fn can_be_spared(&self, master: NodeIdx) -> bool {
         let stays = |idx: &NodeIdx| {
             *idx != self.me
@@ -60,11 +61,11 @@ impl Machine {
         counts
     }
 
-    /// Moves this replica to a master without replicas. Only one replica does this: of all replicas whose master has
-    /// the most, the one with the smallest ID.
+    /// Moves this replica to an orphaned master, if it has the smallest ID among the replicas of the masters with the
+    /// most replicas. This ensures that only one replica moves.
     pub(super) fn migrate_if_needed(&mut self, cx: &mut Cx<'_>, most: usize) {
         let Some(my_master) = self.me().master.filter(|_| self.state.ok) else { return };
-        // Otherwise, this replica may be the only one with the latest writes.
+        // If the master is unhealthy, this replica may be the only node with the latest writes.
         if !self.is_master_well(my_master) {
             return;
         }

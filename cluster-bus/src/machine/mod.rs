@@ -9,7 +9,7 @@
 //!                                              RoutingChanged……──────▶ server
 //! ```
 //!
-//! The states in which a node considers another one, by its flags:
+//! A node tracks each peer's state in that peer's flags:
 //!
 //! ```text
 //!            MEET or gossip               no answer for node-timeout
@@ -99,9 +99,9 @@ use transfers::Transfers;
 pub struct Machine {
     config: Config,
     me: NodeIdx,
-    /// Tells this process from earlier and later ones of the same node.
+    /// A random ID that distinguishes this process from other runs of the same node.
     run_id: u64,
-    /// The IP of this node from nodes.conf or from the last MEET. It is preferred if nodes reach this one at several.
+    /// This node's IP from nodes.conf or the last MEET. It is preferred if peers connect to several local addresses.
     preferred_ip: NodeIp,
     nodes: NodeTable,
     slots: SlotTable,
@@ -122,14 +122,14 @@ pub struct Machine {
     announcements: Announcements,
     sync: SyncEvidence,
     in_sync: InSync,
-    /// The master of this replica is of the same shard as the last one.
+    /// This replica's master is in the same shard as its previous master.
     follows_successor: bool,
     /// Since when the master of another shard has had this master's shard ID, by the steady clock.
     shard_shared_since_ms: Option<i64>,
     replication: ReplicationFacts,
     /// The master and its address in the last [`Action::ReplicateFrom`].
     replicates_from: Option<(NodeId, NodeIp, u16)>,
-    /// Forgotten nodes, and until when gossip cannot add them again.
+    /// Forgotten nodes, each with the time until which gossip may not add it again.
     blacklist: BTreeMap<NodeId, i64>,
     stats: Stats,
     /// The number of heartbeats sent. With [`Node::gossiped_in`], it prevents two entries about one node in one
@@ -141,9 +141,9 @@ pub struct Machine {
     /// When the masters were last informed about new nodes in PFAIL, see [`announce_pfail`](Machine::announce_pfail).
     last_pfail_announcement_ms: i64,
     pfail_announcement_pending: bool,
-    /// Until when this master may accept writes, by the steady clock.
+    /// The monotonic time until which this master may accept writes.
     writes_until_ms: i64,
-    /// When the node timeout was last lowered, by the steady clock.
+    /// When the node timeout was last lowered, in monotonic time.
     leases_shortened_ms: i64,
     todo: Todo,
 }
@@ -157,7 +157,7 @@ struct Todo {
     save: bool,
     fsync: bool,
     routing: bool,
-    /// The support for this master has changed.
+    /// This master's lease expiry must be recomputed.
     lease: bool,
     /// The open slots or the replicas of this master have changed.
     open_slots: bool,
@@ -173,7 +173,7 @@ impl Todo {
         self.fsync = true;
     }
 
-    /// For changes that can affect the state of the cluster and the routing.
+    /// Schedules a save, and an update of the cluster state and the routing table.
     fn save_and_update(&mut self) {
         self.save = true;
         self.update_state = true;
@@ -225,9 +225,9 @@ impl Machine {
         self.finish_call(cx, start);
     }
 
-    /// Does the tasks in `todo`, and sorts the actions of this call. They begin at `start`.
+    /// Runs the deferred tasks in `todo`, and sorts this call's actions, which begin at index `start`.
     fn finish_call(&mut self, cx: &mut Cx<'_>, start: usize) {
-        // A step of a manual failover or of an election can lead to another step, but only to a few.
+        // One failover or election step can trigger another, but the chain is short.
         for _ in 0..4 {
             let todo = std::mem::take(&mut self.todo);
             if todo.manual && self.me().is_replica() {
@@ -288,13 +288,13 @@ impl Machine {
 
     fn set_replication(&mut self, cx: &mut Cx<'_>, facts: ReplicationFacts) {
         self.watch_replication_link(cx, &facts);
-        // The wait of a master after its start counts from here, also if it is a replica until much later.
+        // A master's startup delay begins when loading ends, even if the node is promoted much later.
         self.todo.update_state |= self.replication.is_starting && !facts.is_starting;
         self.state.has_lacked_data |=
             self.state.is_restarted_master && facts.may_lack_data && !facts.is_starting;
         let before = std::mem::replace(&mut self.replication, facts);
         if self.manual.writes_paused() {
-            // The caller may have read the facts before the last write.
+            // The caller may have read the offset before the last write.
             self.replication.repl_offset = facts.repl_offset.max(before.repl_offset);
         }
         if self.me().is_replica() && facts.provenance == Provenance::Foreign {

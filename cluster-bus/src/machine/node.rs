@@ -28,19 +28,19 @@ pub(crate) enum SupportedExtensions {
     All,
 }
 
-/// The parts of the protocol that a node has, according to its last message.
+/// The protocol features that a node supports, according to its last message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Abilities {
-    /// Its messages have [`BalasFields`](crate::wire::BalasFields).
+    /// The node's messages contain [`BalasFields`](crate::wire::BalasFields).
     pub is_balas: bool,
-    /// It is Valkey 8 or later.
+    /// The node runs Valkey 8 or later.
     pub is_valkey: bool,
     pub grants_leases: bool,
     pub knows_idle_links: bool,
-    /// It takes part in synchronous shards. `None` before its first message.
+    /// The node supports in-sync sets. `None` before its first message.
     pub knows_sets: Option<bool>,
     pub knows_reelection: bool,
-    /// It takes part in atomic slot migrations as Balas does.
+    /// The node supports the Balas protocol for atomic slot migration.
     pub knows_transfers: bool,
 }
 
@@ -77,53 +77,54 @@ pub(crate) struct Node {
     pub ping_repeated_ms: i64,
     pub pong_received_ms: i64,
     pub data_received_ms: i64,
-    /// Since when the last process of this node had been missing it.
+    /// When the peer became unreachable, if that was before the local process restarted.
     pub missed_before_ms: Option<i64>,
-    /// The latest time at which, by gossip, it has answered or was first missed.
+    /// The latest gossiped time at which the peer replied, or was first found unreachable.
     pub reported_alive_ms: Option<i64>,
     pub fail_ms: i64,
     pub orphaned_ms: i64,
     pub repl_offset: u64,
-    /// Its `cluster-replica-priority`; 0 unless it is Balas.
+    /// The node's `cluster-replica-priority`, or 0 if it does not run Balas.
     pub priority: u32,
     pub address: Address,
-    /// With the flag NOADDR: the address at which another node has answered.
+    /// If NOADDR is set: the peer's old address, at which a different node has replied.
     pub former_address: Address,
     pub hostname: String,
     pub human_nodename: String,
     pub for_clients: ForClients,
-    /// The link that this node has opened.
+    /// The outgoing link to the peer.
     pub link: Option<LinkId>,
-    /// The link that the other node has opened.
+    /// The incoming link from the peer.
     pub inbound: Option<LinkId>,
     /// The masters that reported this node as failing, and when each did so last.
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
     pub abilities: Abilities,
-    /// It is loading the files that it has started with.
+    /// The peer is loading its files at startup.
     is_starting: bool,
     /// The `currentEpoch` in its last message.
     pub heard_epoch: Epoch,
     pub process: MasterProcess,
     pub lease: Lease,
     pub in_sync: PeerState,
-    /// When it may have taken a [closed link](super::closed_links) for the end of this process, by the steady clock.
+    /// When the peer may have mistaken a [closed link](super::closed_links) for the local process exiting, in monotonic
+    /// time.
     pub in_doubt_since_ms: Option<i64>,
-    /// The [idle link](super::idle_links) is a cause of that doubt.
+    /// The [idle link](super::idle_links) is among the closed links behind `in_doubt_since_ms`.
     pub has_closed_idle_link: bool,
     pub idle_link: Option<LinkId>,
-    /// A message from this node has arrived since this process started.
+    /// A message from the peer has arrived since the local process started.
     pub seen_alive: bool,
-    /// It has got the FAIL flag before that, so it is only late for the start of the cluster.
+    /// The peer was flagged FAIL before it was first seen, so it was probably just slow to start.
     pub has_failed_unseen: bool,
-    /// When the last MEET was sent to it, if it has not connected to this node yet.
+    /// When the last MEET was sent to the peer, if it has not connected back yet.
     pub unanswered_meet_ms: Option<i64>,
-    /// The number of the last heartbeat with an entry about it, see `Machine::heartbeats_sent`.
+    /// The sequence number of the last heartbeat that gossiped about the peer. See `Machine::heartbeats_sent`.
     pub gossiped_in: u64,
 }
 
 impl Node {
-    /// Of the replicas with the same data, the one with the lowest value goes first.
+    /// Returns the election tie-breaker. Among replicas with equal offsets, the lowest value goes first.
     pub(super) fn tie_order(&self) -> (u32, NodeId) {
         (self.priority, self.id)
     }
@@ -174,7 +175,7 @@ impl Node {
         }
     }
 
-    /// Notes that a message from this node has arrived, and what it supports.
+    /// Marks the node as seen, and records the capabilities and status in its message header.
     pub(super) fn note_sender(&mut self, header: &Header<'_>) {
         self.seen_alive = true;
         self.abilities = Abilities::of(header);
@@ -182,12 +183,12 @@ impl Node {
         self.heard_epoch = header.current_epoch;
     }
 
-    /// Whether it takes part in atomic migrations, or has sent nothing since this process started.
+    /// Whether the node supports atomic migrations, or has not been heard from yet.
     pub(super) fn may_know_transfers(&self) -> bool {
         self.abilities.knows_transfers || !self.seen_alive
     }
 
-    /// Whether it answers, and is loading the files that it has started with.
+    /// Whether the node is reachable, and is loading its files at startup.
     pub(super) fn is_loading(&self) -> bool {
         self.is_starting && !self.has(NodeFlags::FAILING)
     }
@@ -216,7 +217,7 @@ impl Node {
         self.has(NodeFlags::HANDSHAKE)
     }
 
-    /// Whether it votes in elections: a master with at least one slot.
+    /// Whether the node is a *voter*: a master with at least one slot.
     pub(super) fn is_voter(&self) -> bool {
         self.is_master() && !self.slots.is_empty()
     }
@@ -231,7 +232,6 @@ pub(crate) struct NodeTable {
 }
 
 impl NodeTable {
-    /// The maximum number of nodes.
     pub(super) const MAX_NODES: usize = u16::MAX as usize - 1;
 
     pub(super) fn len(&self) -> usize {

@@ -1,4 +1,4 @@
-//! What a voter has committed itself to, and whether that lets it vote.
+//! A voter's outstanding commitments, which determine whether it may vote.
 //!
 //! | obligation | made by | forbids | ends |
 //! |---|---|---|---|
@@ -8,8 +8,8 @@
 //!
 //! **Invariant:** a master votes once per epoch.
 //!
-//! **Invariant:** except in a manual failover, it supports one node of a shard at a time: the master or one candidate. A
-//! request that would break this waits.
+//! **Invariant:** except in a manual failover, a voter supports one node per shard at a time: the master or one
+//! candidate. A conflicting request is postponed.
 
 use super::node::NodeIdx;
 use crate::id::{Epoch, NodeId};
@@ -24,37 +24,38 @@ pub(crate) struct OpenVote {
     /// The master that the candidate would replace.
     pub master: NodeIdx,
     pub epoch: Epoch,
-    /// When its election is over at the latest.
+    /// The latest time at which the election can end.
     pub until_ms: i64,
 }
 
-/// A vote request that the roles and the slots allow.
+/// A vote request that has passed the role and slot checks.
 #[derive(Clone, Copy)]
 pub(crate) struct Request {
     pub master: NodeIdx,
     pub pledge: Pledge,
     pub writer: OldWriter,
-    /// For how long the vote stays open.
+    /// How long the vote stays open.
     pub lasts_ms: i64,
 }
 
 /// Whether the master can still accept writes that the candidate lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OldWriter {
-    /// That does not matter in a manual failover or a re-election. The vote waits for nothing, and does not stay open.
+    /// In a manual failover or re-election, the master's state does not matter. The vote is immediate, and does not
+    /// stay open.
     Irrelevant,
-    /// Its process has ended, or it acknowledges nothing without the candidate.
+    /// The master's process has exited, or it cannot acknowledge writes without the candidate.
     Stopped,
-    /// It stops before the promise to it ends.
+    /// The master will stop accepting writes before this voter's promise expires.
     Leased,
-    /// It uses no lease, and has not had the time to notice its failure.
+    /// The master uses no lease, and has not had time to notice its own failure.
     Stopping,
 }
 
 /// Why a candidate gets no vote.
 pub(crate) struct Denial {
     pub reason: String,
-    /// The owner of a slot whose epoch is greater than the candidate knows.
+    /// A slot owner whose epoch is greater than the one in the candidate's request.
     pub newer_owner: Option<NodeIdx>,
 }
 
@@ -71,27 +72,28 @@ pub(crate) enum Decision {
     Deny(Denial),
 }
 
-/// All times are from the steady clock.
+/// A voter's promises, open votes and pledges. All times are monotonic.
 #[derive(Default)]
 pub(crate) struct Obligations {
     last_vote_epoch: Epoch,
-    /// For each master, the end of the promise to it.
+    /// When the promise to each master expires.
     promises: BTreeMap<NodeIdx, i64>,
     open: Vec<OpenVote>,
     pledges: Vec<Pledge>,
     /// For each candidate, when this process last voted for it.
     voted_ms: BTreeMap<NodeIdx, i64>,
-    /// Requests that wait, as complete messages.
+    /// Postponed vote requests, as encoded messages.
     postponed: Vec<(NodeIdx, Box<[u8]>)>,
 }
 
 impl Obligations {
-    /// Continues with what nodes.conf has.
+    /// Restores the state saved in nodes.conf.
     pub(super) fn restore(last_vote_epoch: Epoch, open: Vec<OpenVote>, pledges: Vec<Pledge>) -> Obligations {
         Obligations { last_vote_epoch, open, pledges, ..Obligations::default() }
     }
 
-    /// Answers the request of `candidate` for a vote in the current `epoch`. It replaces an earlier request that waits.
+    /// Decides on a vote request from `candidate` in the current `epoch`. Discards any postponed request from the same
+    /// candidate.
     pub(super) fn decide(
         &mut self,
         now_ms: i64,
@@ -134,17 +136,18 @@ impl Obligations {
         self.last_vote_epoch
     }
 
-    /// Gives no vote up to this epoch.
+    /// Prevents voting in all epochs up to and including `epoch`.
     pub(super) fn abstain_until(&mut self, epoch: Epoch) {
         self.last_vote_epoch = self.last_vote_epoch.max(epoch);
     }
 
-    /// Whether this process has voted for `candidate` after this time.
+    /// Whether this process has voted for `candidate` since `since_ms`.
     pub(super) fn has_voted_after(&self, candidate: NodeIdx, since_ms: i64) -> bool {
         self.voted_ms.get(&candidate).is_some_and(|at_ms| *at_ms > since_ms)
     }
 
-    /// Promises a master to vote for none of its replicas until `until_ms`. It relies on no earlier promise after `limit_ms`.
+    /// Promises not to vote for a master's replicas until `until_ms`. An earlier promise is capped at `limit_ms`, after
+    /// which the master no longer relies on it.
     pub(super) fn promise(&mut self, master: NodeIdx, until_ms: i64, limit_ms: i64) {
         let end_ms = self.promises.entry(master).or_insert(until_ms);
         *end_ms = (*end_ms).clamp(until_ms, limit_ms);
@@ -172,7 +175,7 @@ impl Obligations {
         self.postponed.iter().map(|(candidate, _)| *candidate)
     }
 
-    /// Removes the requests that wait, so that they can be decided again.
+    /// Takes the postponed requests, so that they can be reconsidered.
     pub(super) fn take_requests(&mut self) -> Vec<(NodeIdx, Box<[u8]>)> {
         std::mem::take(&mut self.postponed)
     }
@@ -193,7 +196,7 @@ impl Obligations {
         &self.pledges
     }
 
-    /// Keeps a pledge if it is the newest one to its candidate, and returns whether it is.
+    /// Stores a pledge if it is the newest for its candidate. Returns whether it was stored.
     pub(super) fn add_pledge(&mut self, pledge: Pledge) -> bool {
         self.pledges.retain(|old| old.candidate != pledge.candidate || old.epoch >= pledge.epoch);
         let is_new = self.pledges.iter().all(|old| old.candidate != pledge.candidate);
@@ -201,8 +204,8 @@ impl Obligations {
         is_new
     }
 
-    /// Gives the pledge to a master the epoch in which it has won, which can be that of an earlier request. No set would ever
-    /// show the epoch of the last one.
+    /// Lowers a pledge's epoch to the one in which the candidate won, which may belong to an earlier request.
+    /// Otherwise, no in-sync set would ever reach the pledge's epoch and release it.
     pub(super) fn settle_pledge(&mut self, winner: NodeId, current_epoch: Epoch, won_in: Epoch) {
         for pledge in &mut self.pledges {
             if pledge.candidate == winner && pledge.epoch <= current_epoch {

@@ -1,7 +1,7 @@
-//! Open slots, which are being migrated or imported, survive a failover on either side.
+//! Preserves open slots (those in the MIGRATING or IMPORTING state) across a failover on either side.
 //!
-//! A master sends its open slots to its replicas at each change, and with each heartbeat on its link to them. So they
-//! also reach a replica that was away, and the replication stream stays one that Redis 7 can apply.
+//! A master sends its open slots to its replicas on every change, and with every heartbeat on its outgoing links to
+//! them. This also updates a replica that was disconnected, and keeps the replication stream compatible with Redis 7.
 //!
 //! Valkey sends CLUSTER SETSLOT in the replication stream instead.
 
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The open slots of this replica's master, each with the other node of the migration.
 pub(crate) type MasterOpenSlots = BTreeMap<Slot, (Direction, NodeId)>;
 
-/// What CLUSTER SETSLOT does with a slot. The arguments are IDs of nodes, as the command has them.
+/// A CLUSTER SETSLOT action. The arguments are unparsed node IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SlotChange<'a> {
     Migrating(&'a [u8]),
@@ -25,27 +25,27 @@ pub enum SlotChange<'a> {
     Node(&'a [u8]),
 }
 
-/// The servers that the replicas of a master are.
+/// Which server software a master's replicas run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaKinds {
-    /// They get open slots over the bus.
+    /// All run Balas, and receive open slots over the bus.
     OnlyBalas,
     /// Valkey, and perhaps Balas. All can apply CLUSTER SETSLOT.
     WithValkey,
-    /// Redis, which refuses CLUSTER SETSLOT, or a node that has sent nothing yet.
+    /// At least one runs Redis, which rejects CLUSTER SETSLOT, or has not been heard from yet.
     WithOthers,
 }
 
-/// Slot changes are announced at most this often, so that a pipeline of CLUSTER SETSLOT causes few messages.
+/// The minimum interval between announcements, so that a pipeline of CLUSTER SETSLOT commands causes few messages.
 const ANNOUNCEMENT_INTERVAL_MS: i64 = 3;
 
-/// The changes of slots that other nodes have not been told of.
+/// Slot changes that have not been announced yet.
 #[derive(Default)]
 pub(super) struct Announcements {
     /// This node has imported a slot.
     pub claims: bool,
     pub open_slots: bool,
-    /// By the steady clock.
+    /// When the last announcement was sent, in monotonic time.
     last_ms: Option<i64>,
 }
 
@@ -69,7 +69,7 @@ impl Machine {
         }
     }
 
-    /// Returns the kinds of this node's replicas, and their number.
+    /// Returns which servers this node's replicas run, and the number of replicas.
     pub fn replica_kinds(&self) -> (ReplicaKinds, usize) {
         let replicas = self.me().replicas.iter().map(|idx| &self.nodes[*idx]);
         let kinds = if replicas.clone().all(|node| node.abilities.is_balas) {
@@ -82,14 +82,16 @@ impl Machine {
         (kinds, replicas.len())
     }
 
-    /// Whether this is the link of a master to its replica, or to a node that the next heartbeat can make its replica.
+    /// Whether `link` is this master's outgoing link to a replica, or to a node that may become its replica on the next
+    /// heartbeat.
     pub(super) fn leads_to_follower(&self, link: LinkId, peer: NodeIdx) -> bool {
         let (node, me) = (&self.nodes[peer], self.me());
         !link.is_incoming() && (node.master == Some(self.me) || me.is_master() && node.shard == me.shard)
     }
 
-    /// Returns the open slots for a heartbeat on `link`. They use only the link from the master to its replica, so that
-    /// they arrive in order. A replica that has sent nothing yet gets them too, because a Balas one would forget them otherwise.
+    /// Returns the open slots for a heartbeat on `link`. They are sent only on the master's outgoing link, so that they
+    /// arrive in order. A replica that has not been heard from also gets them, because a Balas replica clears any that
+    /// a heartbeat omits.
     ///
     /// Replies have the slots that are migrating to the peer's shard, so that it [keeps their keys](super::foreign_keys).
     pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
@@ -141,8 +143,8 @@ impl Machine {
         self.todo.routing |= self.config.shows_open_slots_of_master && before != self.master_open_slots;
     }
 
-    /// CLUSTER SETSLOT in the replication stream. Valkey sends it before it applies it, so a new owner is known here
-    /// even if the master fails before it can tell other nodes.
+    /// Applies a CLUSTER SETSLOT from the replication stream. Valkey replicates the command before applying it, so this
+    /// replica knows the new owner even if the master fails before announcing it.
     pub fn follow_slot_change(&mut self, cx: &mut Cx<'_>, slot: Slot, change: SlotChange<'_>) {
         if !self.me().is_replica() {
             return;
@@ -202,8 +204,8 @@ impl Machine {
         }
     }
 
-    /// Takes the slots whose import this node has inherited, and which their source has given away. The old master has
-    /// then got SETSLOT NODE, and has ended before anybody heard of it.
+    /// Claims the slots of inherited imports that the source has already given up. This happens if the old master
+    /// received SETSLOT NODE, but exited before announcing it.
     pub(super) fn complete_inherited_imports(&mut self, cx: &mut Cx<'_>) {
         let importing = &self.slots.importing;
         self.slots.inherited.retain(|slot| importing.contains_key(slot));
@@ -222,7 +224,7 @@ impl Machine {
         }
     }
 
-    /// Continues each migration with the node that has replaced its other side.
+    /// Redirects each migration whose peer has failed over to that peer's successor.
     pub(super) fn follow_successors(&mut self) {
         let others: BTreeSet<NodeIdx> =
             self.slots.migrating.values().chain(self.slots.importing.values()).copied().collect();

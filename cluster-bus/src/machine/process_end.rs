@@ -1,8 +1,8 @@
-//! Evidence that the process of a master has ended, and whether its replica has all of its writes.
+//! Detects that a master's process has exited, and whether its replica has all of its writes.
 //!
-//! The evidence is the orderly close of a direct link, see [`protocol::link`]. Each link counts, because
-//! the kernel resets a connection of a dead process that has unread data. A master that lives
-//! [sees the close too](super::closed_links).
+//! The evidence of an exit is the graceful close (FIN) of a direct link; see [`protocol::link`]. Any one link is
+//! enough, because the kernel resets those connections of a dead process that have unread data. A master that is still
+//! running [also sees the close](super::closed_links).
 //!
 //! **Invariant:** this evidence sets no failure flag, and does not change the cluster state. It lets a replica that is
 //! in sync start its election before the node timeout, and releases a voter from its promise for such an election.
@@ -12,13 +12,13 @@ use super::{Cx, LinkId, Machine, MasterLink, ReplicationFacts, notice};
 use crate::wire::{Heartbeat, ShortMessage};
 use protocol::link::grace_period_ms;
 
-/// The time in which the close of a link reaches both ends, and in which the last messages of a process arrive.
+/// The time allowed for a close to reach both ends of a link, and for a process's last messages to arrive.
 const CLOSE_SPREADS_MS: i64 = 250;
-/// A replication link that broke more than this before the master ended has missed writes.
+/// A replica is assumed to have missed writes if its link broke more than this long before the master exited.
 const BREAK_TOLERANCE_MS: i64 = 300;
 /// If two ticks are further apart than this, the process was stopped in between.
 const STALL_MS: i64 = 600;
-/// For this time after it was stopped, a replica does not know when things have happened.
+/// How long after a stall a replica distrusts the timing of the events that it observes.
 const AFTER_STALL_MS: i64 = 1000;
 
 /// What this node knows about the process of another master.
@@ -30,25 +30,26 @@ pub(crate) struct MasterProcess {
     pub ended_ms: Option<i64>,
 }
 
-/// What a replica needs to know whether it has all writes of its master. Times are Unix milliseconds.
+/// The observations from which a replica decides whether it has all of its master's writes. Times are Unix
+/// milliseconds.
 #[derive(Default)]
 pub(crate) struct SyncEvidence {
     /// The latest offset that the master has announced.
     announced_offset: u64,
-    /// When a link with these announcements was closed. All of them have arrived then.
+    /// When a link that carried offset announcements was closed. By then, all announcements have arrived.
     master_ended_ms: Option<i64>,
-    /// This process was running at that time. A later stall, as for the save of its epoch, does not matter.
+    /// This process was not stalled at `master_ended_ms`. A later stall, for example to save an epoch, does not matter.
     was_running: bool,
     /// When the replication link broke.
     link_lost_ms: Option<i64>,
     last_tick_ms: Option<i64>,
-    /// When this process last continued after it was stopped.
+    /// When this process last resumed after a stall.
     resumed_ms: Option<i64>,
 }
 
 impl Machine {
-    /// Notes that the master on `link` is ready to serve: it has requested a lease or announced an offset. Returns false
-    /// if that may have been before the end of its process.
+    /// Records that the master on `link` is ready to serve, because it requested a lease or announced an offset.
+    /// Returns false if the message may predate the exit of its process.
     pub(super) fn note_serving(&mut self, cx: &Cx<'_>, master: NodeIdx, link: LinkId) -> bool {
         let Some(link) = self.links.get_mut(link) else { return false };
         link.is_used_by_master = true;
@@ -69,8 +70,8 @@ impl Machine {
         true
     }
 
-    /// Pings a master whose last PONG is from before it knew this node. That PONG does not tell whether the link is direct, so
-    /// its close would be no evidence.
+    /// Pings a master that sent its last PONG before it knew this node. That PONG does not show whether the link is
+    /// direct, so a close would not count as evidence.
     pub(super) fn ask_for_endpoints(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         let lacks_them =
             |link: &LinkId| self.links.get(*link).is_some_and(|link| link.peer_endpoints.is_none());
@@ -81,18 +82,18 @@ impl Machine {
         }
     }
 
-    /// Handles a link that the other side has closed in order.
+    /// Handles a link that the peer has closed gracefully.
     pub(super) fn link_closed(&mut self, cx: &mut Cx<'_>, id: LinkId) {
         let (link, is_idle) = (self.links.get(id).copied(), self.is_idle_link(id));
         self.note_close(cx, id);
         self.remove_link(id);
         let Some(link) = link.filter(|link| link.is_direct() && !link.is_retired) else { return };
-        // The node that opens a link is the second to learn that it is direct.
+        // Both sides must know that the link is direct, and the side that opened it finds out last.
         let Some(idx) = link.node.filter(|_| link.is_used_by_master || is_idle || !id.is_incoming()) else {
             return;
         };
         let process = &mut self.nodes[idx].process;
-        // The end of an earlier process can arrive after the next one has got a lease.
+        // The close from an earlier process can arrive after the restarted one has obtained a lease.
         if process.serving_run.is_some() && process.serving_run != link.peer_run {
             return;
         }
@@ -106,13 +107,13 @@ impl Machine {
         }
     }
 
-    /// Whether the process of a master has ended, or has had the time to see the same evidence.
+    /// Whether a master's process has either exited, or had time to see the same closed link and stop accepting writes.
     pub(super) fn has_surely_stopped(&self, cx: &Cx<'_>, master: NodeIdx) -> bool {
         self.nodes[master].process.ended_ms.is_some_and(|ended_ms| cx.now_ms - ended_ms >= CLOSE_SPREADS_MS)
     }
 
-    /// On a master: tells its replicas the offset of the acknowledged writes, if it has changed. The replication stream
-    /// cannot carry this, because it is what a lagging replica has not received.
+    /// On a master: announces the offset of the acknowledged writes to its replicas, if it has changed. This uses the
+    /// bus, because a lagging replica would not see it in the replication stream.
     pub(super) fn announce_offset(&mut self, cx: &mut Cx<'_>) {
         if !self.me().is_voter() || self.replication.is_starting {
             return;
@@ -122,7 +123,8 @@ impl Machine {
         for link in links {
             let announced =
                 self.links.get_mut(link).and_then(|link| link.announced_offset.replace(repl_offset));
-            // Short messages do not name their sender. The replica may have learned of this node after the last heartbeat.
+            // Short messages have no sender ID, and the replica may not have known this node at the last heartbeat.
+            // Identify the link first.
             if announced.is_none() && !link.is_incoming() {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -148,7 +150,7 @@ impl Machine {
         }
     }
 
-    /// Notes if this process was stopped since the last tick.
+    /// Detects whether this process has stalled since the last tick.
     pub(super) fn watch_ticks(&mut self, cx: &Cx<'_>) {
         if self.sync.last_tick_ms.replace(cx.now_ms).is_some_and(|last_ms| cx.now_ms - last_ms > STALL_MS) {
             self.sync.resumed_ms = Some(cx.now_ms);
@@ -164,9 +166,9 @@ impl Machine {
             && (has_started || cx.now_ms - ended_ms < grace_period_ms(self.config.node_timeout_ms))
     }
 
-    /// Returns when the process of this replica's master ended, if this replica has all of its writes as far as anybody
-    /// can tell: it was running and connected until then, and has reached the offsets that it has heard of. The evidence
-    /// lasts for a node timeout.
+    /// Returns when the master's process exited, if this replica appears to have all of its writes: the replica was
+    /// running and connected until then, and has reached every announced offset. The evidence expires after a node
+    /// timeout.
     pub(super) fn master_ended_while_in_sync(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<i64> {
         let lasts_ms = self.config.node_timeout_ms + self.config.promise_margin_ms();
         let ended_ms = self.sync.master_ended_ms.filter(|ended_ms| cx.now_ms - ended_ms <= lasts_ms)?;

@@ -10,7 +10,7 @@ use protocol::slot_set::SlotBitmap;
 const EPOCH_STEP_MAX: u64 = 1 << 20;
 
 impl Machine {
-    /// Counts a message as received that DEBUG DROP-CLUSTER-PACKET-FILTER keeps from being processed.
+    /// Adds a message dropped by DEBUG DROP-CLUSTER-PACKET-FILTER to the received count.
     pub fn count_dropped(&mut self, frame: &[u8]) {
         if let Ok(message) = Message::decode(frame) {
             self.stats.count_received(message.body.message_type());
@@ -113,14 +113,14 @@ impl Machine {
         }
     }
 
-    /// Whether the epochs of a message are plausible. If not, the current epoch is raised a little, and the message is
-    /// ignored. So a node that joins an old cluster soon reaches its epoch, but nobody can send the greatest one, after
-    /// which no election could succeed.
+    /// Whether a message's epochs are plausible. If not, raises the current epoch by a bounded step, and the message
+    /// must be ignored. A node that joins an old cluster still catches up quickly, but one message cannot set the
+    /// maximum epoch, which would make elections impossible.
     fn accepts_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, body: &Body<'_>) -> bool {
         let limit = Epoch(self.current_epoch.0.saturating_add(EPOCH_STEP_MAX));
         let updated = if let Body::Update { config_epoch, .. } = body { *config_epoch } else { Epoch(0) };
         let greatest = header.current_epoch.max(header.config_epoch).max(updated);
-        // The epochs of other nodes have no effect.
+        // Epochs from unknown nodes are ignored anyway.
         let is_member =
             self.nodes.find(&header.sender).is_some_and(|sender| !self.nodes[sender].in_handshake());
         if greatest <= limit || !is_member {
@@ -132,7 +132,7 @@ impl Machine {
         false
     }
 
-    /// Returns the known node that sent a message, by the ID in the header. Assigns an incoming link to this node.
+    /// Looks up a message's sender by the ID in the header, and associates an incoming link with that sender.
     fn find_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) -> Option<NodeIdx> {
         let sender = self.nodes.find(&header.sender).filter(|idx| *idx != self.me)?;
         let bound_to = self.links.get(link)?.node;
@@ -148,8 +148,7 @@ impl Machine {
         Some(sender)
     }
 
-    /// Updates what every message from a known node contains: its epochs and its replication offset. It also proves
-    /// that the node is running.
+    /// Records the epochs and replication offset from a known node's header, and that the node is alive.
     fn process_header(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &mut self.nodes[sender];
         node.data_received_ms = cx.now_ms;
@@ -167,7 +166,7 @@ impl Machine {
         if header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
             self.todo.save();
-            // The voters may have changed since this node has asked them.
+            // The voters may have changed since this node requested votes.
             self.retry_election(cx);
         }
         self.current_epoch = self.current_epoch.max(header.current_epoch);
@@ -211,7 +210,7 @@ impl Machine {
         self.apply_slot_claims(cx, idx, config_epoch, slots);
         self.follow_grandmaster(cx);
         self.follow_successor_without_slots(cx, idx);
-        // This is the answer to a vote request with an old epoch.
+        // The UPDATE may be the response to a vote request with an old epoch.
         self.retry_election(cx);
     }
 }

@@ -1,5 +1,6 @@
-//! A master stands for election itself if the replica that ran to replace it (the candidate) has disappeared. The master's new
-//! epoch voids the pledges: the votes for the candidate that still bind the voters. A set is an in-sync set.
+//! Re-election: a master runs for election itself if the replica that tried to replace it (the candidate) has
+//! disappeared. The master's new epoch voids the *pledges*: votes for the candidate that still bind the voters. Below,
+//! "set" means an in-sync set.
 //!
 //! ```text
 //!  master                                   voters
@@ -9,9 +10,10 @@
 //!     │ no set of a successor: takes the epoch, and proposes its set again
 //! ```
 //!
-//! **Invariant:** a winner has no effect on data until its first set is stored: it serves no keys, gives an intact replica
-//! no full sync, and makes no node intact. So a re-elected master can go on with the acknowledgements that it has. In an
-//! asynchronous shard, a winner accepts no write without a lease, for which it needs one of these voters.
+//! **Invariant:** a winner has no effect on data until its first set is stored: it serves no keys, starts no full sync
+//! of an intact replica, and marks no node as intact. A re-elected master can therefore still rely on the
+//! acknowledgments that it has received. In an asynchronous shard, a winner accepts no writes without a lease, which
+//! requires one of these voters.
 
 use super::node::{Node, NodeIdx};
 use super::send::Audience;
@@ -22,16 +24,18 @@ use crate::in_sync::Pledge;
 /// Why a master needs a re-election: what it cannot do while voters are pledged to a candidate that has disappeared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reelection {
-    /// The voters store no in-sync set of this master.
+    /// The voters refuse to store this master's in-sync sets.
     StoreSet,
     /// The votes of this master do not count in the elections of synchronous shards.
     Vote,
-    /// The voters grant this master no lease for two node timeouts. Redis would have held no election so early.
+    /// The voters would deny this master a lease for two node timeouts, although Redis would not have held an election
+    /// yet.
     GetLease,
 }
 
-/// Whether a node that has won unnoticed can be made a replica without loss. A stock node cannot, because it accepts writes
-/// without a lease. The voters check this too, because a master that has restarted has not heard from the node.
+/// Whether a candidate that won unnoticed can be demoted without data loss. Redis and Valkey cannot, because they
+/// accept writes without a lease. The voters also check this, because a restarted master has not heard from the
+/// candidate.
 fn can_step_down(winner: &Node) -> bool {
     winner.abilities.knows_reelection || !winner.seen_alive
 }
@@ -104,15 +108,17 @@ impl Machine {
             && self.shard_peers().all(can_step_down)
     }
 
-    /// Whether this asynchronous master needs backing, so that its votes count in synchronous shards. A winner in its own shard
-    /// serves at once, so the master waits until a replica has failed: that gives the candidate the node timeout to show up.
+    /// Whether this asynchronous master needs the other voters' backing, so that its votes count for synchronous
+    /// shards. A winner in its own shard would serve immediately, so the master waits until a replica is flagged FAIL.
+    /// That gives the candidate one node timeout to reappear.
     fn needs_backing_as_voter(&self) -> bool {
         self.has_synchronous_shard()
             && self.me().is_voter()
             && self.me().replicas.iter().any(|&idx| self.nodes[idx].is_failed())
     }
 
-    /// Whether no node is stock or too old for re-elections. As a winner, such a node would break the invariant.
+    /// Whether all nodes support re-election. A winner that runs Redis, Valkey or an older Balas would break this
+    /// module's invariant.
     pub(crate) fn all_know_reelection(&self) -> bool {
         self.nodes
             .iter()

@@ -1,4 +1,4 @@
-//! Creation of a state machine with or without nodes.conf, and the content of nodes.conf.
+//! Creates a state machine, either from scratch or from nodes.conf, and generates nodes.conf.
 
 use super::election::Election;
 use super::in_sync::SILENCE_MS;
@@ -44,7 +44,7 @@ impl Machine {
                 me = Some(idx);
             }
         }
-        // The parser has checked that there is one.
+        // The parser guarantees that one node is flagged MYSELF.
         let me = me.unwrap_or_else(|| {
             let (id, shard) = (NodeId::random(cx.rng), ShardId::random(cx.rng));
             nodes.add(Node::new(id, shard, NodeFlags::MYSELF.with(NodeFlags::MASTER), cx.now_ms))
@@ -117,7 +117,7 @@ impl Machine {
             self.add_replica(master, idx);
             self.nodes[idx].master = Some(master);
             self.nodes[idx].shard = self.nodes[master].shard;
-            // Replicas have no configuration epoch. The file contains that of the master.
+            // Replicas have no configuration epoch. Their line in the file contains the master's.
             self.nodes[idx].config_epoch = Epoch(0);
         }
         for slot in record.slots.iter() {
@@ -133,7 +133,8 @@ impl Machine {
         }
     }
 
-    /// Assumes that this node made promises just before the restart, and that it has just given its open votes.
+    /// Restores this voter's obligations. To be safe, assumes that it granted leases and cast its open votes just
+    /// before the restart.
     fn restore_obligations(&mut self, cx: &Cx<'_>, conf: &NodesConf) {
         let (epoch, until_ms) = (conf.last_vote_epoch, cx.steady_ms + self.config.auth_timeout_ms());
         let open_vote = |id| {
@@ -263,7 +264,7 @@ fn node_from_record(cx: &mut Cx<'_>, record: &NodeRecord) -> Node {
     node.human_nodename.clone_from(&record.human_nodename);
     node.for_clients.clone_from(&record.for_clients);
     node.config_epoch = record.config_epoch;
-    // The clock may have been set since, so the times of pings and pongs begin now.
+    // The clock may have changed since the file was saved, so restart the ping and pong timers.
     if record.ping_sent_ms != 0 {
         node.ping_sent_ms = cx.now_ms;
         node.missed_before_ms = (!record.connected).then_some(record.ping_sent_ms);

@@ -25,7 +25,7 @@ impl Machine {
         node.master = None;
         node.orphaned_ms = 0;
         node.process = MasterProcess::default();
-        // An election for its own place, or against it, was about an earlier time.
+        // Votes for this node, or for replacing it, are now obsolete.
         self.close_votes(|vote| vote.candidate == idx || vote.master == idx);
         self.todo.save_and_update();
     }
@@ -68,7 +68,8 @@ impl Machine {
             node.flags.remove(NodeFlags::MASTER.with(NodeFlags::MIGRATE_TO));
             node.flags.insert(NodeFlags::REPLICA);
             self.slots.clear_migrations();
-            // A successor that does not know these migrations keeps their keys, and may hand them back.
+            // A successor that is unaware of these migrations keeps their keys, and may replicate them back to this
+            // node.
             let hidden = self.hidden_slots();
             self.transfers.discarded.extend(hidden.iter());
         } else if let Some(old) = self.me().master {
@@ -84,8 +85,8 @@ impl Machine {
         self.todo.save_and_sync();
     }
 
-    /// Forgets what concerned the former master of this node. The offset counts in the shard of `next` only if the data
-    /// is from there.
+    /// Clears the state that relates to this node's former master. The replication offset is kept only if the new
+    /// master, `next`, is in the same shard.
     fn forget_master(&mut self, cx: &Cx<'_>, next: NodeIdx) {
         self.follows_successor = self.nodes[next].shard == self.me().shard;
         let repl_offset = if self.follows_successor { self.replication.repl_offset } else { 0 };
@@ -103,15 +104,17 @@ impl Machine {
         }
     }
 
-    /// Tells the server from where to replicate, if the master or its address has changed.
+    /// Emits `ReplicateFrom` if the master or its address has changed.
     pub(super) fn follow_master(&mut self, cx: &mut Cx<'_>) {
         let Some(master) = self.me().master.filter(|_| self.me().is_replica()) else { return };
-        // The master would take the acknowledgements of a copy for those of the original. So a copy follows no address.
+        // A process with a duplicate node ID must not replicate, because the master would mistake its acknowledgments
+        // for the original's.
         let node = &self.nodes[if self.is_duplicate { self.me } else { master }];
         let address = if self.is_duplicate { Address::default() } else { node.address };
         let (ip, port) = (address.ip, address.client_port(self.config.tls_replication));
         let is_same_node = self.replicates_from.is_some_and(|(id, ..)| id == node.id);
-        // The last address stays while there is no other. A new master needs none, so that the old one is left.
+        // Keep the master's last address until a new one is known. Report a new master even without an address, so that
+        // the server disconnects from the old one.
         if (ip.is_empty() && is_same_node) || self.replicates_from == Some((node.id, ip, port)) {
             return;
         }
@@ -119,8 +122,8 @@ impl Machine {
         cx.out.push(Action::ReplicateFrom { node: node.id, ip, port, is_successor: self.follows_successor });
     }
 
-    /// Follows a node that has replaced the master of this shard, if that has no slots. Otherwise, the claim of the slots
-    /// shows the failover. Slots that the master has only just taken in a migration do not count: the successor takes them, too.
+    /// Follows the successor of a master that has no slots. For other masters, the slot claims reveal the failover.
+    /// Slots that the master has just imported are ignored, because the successor takes them too.
     pub(super) fn follow_successor_without_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx) {
         let Some(old) = self.my_shard_master() else { return };
         let (node, master) = (&self.nodes[sender], &self.nodes[old]);
@@ -161,7 +164,7 @@ impl Machine {
         cx.out.push(Action::BecomeMaster);
     }
 
-    /// Like [`Machine::become_master`], but the caller tells the server.
+    /// Like [`Machine::become_master`], but leaves it to the caller to notify the server.
     pub(super) fn take_master_role(&mut self) {
         self.set_node_as_master(self.me);
         self.replicates_from = None;
@@ -191,8 +194,8 @@ impl Machine {
         }
     }
 
-    /// Sets the shard of a node. If this is the master of this node, this node's shard changes too, unless the master
-    /// has become a replica there: the data of this node is not from that shard.
+    /// Sets the shard of node `idx`. If that is the local node's master, the local node moves with it, unless the
+    /// master has become a replica: the local data does not belong to the new shard.
     pub(super) fn set_shard(&mut self, idx: NodeIdx, shard: ShardId) {
         if self.nodes[idx].shard != shard {
             self.nodes[idx].shard = shard;

@@ -1,4 +1,4 @@
-//! The ways out for a shard whose nodes were started with old files: by itself, and at an operator's command.
+//! Automatic and manual recovery for a shard whose nodes were started from outdated files.
 
 use super::node::NodeIdx;
 use super::send::Audience;
@@ -8,12 +8,13 @@ use crate::wire::Header;
 use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_slots};
 
-/// CLUSTER FAILOVER RECOVER raises the epoch by this much, because absent nodes can have held elections that no running node knows
-/// of. It is far below the step that other nodes accept.
+/// The amount by which CLUSTER FAILOVER RECOVER raises the epoch, because offline nodes may have held elections that no
+/// running node knows of. It is far below the maximum step that peers accept.
 const RECOVERY_EPOCHS: u64 = 1000;
 
 impl Machine {
-    /// Tells a master that takes itself for a replica in which epoch it was elected. If its message is only late, it knows that.
+    /// Sends an UPDATE with its election epoch to a master that reports itself as a replica. This is harmless if its
+    /// message was merely delayed.
     pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         let node = &self.nodes[sender];
         if header.master.is_some()
@@ -25,9 +26,11 @@ impl Machine {
         }
     }
 
-    /// Another node says that this one owns `slots` in `epoch`. If this replica knows of no such epoch, its nodes.conf is from
-    /// before its promotion. It then continues as a master that has restarted with old data, so a replica with more takes over.
-    /// Otherwise, it and its former master would replicate each other.
+    /// Handles a report that this node owns `slots` in `epoch`.
+    ///
+    /// If this replica knows of no such epoch, its nodes.conf predates its promotion. It then acts as a master that
+    /// restarted with old data, so that a replica with more data takes over. Otherwise, it and its former master would
+    /// replicate from each other.
     pub(super) fn resume_forgotten_role(&mut self, cx: &mut Cx<'_>, epoch: Epoch, slots: &SlotBitmap) {
         let is_older = |idx: NodeIdx| self.nodes[idx].config_epoch < epoch;
         let Some(master) = self.me().master.filter(|master| is_older(*master) && is_older(self.me)) else {
@@ -62,8 +65,8 @@ impl Machine {
         self.broadcast_pong(cx, Audience::Everybody);
     }
 
-    /// CLUSTER FAILOVER RECOVER: makes this node the master of its shard without votes, whatever its role is, and ends all its
-    /// waits for other nodes.
+    /// CLUSTER FAILOVER RECOVER: makes this node its shard's master without an election, regardless of its role, and
+    /// stops waiting for other nodes.
     pub fn recover(&mut self, cx: &mut Cx<'_>) -> Result<(), CommandError> {
         if self.is_duplicate {
             return Err(CommandError::DuplicateId);
@@ -91,7 +94,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Takes the slots of this shard's master. If it has `lacks_master`, they may have lost their owner.
+    /// Takes the slots of this shard's master. If there is none and `lacks_master` is set, takes all unowned slots.
     fn take_slots_of_shard(&mut self, lacks_master: bool) {
         match self.owner_in_shard() {
             Some(owner) => self.move_slots(owner, self.me),

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 const USUAL_FLAGS: MessageFlags = MessageFlags { paused: false, force_ack: false, ext_data: true };
 
-/// The receivers of a PONG that answers no PING.
+/// The recipients of an unsolicited PONG.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     Everybody,
@@ -61,8 +61,8 @@ impl Machine {
         }
     }
 
-    /// Returns the flags of a heartbeat. PAUSED is set when all writes have ended, and only for the replica of the manual
-    /// failover. Another one would take it for the answer to a request that this master has refused.
+    /// Returns the flags for a heartbeat. PAUSED is set once all writes have finished, and only for the replica that is
+    /// taking over. Another replica could mistake it for approval of a request that this master refused.
     fn heartbeat_flags(&self, peer: Option<NodeIdx>) -> MessageFlags {
         let is_for_successor = peer.is_some() && peer == self.failover_replica();
         MessageFlags { paused: is_for_successor && self.manual.writes_paused(), ..USUAL_FLAGS }
@@ -93,7 +93,8 @@ impl Machine {
         more: Vec<Extension<'static>>,
     ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
-        // The close of a link to an unknown node is not noted, so it must not be evidence for that node.
+        // Omit the endpoints for an unknown peer. This node would not record the link's close, so the peer must not
+        // treat it as evidence of an exit.
         let (peer, endpoints) = (entry.node, entry.node.and(entry.endpoints));
         let is_idle = self.is_idle_link(link);
         if let (Some(idx), Heartbeat::Ping, false) = (peer, kind, link.is_incoming() || is_idle) {
@@ -141,7 +142,7 @@ impl Machine {
         extensions
     }
 
-    /// Sends a PONG to several nodes, to inform them about a change at once.
+    /// Sends an unsolicited PONG, to announce a change immediately.
     pub(super) fn broadcast_pong(&mut self, cx: &mut Cx<'_>, audience: Audience) {
         for idx in self.nodes.indices() {
             let (node, me) = (&self.nodes[idx], self.me());

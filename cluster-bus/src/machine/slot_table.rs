@@ -10,13 +10,13 @@ use std::sync::Arc;
 /// The slots as this node knows them. [`Machine`](super::Machine) also updates `Node::slots`, which contains the same
 /// owners.
 pub(crate) struct SlotTable {
-    /// Routing tables share it, until an owner changes.
+    /// The owner of each slot. Shared with routing tables, and copied on write.
     owners: Arc<[u16; SLOT_COUNT]>,
     /// The number of slots that have an owner.
     assigned: usize,
     pub migrating: BTreeMap<Slot, NodeIdx>,
     pub importing: BTreeMap<Slot, NodeIdx>,
-    /// The open slots that this node has from the master that it has replaced.
+    /// The open slots inherited from the master that this node replaced.
     pub inherited: BTreeSet<Slot>,
     /// Slots that this node has recently imported.
     pub imported: BTreeMap<Slot, Imported>,
@@ -25,13 +25,13 @@ pub(crate) struct SlotTable {
     pub unclaimed: SlotSet,
 }
 
-/// A recently imported slot, which this node defends, see
+/// Protects a recently imported slot from its former owner's stale claims. See
 /// [`reclaim_imported_slots`](super::Machine::reclaim_imported_slots).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Imported {
-    /// After this time, no message from before the migration can arrive any more.
+    /// When the protection expires. By then, no message from before the migration is still in flight.
     pub until_ms: i64,
-    /// How often this node can still defend the slot.
+    /// How many more times this node may reclaim the slot.
     pub reclaims_left: u8,
 }
 

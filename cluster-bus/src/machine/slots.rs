@@ -21,7 +21,8 @@ impl Machine {
         if !self.transfers.discarded.is_empty() && self.my_shard_master() == Some(owner) {
             self.transfers.discarded.remove(slot);
         }
-        // As in Redis: replicas can migrate to a master with its first slot, unless no master has replicas.
+        // As in Redis, a master becomes a target for replica migration when it gets its first slot, unless no master
+        // has replicas.
         if self.nodes[owner].slots.len() == 1 && self.masters_have_replicas() {
             self.nodes[owner].flags.insert(NodeFlags::MIGRATE_TO);
         }
@@ -115,10 +116,10 @@ impl Machine {
                 continue;
             }
             was_migrating |= self.slots.migrating.get(&slot) == Some(&claimer);
-            // The migration deletes the keys of such a slot.
+            // The migration itself deletes the keys of an offered slot.
             let is_offered = self.transfers.has_offered(slot) && !is_same_shard;
             was_migrating |= is_offered;
-            // The source of a migration claims its slots until it has heard that they are taken.
+            // A migration's source keeps claiming the slots until it learns that the target has taken them.
             let is_outdated = self.is_taken_from(slot, claimer) && !is_same_shard;
             if owner == Some(self.me) {
                 if is_outdated {
@@ -145,10 +146,11 @@ impl Machine {
 
         let is_emptied =
             taken_from_shard > 0 && shard_master.is_some_and(|master| self.nodes[master].slots.is_empty());
-        // Redis 7.0 sends no shard ID, and an UPDATE has none. A new master that takes all slots at once is a successor.
+        // Redis 7.0 sends no shard ID, and an UPDATE has none. Treat a master that takes all the slots in one claim as
+        // a successor.
         let is_successor = is_same_shard || (claimed == taken_from_shard && claimed > 1 && !was_migrating);
         if is_emptied {
-            // The claimer may have got the last slots from a successor whose own claim has arrived before.
+            // The claimer may have imported the remaining slots from a successor whose own claim arrived earlier.
             let successor = if is_successor { Some(claimer) } else { self.owner_in_shard() };
             if let Some(master) = successor.or(self.config.allow_replica_migration.then_some(claimer)) {
                 self.lost.slots.extend(lost_by_me);
@@ -163,7 +165,8 @@ impl Machine {
         }
     }
 
-    /// Returns the master with slots in this node's shard. Of several, it is the one with the greatest epoch.
+    /// Returns the master with slots in this node's shard. If there are several, returns the one with the greatest
+    /// epoch.
     pub(super) fn owner_in_shard(&self) -> Option<NodeIdx> {
         let owners = self.nodes.iter().filter(|(_, node)| node.shard == self.me().shard && node.is_voter());
         owners.max_by_key(|(_, node)| node.config_epoch).map(|(idx, _)| idx)
@@ -189,8 +192,8 @@ impl Machine {
         self.slots.unclaimed.extend(bitmap_without(owned.bitmap(), claims));
     }
 
-    /// Whether this node keeps an imported slot although `claimer` has a greater epoch. Each call that returns true
-    /// counts, and the number is limited.
+    /// Whether this node keeps an imported slot although `claimer` has a greater epoch. Returning true uses up one of
+    /// the slot's reclaims.
     fn keep_imported_slot(&mut self, cx: &Cx<'_>, slot: Slot, claimer: NodeIdx) -> bool {
         // A promoted replica of this shard knows about the migration, so its claim is valid.
         if self.nodes[claimer].shard == self.me().shard {

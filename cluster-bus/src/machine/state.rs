@@ -5,9 +5,9 @@ use super::{Cx, LogLevel, Machine, log};
 use crate::flags::NodeFlags;
 use protocol::restart_wait::RestartWait;
 
-/// A master does not serve clients for this time after its start, because a replica may have replaced it.
+/// How long a master waits after startup before serving clients, because a replica may have replaced it.
 const WRITABLE_DELAY_MS: i64 = 2000;
-/// A master that does not serve this long after its start names the cause.
+/// How long after startup a master that is still not serving reports the reason.
 const EXPLAIN_AFTER_MS: i64 = WRITABLE_DELAY_MS + 1000;
 const MIN_REJOIN_DELAY_MS: i64 = 500;
 const MAX_REJOIN_DELAY_MS: i64 = 5000;
@@ -17,11 +17,11 @@ pub(super) struct ClusterState {
     pub ok: bool,
     /// The number of masters with at least one slot, which vote.
     pub size: usize,
-    /// When the server had loaded its data.
+    /// When the server finished loading its data.
     ready_ms: Option<i64>,
-    /// When this node was first ready after its start as a master, until it has had a lease.
+    /// When this node finished loading after restarting as a master. Cleared once it serves with a lease.
     restarted_ms: Option<i64>,
-    /// Why it does not serve yet.
+    /// Why this node is not serving yet.
     pub restart_wait: Option<RestartWait>,
     /// This process has started with a nodes.conf.
     pub was_restored: bool,
@@ -29,29 +29,30 @@ pub(super) struct ClusterState {
     pub is_restarted_master: bool,
     /// This process has restarted as a master that may lack data. Its later writes do not change that.
     pub has_lacked_data: bool,
-    /// This process has got its epoch for a new cluster; see [`ClusterState::found_cluster`].
+    /// This process was assigned its epoch as part of creating a cluster; see [`ClusterState::found_cluster`].
     is_founder: bool,
     /// When this node last saw only a minority of the masters.
     in_minority_ms: Option<i64>,
-    /// Since when this master has not had the lease that it needs, by the steady clock.
+    /// When this master began lacking a required lease, in monotonic time.
     without_lease_since_ms: Option<i64>,
-    /// The masters that the log has named as missing.
+    /// The addresses of the masters already logged as missing.
     logged_missing: Vec<String>,
 }
 
 impl ClusterState {
-    /// Ends the waits for news of a replica that has replaced this node. Requires: it knows no other node.
+    /// Marks this node as a founder of a new cluster, so that it need not wait to learn whether it was replaced.
+    /// Requires: it knows no other node.
     pub(super) fn found_cluster(&mut self) {
         self.is_founder = true;
         self.in_minority_ms = None;
     }
 
-    /// Begins the waits of a master that has just started.
+    /// Resets the state as if this node had just restarted as a master.
     pub(super) fn restart_as_master(&mut self) {
         (self.ok, self.is_restarted_master, self.ready_ms) = (false, true, None);
     }
 
-    /// Ends the waits for nodes that may have more data.
+    /// Stops waiting for nodes that may have more data.
     pub(super) fn end_waits(&mut self, now_ms: i64) {
         (self.is_restarted_master, self.has_lacked_data) = (false, false);
         self.ready_ms = Some(now_ms - WRITABLE_DELAY_MS);
@@ -85,7 +86,7 @@ impl Machine {
     fn decide_state(&mut self, cx: &mut Cx<'_>) {
         self.log_missing_masters(cx);
         if self.awaits_predecessor() || self.awaits_loading_copy() {
-            // The wait for the other nodes begins afterwards.
+            // The regular startup delay begins only after this wait.
             self.state.ready_ms = None;
         } else if !self.replication.is_starting {
             self.state.ready_ms.get_or_insert(cx.now_ms);
@@ -134,7 +135,7 @@ impl Machine {
             () if awaits_replicas && self.replication.may_lack_data => {
                 self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
             }
-            // A running replica of a cache needs a moment to show itself.
+            // In a shard without persistence, give running replicas time to make contact.
             () if self.replication.is_stopped_cache && self.shard_peers().any(|node| !node.seen_alive) => {
                 WRITABLE_DELAY_MS
             }
@@ -153,7 +154,7 @@ impl Machine {
         self.nodes.iter().filter(is_peer).map(|(_, node)| node)
     }
 
-    /// Whether a node of this shard that may have data has not accepted that of this master.
+    /// Whether another node in this shard may have data, and has not yet connected as this master's replica.
     fn awaits_replicas(&self) -> bool {
         let may_have_data = |node: &&Node| {
             !node.has(NodeFlags::FAILING) && (node.seen_alive || !self.replication.is_stopped_cache)
@@ -169,7 +170,7 @@ impl Machine {
             && self.shard_peers().any(Node::is_loading)
     }
 
-    /// Names the masters that have failed without having answered since the start of this node.
+    /// Logs the failing masters that have not replied since this node started.
     fn log_missing_masters(&mut self, cx: &mut Cx<'_>) {
         let is_missing = |node: &&Node| node.is_voter() && node.has(NodeFlags::FAILING) && !node.seen_alive;
         let address = |node: &Node| format!("{}:{}", node.address.ip, self.client_port(&node.address));
@@ -184,7 +185,8 @@ impl Machine {
         self.state.logged_missing = missing;
     }
 
-    /// Whether this master has lost data that its predecessor may have, and that one can still come and compare.
+    /// Whether this master has lost data that its predecessor may have, and the predecessor could still return to
+    /// compare datasets.
     fn awaits_predecessor(&self) -> bool {
         let may_lack_writes = self.state.is_restarted_master && !self.in_sync.is_confirmed;
         let Some((id, _)) = self.replication.predecessor.filter(|_| may_lack_writes) else {
@@ -194,14 +196,15 @@ impl Machine {
         predecessor.is_some_and(|node| node.has(NodeFlags::FAILING) || self.awaits_replicas())
     }
 
-    /// Whether a replica must not take over from this master, because the predecessor of that has more data.
+    /// Whether a replica must not take over, because this master's predecessor has more data.
     pub(super) fn is_behind_predecessor(&self, replica: NodeIdx) -> bool {
         let node = &self.nodes[replica];
         self.replication.predecessor.is_some_and(|(id, offset)| node.id != id && node.repl_offset < offset)
             && self.awaits_predecessor()
     }
 
-    /// Considers the cluster as down if this master has had no lease for too long, so that writes do not wait for ever.
+    /// Marks the cluster as down if this master has been without a lease for too long, so that writes do not wait
+    /// forever.
     pub(super) fn check_lease(&mut self, cx: &Cx<'_>) {
         let lacks_voters = self.needs_lease() && self.writes_until_ms() <= cx.steady_ms;
         let lacks_members = self.me().is_master() && self.serves_until_ms() <= cx.steady_ms;
@@ -214,7 +217,8 @@ impl Machine {
         self.todo.update_state |= self.has_waited_too_long(cx);
     }
 
-    /// A master that has not had a lease since its start gives up sooner than after the node timeout.
+    /// Whether this master has been without a lease for the node timeout. The limit is shorter if it has had none since
+    /// startup.
     fn has_waited_too_long(&self, cx: &Cx<'_>) -> bool {
         let patience_ms = if self.state.restarted_ms.is_some() { RestartWait::PATIENCE_MS } else { i64::MAX };
         let limit_ms = self.config.node_timeout_ms.min(patience_ms);

@@ -1,10 +1,10 @@
-//! The figures of CLUSTER INFO, and of failovers.
+//! Metrics for CLUSTER INFO and for failovers.
 
 use crate::id::Epoch;
 use crate::wire::{MESSAGE_TYPES, MessageType};
 use std::fmt;
 
-/// The numbers of messages by type, and of errors.
+/// Counters for messages, errors and failovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     sent: [u64; MESSAGE_TYPES],
@@ -34,7 +34,7 @@ impl Stats {
     }
 }
 
-/// The failovers in which a node has replaced its master.
+/// Statistics about the failovers that promoted this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Failovers {
     pub count: u64,
@@ -66,14 +66,14 @@ pub struct Summary {
     pub slots_assigned: u64,
     pub slots_pfail: u64,
     pub slots_fail: u64,
-    /// The slots of this node.
+    /// The number of slots that this node owns.
     pub slots_owned: u64,
     pub known_nodes: u64,
     /// The number of masters with slots.
     pub size: u64,
     pub current_epoch: Epoch,
     pub my_epoch: Epoch,
-    /// The number of messages of each type that has any.
+    /// Message counts by type, omitting zeros.
     pub sent: Vec<(MessageType, u64)>,
     pub received: Vec<(MessageType, u64)>,
     pub links_buffer_limit_exceeded: u64,

@@ -5,9 +5,9 @@ use super::{Cx, LinkId, Machine};
 use crate::flags::NodeFlags;
 use crate::wire::Heartbeat;
 
-/// A random node gets a ping this often.
+/// The interval between pings to a random node.
 const SAMPLE_INTERVAL_MS: i64 = 1000;
-/// The ping goes to the one of this many random nodes whose last pong is the oldest.
+/// The number of nodes sampled for a random ping. The one with the oldest pong is chosen.
 const SAMPLES: usize = 5;
 /// A master whose lease messages are this late gets a ping.
 const LEASE_LATE_MS: i64 = 100;
@@ -104,7 +104,7 @@ impl Machine {
         let timeout_ms = self.config.node_timeout_ms;
         let ping_delay_ms = cx.now_ms - node.ping_sent_ms;
         let data_delay_ms = cx.now_ms - node.data_received_ms;
-        // The node timeout counts from the ping, so it begins as soon as a master falls silent.
+        // The node timeout is measured from the ping, so ping a master as soon as its lease traffic stops.
         let exchanges_leases = self.exchanges_leases_with(node);
         let is_late = exchanges_leases && data_delay_ms > self.lease_interval_ms() + LEASE_LATE_MS;
         let overdue = is_late || cx.now_ms - node.pong_received_ms > self.config.ping_interval_ms();
@@ -148,8 +148,8 @@ impl Machine {
         }
     }
 
-    /// Whether an outgoing link seems to be broken. `is_silent` says that its node has not answered on any link for half
-    /// the node timeout.
+    /// Whether an outgoing link appears to be broken. `is_silent` means that the peer has not replied on any link for
+    /// half the node timeout.
     fn is_stuck(&self, cx: &Cx<'_>, link: LinkId, is_silent: bool) -> bool {
         let Some(link) = self.links.get(link) else { return is_silent };
         let timeout_ms = self.config.node_timeout_ms;
@@ -158,12 +158,14 @@ impl Machine {
             let awaits_first_pong = link.up && link.answered_ms.is_none();
             return cx.now_ms - link.created_ms > if awaits_first_pong { timeout_ms } else { timeout_ms / 2 };
         }
-        // The other link works. Closing this one loses what is published on it, so it must be more than slow.
+        // The other link works. Closing this one drops its queued Pub/Sub messages, so make sure that it is broken and
+        // not just slow.
         let is_quiet = cx.now_ms - link.received_ms.max(link.created_ms) > timeout_ms;
         let Some(node) = link.node.filter(|_| is_quiet).map(|idx| &self.nodes[idx]) else { return false };
         let lacks_pong =
             node.ping_sent_ms != 0 && cx.now_ms - node.ping_sent_ms > timeout_ms && !link.may_have_backlog();
-        // A node that sends its endpoints also sends each grant on this link, where it waits behind nothing.
+        // A peer that reports its endpoints also sends every lease grant on this link, where Pub/Sub traffic cannot
+        // delay it.
         let lacks_grants = link.peer_endpoints.is_some()
             && self.exchanges_leases_with(node)
             && node.lease.supports_at(cx.steady_ms + timeout_ms / 2);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A node, as commands show it.
+/// A node, as reported by the CLUSTER commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     pub id: NodeId,
@@ -159,7 +159,7 @@ impl Machine {
         self.summary().to_string()
     }
 
-    /// Returns the figures of CLUSTER INFO.
+    /// Returns the metrics for CLUSTER INFO.
     pub fn summary(&self) -> Summary {
         let slots = |is_counted: fn(&Node) -> bool| {
             self.nodes

@@ -1,5 +1,5 @@
-//! The voter's side of elections: it checks a request against the roles and the slots, lets its
-//! [obligations](super::obligations) decide, and answers.
+//! The voter's side of elections: validates a request against roles, slots and the voter's
+//! [obligations](super::obligations), then responds.
 
 use super::node::NodeIdx;
 use super::obligations::{Decision, Denial, OldWriter, OpenVote, Request};
@@ -8,7 +8,7 @@ use crate::in_sync::Pledge;
 use crate::wire::{Header, Heartbeat, Message};
 use protocol::slot_set::bitmap_slots;
 
-/// A vote for a member of a synchronous shard keeps its rivals waiting for this time.
+/// How long a vote for an in-sync member blocks votes for competing replicas.
 pub(super) const MEMBER_VOTE_MS: i64 = 500;
 
 impl Machine {
@@ -94,12 +94,13 @@ impl Machine {
     /// Whether both the candidate and this node have evidence that the process of `master` has ended.
     fn is_early_request(&self, master: NodeIdx, header: &Header<'_>) -> bool {
         let node = &self.nodes[master];
-        // Without leases, the next process of the master would not wait for the result of this election.
+        // Without leases, a restarted master would not wait for the result of this election.
         let has_leases = node.abilities.grants_leases && self.config.grants_leases();
         has_leases && node.process.ended_ms.is_some() && header.balas.is_some_and(|fields| fields.is_early)
     }
 
-    /// Logs a denial. If the candidate's epochs are old, sends it the new ones, so that it can try again at once.
+    /// Logs a denial. If the candidate's epochs are outdated, sends it the current ones, so that it can retry
+    /// immediately.
     fn deny_vote(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, header: &Header<'_>, denial: Denial) {
         let text = format!("Failover auth denied to {}: {}", self.label(candidate), denial.reason);
         log(cx, LogLevel::Warning, text);
@@ -125,7 +126,8 @@ impl Machine {
                 .any(|candidate| self.nodes[candidate].master == Some(master))
     }
 
-    /// Takes back the vote for a candidate that says that it has given up. Older messages have a smaller epoch.
+    /// Releases the vote for a candidate that has withdrawn. Messages from before the vote are recognized by their
+    /// smaller epoch.
     pub(super) fn process_withdrawal(&mut self, cx: &Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
         if header.balas.is_some_and(|fields| fields.is_candidate) {
             return;
@@ -134,7 +136,7 @@ impl Machine {
             return self.obligations.settle_pledge(header.sender, header.current_epoch, header.config_epoch);
         }
         if header.balas.is_none() {
-            // A stock candidate does not say when it gives up.
+            // Redis and Valkey candidates do not announce a withdrawal, so wait for the election timeout.
             if !self.obligations.has_voted_after(sender, cx.steady_ms - self.config.auth_timeout_ms() - 1) {
                 self.end_pledge(sender, header);
             }
@@ -149,7 +151,7 @@ impl Machine {
         self.todo.save |= self.obligations.close_votes(is_over);
     }
 
-    /// Forgets the votes of elections that have timed out, and answers the requests that need not wait any more.
+    /// Discards the votes of timed-out elections, and reconsiders postponed requests.
     pub(super) fn advance_votes(&mut self, cx: &mut Cx<'_>) {
         let steady_ms = cx.steady_ms;
         self.close_votes(|vote| vote.until_ms < steady_ms);

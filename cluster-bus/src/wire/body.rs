@@ -11,7 +11,7 @@ use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 pub enum Heartbeat {
     Ping,
     Pong,
-    /// A ping from a node that the receiver may not know yet, and then adds to its cluster.
+    /// A ping that also asks the receiver to add the sender to its cluster.
     Meet,
 }
 
@@ -23,7 +23,7 @@ pub enum Body<'a> {
         gossip: Vec<Gossip>,
         extensions: Vec<Extension<'a>>,
     },
-    /// A majority of the masters does not reach this node.
+    /// A majority of the masters cannot reach `node`.
     Fail {
         node: NodeId,
     },

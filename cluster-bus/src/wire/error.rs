@@ -3,9 +3,9 @@ use std::fmt;
 /// An error in a frame. Offsets are relative to the start of the frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WireError {
-    /// The first four bytes are not `RCmb`, so this is not a node of a cluster. Close the connection.
+    /// The first four bytes are not `RCmb`, so the peer is not a cluster node. Close the connection.
     BadSignature,
-    /// The length is less than that of a header. Close the connection.
+    /// The frame is shorter than a header. Close the connection.
     TooShort { len: u32 },
     /// The length exceeds the limit. Close the connection.
     TooLong { len: u32, max: usize },
@@ -21,8 +21,8 @@ pub enum WireError {
     BadNodeId { at: usize },
     /// An address contains invalid characters.
     BadAddress { at: usize },
-    /// The length of a ping extension is not a multiple of eight, or exceeds the frame, or is less than that of its
-    /// head.
+    /// A ping extension's length is not a multiple of eight, exceeds the frame, or is shorter than the extension
+    /// header.
     BadExtension { at: usize, len: u32 },
 }
 

@@ -1,8 +1,8 @@
 //! Ping extensions: optional fields after the gossip in PING, PONG and MEET.
 //!
-//! Each has a head of 8 bytes (total length, type, zeros), and a payload that is padded to a multiple of eight bytes.
-//! Redis and Valkey share the types 0 to 3. Type 4 is a secret in Redis 8, and an address in Valkey. So the types 4 to 8
-//! are exchanged only with Valkey and Balas nodes. The types from 0xba50 on are only for Balas nodes.
+//! Each has an 8-byte header (total length, type, zeros), and a payload padded to a multiple of eight bytes. Redis and
+//! Valkey share types 0 to 3. Type 4 is a secret in Redis 8 but an address in Valkey, so types 4 to 8 are exchanged
+//! only with Valkey and Balas nodes. Types 0xba50 and above are specific to Balas.
 
 use super::header::id_at;
 use super::{Header, WireError, u16_at, u32_at, u64_at};
@@ -66,19 +66,20 @@ pub enum Extension<'a> {
     Zone(&'a [u8]),
     /// The slots that the sender is migrating to `node`, or importing from it.
     OpenSlots { direction: Direction, node: NodeId, slots: Vec<Slot> },
-    /// The sender wants this set of its shard to be stored.
+    /// Asks the receiver to store this in-sync set for the sender's shard.
     Proposal(InSyncSet),
-    /// The newest set of a shard that the sender knows.
+    /// The newest in-sync set that the sender knows for a shard.
     KnownSet(InSyncSet),
-    /// A pledge of the sender, which the receiver takes over with its vote.
+    /// One of the sender's pledges (votes that still bind it), which a candidate inherits along with the sender's vote.
     Pledge(Pledge),
-    /// A pledge of the sender against the receiver, whose candidate should have won by now.
+    /// Reports that the sender voted to replace the receiver, and that the candidate should have won by now.
     Overdue(Pledge),
-    /// The proposal that the sender has stored, unless this accompanies a vote, and the masters that it backs, with their epochs.
+    /// A voter's response. `stored` identifies the proposal that it saved, and is `None` if this accompanies a vote.
+    /// `backs` lists the masters that it recognizes as current voters, with their epochs.
     Answer { stored: Option<Stamp>, backs: Vec<(NodeId, Epoch)> },
-    /// An atomic migration of the shard, from its master to a replica or back.
+    /// One of the shard's atomic migrations, sent by the master to a replica, or echoed back as confirmation.
     Transfer(Transfer),
-    /// The stage of an atomic migration, for the master of its other side.
+    /// The sender's stage in an atomic migration, sent to the master on the other side.
     Handover(Transfer),
     /// An unknown extension. It is not encoded.
     Unknown { extension_type: u16 },

@@ -1,4 +1,4 @@
-//! Splitting of a byte stream into frames, which contain one message each.
+//! Splits a byte stream into frames of one message each.
 
 use super::header::{HEADER_LEN, SIGNATURE};
 use super::short::SHORT_LEN;
@@ -68,7 +68,7 @@ impl Deframer {
         }
     }
 
-    /// Frees the buffer if it has more than `keep_bytes`, and most of it is not needed any more. Returns its capacity.
+    /// Shrinks the buffer if its capacity exceeds `keep_bytes` and is mostly unused. Returns the resulting capacity.
     pub fn trim(&mut self, keep_bytes: usize) -> usize {
         if self.buffer.capacity() > keep_bytes.max(4 * self.buffered()) {
             self.buffer = self.buffer[self.consumed..].to_vec();

@@ -1,4 +1,4 @@
-//! The header of messages, with 2256 bytes.
+//! The 2,256-byte message header.
 
 use super::{Body, MessageType, WireError, field, u16_at, u32_at, u64_at};
 use crate::flags::NodeFlags;
@@ -31,7 +31,7 @@ const PRIORITY: usize = 2218;
 const ENDPOINTS: usize = 2222;
 const BALAS: usize = 2230;
 const RUN_ID: usize = 2232;
-// Offset 2240 must stay 0: older releases take a link for direct if they find its source port there.
+// Offset 2240 must stay 0: older releases consider a link direct if they find its source port there.
 const ELECTION: usize = 2242;
 const STARTING: usize = 2243;
 const LEASES: usize = 2244;
@@ -46,11 +46,11 @@ const GRANTS_LEASES: u16 = 0x1ea5;
 /// The value of the field `BALAS` if the header has [`BalasFields`].
 const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
-/// The part of the header that many messages in a row have in common: all but the length, the type, the epochs and the
+/// The part of the header that rarely changes between consecutive messages. It excludes the length, type, epochs and
 /// replication offset.
 pub const STEADY_HEADER: std::ops::Range<usize> = SENDER..HEADER_LEN;
 
-/// Returns the number of a frame's message type, which can be unknown.
+/// Returns a frame's numeric message type, without validating it.
 pub fn raw_type(frame: &[u8]) -> Option<u16> {
     u16_at(frame, TYPE).ok()
 }
@@ -74,7 +74,7 @@ pub struct MessageFlags {
 /// The fields of the header that Redis does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BalasFields {
-    /// A random number, which is different for each process of a node.
+    /// A random number that changes whenever the node restarts.
     pub run_id: u64,
     /// `cluster-replica-priority`.
     pub priority: u32,
@@ -82,21 +82,21 @@ pub struct BalasFields {
     pub endpoints: Option<Endpoints>,
     /// The sender has requested votes, and can still win with them.
     pub is_candidate: bool,
-    /// The cause of its election is the end of its master's process.
+    /// The election is a fast failover: the process of the sender's master has exited.
     pub is_early: bool,
-    /// It accepts a third link that stays idle.
+    /// The sender accepts a third, idle link, which is used to detect process exits.
     pub knows_idle_links: bool,
-    /// This message is on such a link.
+    /// This message was sent on an idle link.
     pub is_on_idle_link: bool,
-    /// It understands in-sync sets, echoes and beats.
+    /// The sender supports synchronous replication: in-sync sets, echoes and beats.
     pub knows_sets: bool,
-    /// It keeps the rules under which a synchronous master can be re-elected.
+    /// The sender follows the rules that make it safe to re-elect a synchronous master.
     pub knows_reelection: bool,
-    /// It understands the extensions about atomic slot migrations.
+    /// The sender supports the extensions for atomic slot migration.
     pub knows_transfers: bool,
-    /// It refuses its master, which has lost writes in a restart.
+    /// The sender refuses to sync from its master, which lost writes in a restart.
     pub is_rescuer: bool,
-    /// It is loading the files that it has started with.
+    /// The sender is loading its files at startup.
     pub is_starting: bool,
 }
 
@@ -199,7 +199,7 @@ pub(super) struct BodyLayout {
 }
 
 impl<'a> Header<'a> {
-    /// Whether the ping extensions from type 4 on mean to the sender what they mean to Valkey.
+    /// Whether the sender uses Valkey's meaning for ping extension types 4 and above.
     pub fn has_valkey_extensions(&self) -> bool {
         self.balas.is_some() || self.flags.any(NodeFlags::VALKEY)
     }

@@ -98,7 +98,7 @@ pub struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Decodes a complete frame, whose length [`frame_len`] returns.
+    /// Decodes one complete frame, as delimited by [`frame_len`].
     pub fn decode(frame: &'a [u8]) -> Result<Message<'a>, WireError> {
         let (header, raw) = Header::decode(frame)?;
         let body = Body::decode(&header, &raw, frame)?;

@@ -1,8 +1,9 @@
-//! Messages that only Balas nodes exchange. They have 24 bytes and no header, because masters send many of them.
+//! Compact messages that only Balas nodes exchange. Masters send many of them, so they are 24 bytes long and omit the
+//! regular header.
 //!
-//! Redis would close the link. So lease messages are sent only to nodes that
-//! [grant leases](super::Header::grants_leases), and the others only to nodes that send
-//! [Balas' fields](super::BalasFields): echoes and beats only if these say that the node knows in-sync sets.
+//! Redis would close the link on receiving one. Lease messages are therefore sent only to nodes that [grant
+//! leases](super::Header::grants_leases), and the others only to nodes that send the [Balas header
+//! fields](super::BalasFields). Echoes and beats also require support for in-sync sets.
 
 use super::header::{SIGNATURE, TYPE, VERSION};
 use super::{u16_at, u64_at};
@@ -33,21 +34,24 @@ const VALUE: usize = 16;
 /// A short message. `sent_ms` is the time of the request, by the clock of the requesting master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShortMessage {
-    /// The sender uses no promise, also no earlier one, for longer than `limit_ms` from now. 0 means no limit.
+    /// Requests a lease. The sender will not rely on this or any earlier grant for more than `limit_ms` from now. 0
+    /// means no limit.
     LeaseRequest { sent_ms: i64, limit_ms: u32 },
-    /// The sender votes for no replica of the receiver for `promise_ms`. A node without Balas' fields reads only the
-    /// lower 16 bits. A replica answers its master with 0, which only shows that it takes it for alive.
+    /// Promises not to vote for the receiver's replicas for `promise_ms`. A node without the Balas header fields reads
+    /// only the lower 16 bits. A replica responds to its master with 0, which only confirms that it considers the
+    /// master alive.
     LeaseGrant { sent_ms: i64, promise_ms: u32 },
     /// From a master to its replica: the writes up to this offset may have been acknowledged to clients.
     Offset { repl_offset: u64 },
     /// From a master that is shutting down to its replica: start a manual failover after reaching this offset.
     HandOver { repl_offset: u64 },
-    /// From a replica of a synchronous shard to its master: the time in the last beat, whether it has all that it has
-    /// acknowledged, whether it is shutting down, and whether it is receiving or running a write.
+    /// From a synchronous replica to its master. Contains the last beat's timestamp, and whether the replica still has
+    /// all writes that it acknowledged, is shutting down, or is receiving or applying a write.
     Echo { beat_ms: Option<u32>, is_intact: bool, is_leaving: bool, is_applying: bool },
-    /// The answer to an echo: the lower half of the master's time, and its offset if it has all acknowledged writes.
+    /// The response to an echo: the lower 32 bits of the master's time, and its offset if it has all acknowledged
+    /// writes.
     Beat { sent_ms: u32, log_end: Option<u64> },
-    /// The sender reaches another process with the node ID of the receiver.
+    /// The sender is connected to another process that has the receiver's node ID.
     Duplicate,
 }
 

@@ -1,4 +1,5 @@
-//! What holds for the in-sync sets after each call. A peer could break some of it, so only debug builds check it.
+//! Invariants of the in-sync sets, checked after each call. A faulty peer could violate some of them, so only debug
+//! builds check them.
 
 use super::master::MasterState;
 use crate::id::NodeId;

@@ -1,4 +1,9 @@
-//! The master's side: it proposes sets, and tells the server whom to wait for and until when to serve.
+//! The master's side of a synchronous shard: proposes in-sync sets, and determines which replicas the server waits for
+//! and how long it may serve.
+//!
+//! Replicas send *echoes*, and the master responds with timestamped *beats*. A restarted master is *in doubt* until it
+//! knows that it is *intact*, meaning that it has all acknowledged writes. The replicas that can settle this are its
+//! *witnesses*.
 //!
 //! ```text
 //!  start ─▶ in doubt ─ a member accepts its data ─▶ proposing ─ a quorum has stored the set ─▶ serving
@@ -15,31 +20,32 @@ use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
 use crate::roster::{Peer, Roster, RosterChange, Round};
 use crate::wire::{Extension, Heartbeat, ShortMessage};
 
-/// A master serves for this time after a beat that a member has echoed. The rest of the member's promise allows for clocks
-/// with different speeds.
+/// The duration of a member's lease, measured from the beat that it echoed. It is shorter than the member's promise, to
+/// allow for clock drift.
 const LEASE_MS: i64 = SILENCE_MS - 100;
-/// An echo with less of the lease left is too late: the lease would end before the next one.
+/// The minimum remaining lease for an echo to count as timely. With less, the lease would expire before the next echo.
 const USEFUL_LEASE_MS: i64 = 150;
-/// An echo arrives on both links, and gets one beat.
+/// Echoes within this interval get a single beat, because each echo is sent on both links.
 const SAME_ECHO_MS: i64 = 20;
-/// A proposal is sent again after the first of these times, and then less often, so that slow nodes can catch up.
+/// The initial interval for resending a proposal. It backs off to `REPEAT_MS`, so that slow nodes can catch up.
 const URGENT_REPEAT_MS: i64 = 200;
 const REPEAT_MS: i64 = 2000;
-/// False failovers are forgotten after this time in which the master has always had its lease.
+/// How long the master must hold its lease without interruption before the count of unnecessary failovers is reset.
 const CALM_MS: i64 = 15_000;
-/// A running replica that has not connected to its restarted master in this time cannot continue with the data of that.
+/// How long a running replica gets to connect to its restarted master. After that, it is assumed to be unable to
+/// continue from the master's data.
 const ACCEPT_MS: i64 = 2000;
 
-/// When a synchronous master may send a reply.
+/// The conditions under which a synchronous master may send a reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CommitRule {
-    /// The replicas that must have the writes that it shows.
+    /// The replicas that must acknowledge the writes that a reply depends on.
     pub awaited: Vec<NodeId>,
-    /// A set of this master is stored. Until then, no write is committed.
+    /// Whether the voters have stored an in-sync set from this master. Until then, no write is committed.
     pub is_stored: bool,
 }
 
-/// The last echo of a replica.
+/// The status reported in a replica's latest echo.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Echo {
     run: Option<u64>,
@@ -48,19 +54,19 @@ pub(super) struct Echo {
     is_applying: bool,
 }
 
-/// What this process keeps while it is the master of a synchronous shard.
+/// The state of a synchronous shard's master.
 pub(super) struct MasterState {
     pub roster: Roster<NodeId>,
     pub proposal: Option<Proposal>,
     pub has_changed: bool,
-    /// No witness has more data. That makes this master intact only when its set is stored.
+    /// No witness has more data than this master. The master still becomes intact only once its set is stored.
     is_best_left: bool,
-    /// Since when the only intact witness of this master in doubt is no member.
+    /// While this master is in doubt: when it found that its only intact witness is outside the in-sync set.
     outsider_since_ms: Option<i64>,
-    /// The replicas of the last set that is stored. `None` before the first one.
+    /// The replicas in the most recently stored set, or `None` if no set has been stored.
     pub stored: Option<Vec<NodeId>>,
     false_failovers: u8,
-    /// The old master, and until when its return shows that the failover was not needed.
+    /// The previous master, and a deadline. If it reappears before the deadline, the failover was unnecessary.
     suspect: Option<(Predecessor, i64)>,
     began_unix_ms: i64,
     calm_since_ms: i64,
@@ -69,25 +75,25 @@ pub(super) struct MasterState {
 #[derive(Clone, Copy)]
 pub(super) struct Proposal {
     pub stamp: Stamp,
-    /// It is in nodes.conf when so many changes are.
+    /// The proposal is in nodes.conf once `saved_changes` reaches this value.
     pub changes: u64,
-    /// When it was made. `None` once it is stored.
+    /// When the proposal was made, or `None` once a quorum has stored it.
     pub open_since_ms: Option<i64>,
 }
 
 impl Machine {
-    /// Returns when this master may reply, or `None` if it waits for no replica.
+    /// Returns the conditions for sending replies, or `None` if this master does not wait for replicas.
     pub fn commit_rule(&self) -> Option<&CommitRule> {
         self.in_sync.rule.as_ref()
     }
 
-    /// Returns until when this master may read or write keys, by the steady clock.
+    /// Returns the monotonic time until which this master may read or write keys.
     pub fn serves_until_ms(&self) -> i64 {
         self.in_sync.serves_until_ms.unwrap_or(i64::MAX)
     }
 
-    /// Takes one look at the replicas. `acked` has the offsets of those that are connected. A synchronous master needs
-    /// about ten of these calls per second.
+    /// Runs one review round of the roster. `acked` contains the offsets acknowledged by the connected replicas. A
+    /// synchronous master must call this about ten times per second.
     ///
     /// Requires: the server has followed [`Machine::commit_rule`] since before it read `round`.
     pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: Round, acked: &[(NodeId, u64)]) {
@@ -133,8 +139,8 @@ impl Machine {
         })
     }
 
-    /// Whether the voters have fallen silent together with a replica. They might still get a set without it, and then nobody
-    /// could replace this master, which never hears their answers.
+    /// Whether the voters went silent at the same time as a replica, which suggests that this master can send but not
+    /// receive. If the voters then stored a set without the replica, no node could replace this master.
     fn may_be_deaf(&self, cx: &Cx<'_>, replica: &Node) -> bool {
         // Before a promotion, the replica had no reason to send anything.
         let began_ms = self.in_sync.as_master.as_ref().map_or(0, |master| master.began_unix_ms);
@@ -154,15 +160,16 @@ impl Machine {
         self.in_sync.as_master.as_ref().is_some_and(|master| !master.is_best_left) && !self.in_sync.is_intact
     }
 
-    /// Returns the replicas that this master in doubt waits for: members and leaving ones that can come back with their data.
+    /// Returns the replicas that an in-doubt master waits for: current and departing members that could return with
+    /// their data.
     pub(super) fn witnesses(&self) -> impl Iterator<Item = NodeIdx> {
         let awaited = self.in_sync.as_master.iter().flat_map(|master| master.roster.awaited());
         let may_have_data = |node: &Node| !node.has(NodeFlags::NOADDR) && node.shard == self.me().shard;
         awaited.filter_map(|id| self.nodes.find(id)).filter(move |idx| may_have_data(&self.nodes[*idx]))
     }
 
-    /// A witness that has more data does not connect. So this master has all that is left if an intact member does, or all
-    /// witnesses do.
+    /// Checks whether this restarted master has the newest remaining data. A witness with more data refuses to connect,
+    /// so the check passes once an intact member has connected, or all witnesses have.
     fn resolve_doubt(&mut self, cx: &mut Cx<'_>, acked: &[(NodeId, u64)]) {
         let has_accepted = |idx: NodeIdx| acked.iter().any(|(id, _)| *id == self.nodes[idx].id);
         let is_confirmed = self.witnesses().any(|idx| has_accepted(idx) && self.is_intact_member(idx));
@@ -181,10 +188,11 @@ impl Machine {
         }
     }
 
-    /// Makes a dropped replica a member again if no other witness is intact, so that it can be elected. Otherwise, one that
-    /// needs a full sync would be spared for ever.
+    /// Adds a dropped replica back to the set if it is the only intact witness, so that it can be elected. Otherwise,
+    /// if it needed a full sync, the master would refuse that sync forever.
     ///
-    /// The witnesses include all replicas of the last stored set. So it is one of these, or that set has no intact member.
+    /// This is safe because the witnesses include every replica in the last stored set. Either this replica is one of
+    /// them, or that set has no intact member.
     fn list_only_intact_witness(&mut self, cx: &Cx<'_>) {
         let may_be_intact: Vec<NodeIdx> =
             self.witnesses().filter(|idx| self.says_intact(*idx) != Some(false)).collect();
@@ -226,11 +234,11 @@ impl Machine {
         self.in_sync.as_master.as_ref().is_some_and(|master| master.stored.is_none())
     }
 
-    /// Ends a manual failover whose replica has restarted or fallen silent, so that writes go on.
+    /// Aborts a manual failover whose replica has restarted or gone silent, so that writes can resume.
     fn give_up_lost_successor(&mut self, cx: &mut Cx<'_>) {
         let (Some(idx), Some(master)) = (self.failover_replica(), &self.in_sync.as_master) else { return };
         let node = &self.nodes[idx];
-        // The echoes of a distant replica are too late for the roster.
+        // The roster considers a high-latency replica silent even though its echoes arrive, so check those too.
         let is_silent = master.roster.is_silent(&node.id) && cx.steady_ms - node.in_sync.echoed_ms > LATE_MS;
         if is_silent || self.echo_of(idx).is_some_and(|echo| echo.run != self.manual.replica_run) {
             let text = "Manual failover aborted: the replica has restarted or does not answer.";
@@ -271,7 +279,7 @@ impl Machine {
         let run = self.links.get(link).and_then(|link| link.peer_run);
         let (id, now_ms) = (self.nodes[sender].id, cx.steady_ms as u32);
         let peer = &mut self.nodes[sender].in_sync;
-        // It is a replica, so it has no use for a lease.
+        // The sender is a replica, so any lease that this node granted it is obsolete.
         (peer.echo, peer.promised_until_ms) = (Some(Echo { run, is_intact, is_leaving, is_applying }), None);
         let until_ms =
             beat_ms.map(|beat_ms| cx.steady_ms - i64::from(now_ms.wrapping_sub(beat_ms)) + LEASE_MS);
@@ -282,14 +290,15 @@ impl Machine {
         if beat_ms.is_none() || peer.beat_sent_ms.is_none_or(|sent_ms| cx.steady_ms - sent_ms >= SAME_ECHO_MS)
         {
             peer.beat_sent_ms = Some(cx.steady_ms);
-            // The offset makes a replica intact, which a master must not do before its first set is stored.
+            // A replica becomes intact by reaching this offset, which must not happen before this master's first set is
+            // stored.
             let may_tell = !self.awaits_first_set() || self.says_intact(sender) == Some(true);
             let log_end = (self.in_sync.is_intact && may_tell).then_some(self.replication.repl_offset);
             for link in self.answered_links(sender) {
                 self.send_short(cx, link, ShortMessage::Beat { sent_ms: now_ms, log_end });
             }
             if self.in_sync.as_master.is_none() {
-                // It has missed that the shard is asynchronous.
+                // The replica has not learned yet that the shard is asynchronous.
                 self.send_set(cx, sender, self.me);
             }
         }
@@ -302,7 +311,7 @@ impl Machine {
         }
     }
 
-    /// Makes the shard of this master synchronous or asynchronous, has its set stored, and updates the commit rule.
+    /// Applies the configured replication mode, gets this master's in-sync set stored, and updates the commit rule.
     pub(super) fn advance_as_master(&mut self, cx: &mut Cx<'_>) {
         let is_wanted = self.config.is_synchronous || self.my_set().is_some();
         if self.in_sync.as_master.is_none() && is_wanted {
@@ -381,7 +390,7 @@ impl Machine {
         }
     }
 
-    /// Makes a new set, unless a successor has proposed one.
+    /// Proposes a new set, unless a successor has already proposed one.
     fn propose(&mut self, cx: &Cx<'_>, members: Vec<NodeId>) {
         let (shard, epoch) = (self.me().shard, self.me().config_epoch);
         let last = self.in_sync.sets.get(&shard).map_or(Stamp::default(), |set| set.stamp);
@@ -397,8 +406,8 @@ impl Machine {
         self.adopt_set(&set);
     }
 
-    /// Gives the proposal the next stamp if another node has a different set with the same one. This master has then used the
-    /// stamp before, and its nodes.conf was rolled back since.
+    /// Repeats the proposal with the next stamp if another node has a different set with the same stamp. This happens
+    /// if this master used the stamp before its nodes.conf was rolled back.
     pub(super) fn outbid_forgotten_set(&mut self, cx: &Cx<'_>, other: &InSyncSet) {
         let proposal = self.in_sync.as_master.as_ref().and_then(|master| master.proposal);
         let conflicts = |mine: &&InSyncSet| mine.stamp == other.stamp && *mine != other;
@@ -410,7 +419,8 @@ impl Machine {
         }
     }
 
-    /// Returns the newest proposal if it is in nodes.conf. Otherwise, the next process could use its stamp again.
+    /// Returns the newest proposal if it is saved in nodes.conf. An unsaved proposal must not be sent, because its
+    /// stamp could be reused after a restart.
     fn saved_proposal(&self) -> Option<Proposal> {
         self.in_sync
             .as_master
@@ -428,7 +438,8 @@ impl Machine {
         };
         let is_due = |(idx, node): &(NodeIdx, &Node)| {
             let peer = &node.in_sync;
-            // While the quorum is missing, answers are wanted again for whom they back.
+            // Until there is a quorum, also ask the voters that have confirmed, because the masters that they back may
+            // have changed.
             (open_since_ms.is_some() || peer.stored != Some(stamp))
                 && node.abilities.knows_sets == Some(true)
                 && (node.is_voter() || node.master == Some(self.me))
@@ -447,8 +458,8 @@ impl Machine {
         }
     }
 
-    /// Whether there are other voters, and they can store sets. A master without slots always asks
-    /// them: it may have been replaced by one that has given the slots away.
+    /// Whether there are other voters, and a majority can store sets. A master without slots consults even a single
+    /// voter, because a successor may have replaced it and migrated the slots away.
     pub(crate) fn has_voters_for_sets(&self) -> bool {
         let voters = || self.nodes.iter().map(|(_, node)| node).filter(|node| node.is_voter());
         let count = voters().count();
@@ -475,7 +486,7 @@ impl Machine {
         master.stored = Some(master.roster.listed().copied().collect());
         master.roster.set_stored();
         self.in_sync.is_intact = true;
-        // For the replicas that have left.
+        // Remove the departed replicas from nodes.conf.
         self.todo.save();
         if !self.config.is_synchronous {
             self.in_sync.as_master = None;

@@ -1,6 +1,7 @@
-//! The replica's side: it sends echoes, gives its master a lease, and notices when the master falls silent.
+//! The replica's side of a synchronous shard: sends periodic *echoes*, which renew the master's lease, and detects when
+//! the master goes silent.
 //!
-//! A beat answers an echo, so both sides notice a link that fails in one direction.
+//! The master sends a *beat* only in response to an echo, so both sides notice a link that fails in one direction.
 
 use super::LATE_MS;
 use crate::id::NodeId;
@@ -11,20 +12,21 @@ use crate::machine::{Cx, LinkId, LogLevel, Machine, MasterLink, Provenance, log}
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{Heartbeat, ShortMessage};
 
-/// A member stands after this time without a beat, and commits nothing without its old master before.
+/// The time without a beat after which a member runs for election. Until then, it commits nothing without its old
+/// master.
 pub(crate) const SILENCE_MS: i64 = 850;
 /// After this time without a beat, the members exchange their offsets, and ping the voters.
 const EXCHANGE_AFTER_MS: i64 = 500;
-/// The delay of an election for each member that goes first.
+/// The election delay for each better-ranked member.
 const TURN_MS: i64 = 150;
 
-/// The times in beats have 32 bits, so they tell the order only of beats that are less than 24 days apart.
+/// The maximum distance between comparable beats. Their 32-bit timestamps wrap, so the order is lost after 24 days.
 const COMPARABLE_MS: i64 = 20 * 24 * 3_600_000;
 
-/// How a replica hears its master. Times are from the steady clock.
+/// Tracks the beats that a replica receives from its master. Times are monotonic unless noted.
 #[derive(Default)]
 pub(super) struct Watch {
-    /// Until when the silence is counted. `None` before the first echo.
+    /// When `silent_ms` was last updated. `None` before the first echo.
     counted_ms: Option<i64>,
     silent_ms: i64,
     /// When the silence began, as Unix time.
@@ -41,13 +43,13 @@ pub(super) struct Watch {
 #[derive(Clone, Copy)]
 pub(super) struct Predecessor {
     pub id: NodeId,
-    /// The run ID of its process, if its silence was the cause.
+    /// The old master's run ID, if it was replaced because it went silent.
     pub silent_run: Option<u64>,
 }
 
 impl Machine {
-    /// Forgets the former master. If this node has handed over to `next`, the silence of that counts from its last
-    /// message: it may have failed before it could tell of its promotion.
+    /// Resets monitoring for the new master `next`. After a handover to `next`, silence is measured from its last
+    /// message, because it may have failed before announcing its promotion.
     pub(crate) fn forget_watch(&mut self, cx: &Cx<'_>, next: NodeIdx) {
         self.in_sync.watch = Watch::default();
         if self.failover_replica() == Some(next) {
@@ -62,7 +64,7 @@ impl Machine {
         if self.my_set().is_none() {
             self.in_sync.watch = Watch::default();
         } else if self.in_sync.watch.counted_ms.is_none() && self.me().master.is_some() {
-            // The master may not know yet whose replica this node is.
+            // The master may not know yet that this node is its replica.
             if let Some(link) = self.me().master.and_then(|master| self.any_link(master)) {
                 self.send_heartbeat(cx, link, Heartbeat::Pong);
             }
@@ -87,12 +89,14 @@ impl Machine {
         self.send_echo(cx, master);
     }
 
-    /// Returns the Unix time after which a message shows that the silence of the master is not the fault of this replica.
+    /// Returns the Unix time after which any received message proves that the master's silence is not caused by this
+    /// replica's connectivity.
     fn silence_began_ms(&self) -> i64 {
         self.in_sync.watch.began_unix_ms + LATE_MS
     }
 
-    /// Uses both links, so that the replies also show which of them works.
+    /// Pings the voters that have been silent for as long as the master. Uses both links, so that the replies also show
+    /// which link works.
     fn ping_quiet_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             let node = &self.nodes[idx];
@@ -105,13 +109,13 @@ impl Machine {
         }
     }
 
-    /// Whether the master is silent, and the voters are not. The pledges to a candidate that hears no votes would keep its
-    /// master from dropping it.
+    /// Whether the master is silent but the voters are not. A replica that cannot receive votes must not run, because
+    /// the voters' pledges would prevent its master from dropping it.
     pub(crate) fn misses_only_master(&self) -> bool {
         self.master_silent_ms().is_some() && self.hears_voters_after(self.silence_began_ms())
     }
 
-    /// Uses both links, because published messages can delay either.
+    /// Sends an echo on both links, because Pub/Sub traffic can delay either one.
     fn send_echo(&self, cx: &mut Cx<'_>, master: NodeIdx) {
         if self.nodes[master].abilities.knows_sets != Some(true) || !self.in_sync.has_started {
             return;
@@ -119,7 +123,7 @@ impl Machine {
         let (is_intact, is_leaving) = (self.is_intact_replica(), self.handover.is_leaving());
         let is_applying = self.replication.is_applying;
         for link in self.answered_links(master) {
-            // The time of another process means nothing to this one.
+            // A beat's timestamp is meaningful only to the process that sent it.
             let run = self.links.get(link).and_then(|link| link.peer_run);
             let beat_ms = self.in_sync.watch.beat.filter(|(of, _)| *of == run).map(|(_, sent_ms)| sent_ms);
             self.send_short(cx, link, ShortMessage::Echo { beat_ms, is_intact, is_leaving, is_applying });
@@ -145,7 +149,7 @@ impl Machine {
         self.nodes[sender].in_sync.promised_until_ms = Some(cx.steady_ms + SILENCE_MS);
         let watch = &mut self.in_sync.watch;
         watch.beat = Some((run, sent_ms));
-        // A master that has restarted without all writes is as good as silent, until this replica has accepted its data.
+        // A restarted master that may lack writes counts as silent until this replica has accepted its data.
         if log_end.is_some() || matches!(self.replication.master_link, MasterLink::Up { .. }) {
             (watch.counted_ms, watch.silent_ms, watch.began_unix_ms) = (Some(cx.steady_ms), 0, cx.now_ms);
         }
@@ -157,7 +161,8 @@ impl Machine {
         }
     }
 
-    /// Marks this replica as intact when it has reached the offset in a beat. That covers all its earlier acknowledgements.
+    /// Marks this replica as intact once it reaches the offset in a beat. That offset covers every write that it
+    /// acknowledged earlier.
     pub(super) fn check_caught_up(&mut self) {
         let (facts, watch) = (&self.replication, &mut self.in_sync.watch);
         if !matches!(facts.master_link, MasterLink::Up { .. }) {
@@ -194,18 +199,20 @@ impl Machine {
         self.is_synchronous() && (self.election.is_candidate() || self.me().is_master())
     }
 
-    /// Returns for how long the master has sent no beat, if that is too long.
+    /// Returns the time since the master's last beat, or `None` if the timeout has not been reached.
     pub(crate) fn master_silent_ms(&self) -> Option<i64> {
         Some(self.in_sync.watch.silent_ms).filter(|silent_ms| *silent_ms >= self.patience_ms())
     }
 
-    /// Returns the silence that the shard takes for a failure. It grows with failovers that were not needed.
+    /// Returns how long the master may be silent before it counts as failed. The timeout grows after unnecessary
+    /// failovers.
     pub(super) fn patience_ms(&self) -> i64 {
         let doublings = self.my_set().map_or(0, |set| set.false_failovers.saturating_sub(1).min(4));
         (SILENCE_MS << doublings).min(self.config.node_timeout_ms.max(SILENCE_MS))
     }
 
-    /// Returns for how long this member lets others go first. The one with the most data spares the others a full sync.
+    /// Returns this member's election delay. The member with the most data goes first, so that the others need no full
+    /// sync.
     pub(crate) fn member_turn_ms(&self, master: NodeIdx) -> i64 {
         let mine = (self.replication.repl_offset, std::cmp::Reverse(self.me().tie_order()));
         let members = self
@@ -215,7 +222,7 @@ impl Machine {
             * TURN_MS
     }
 
-    /// Notes that this replica replaces `old`. Its dataset is the right one from now on.
+    /// Records that this replica is replacing `old`, which makes its dataset authoritative.
     pub(crate) fn note_promotion(&mut self, cx: &mut Cx<'_>, old: NodeIdx) {
         if self.is_electable_member() == Some(false) && !self.manual.has_caught_up() {
             let text = "This replica is taking over although it may lack acknowledged writes. Any such writes will be lost.";

@@ -1,5 +1,5 @@
 //! Synchronous shards: only a node that has all acknowledged writes can be elected. `docs/internals/sync-replication.md`
-//! has the rules, and the argument for them.
+//! explains the rules and why they are safe.
 //!
 //! ```text
 //!  member                     master                         voters
@@ -27,31 +27,32 @@ use member::Watch;
 use sets::Backing;
 use std::collections::BTreeMap;
 
-/// Messages that arrive up to this time after the last echo or beat do not show that this node still receives any.
+/// The allowance for messages in flight. A message that arrives within this time of the last echo or beat does not
+/// prove that this node can still receive.
 const LATE_MS: i64 = 200;
 
-/// What a node knows about synchronous shards.
+/// A node's state for synchronous replication.
 #[derive(Default)]
 pub(crate) struct InSync {
     pub sets: BTreeMap<ShardId, InSyncSet>,
-    /// The number of changes of `sets`, and how many of them are in nodes.conf.
+    /// The number of changes to `sets`. `saved_changes` counts those that are saved in nodes.conf.
     changes: u64,
     saved_changes: u64,
     /// The server has loaded its files.
     has_started: bool,
-    /// This node has lost nothing that it has acknowledged, or has caught up since.
+    /// This node has lost no acknowledged writes, or has since caught up.
     is_intact: bool,
-    /// The files are older than they say.
+    /// The files were rolled back to an older copy, so their claim to be complete cannot be trusted.
     is_rolled_back: bool,
     /// An intact member has accepted the data with which this master has restarted.
     pub is_confirmed: bool,
-    /// Replicas that the last process was dropping. The voters may still take them for members.
+    /// Replicas that the previous process was dropping. The voters may still consider them members.
     pub were_leaving: Vec<NodeId>,
     /// `None` unless this node is the master of a synchronous shard.
     as_master: Option<MasterState>,
     watch: Watch,
     rule: Option<CommitRule>,
-    /// `None` for no limit.
+    /// When the members' lease expires. `None` if no lease is needed.
     serves_until_ms: Option<i64>,
     logged_warning: Option<String>,
 }
@@ -61,46 +62,47 @@ impl InSync {
         (self.is_intact, self.is_rolled_back) = (false, true);
     }
 
-    /// An operator accepts the loss of any writes that this node lacks.
+    /// Marks the dataset as intact, because an operator has accepted the loss of any missing writes.
     pub(super) fn trust_dataset(&mut self) {
         self.is_intact = true;
     }
 }
 
-/// What a node knows about the part of another one. Times are from the steady clock.
+/// The synchronous replication state kept for each peer. Times are monotonic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerState {
-    /// The newest set of this master that it has saved.
+    /// The stamp of the newest set from this master that the peer has saved.
     pub stored: Option<Stamp>,
-    /// What came with its last confirmation, and with its last vote.
+    /// The masters that the peer backed in its last confirmation. `vote_backing` is the same for its last vote.
     store_backing: Option<Backing>,
     pub vote_backing: Option<Backing>,
-    /// The epoch of the overdue pledge against this master in its last heartbeat. 0 for none.
+    /// The epoch of the overdue pledge against this master that the peer's last heartbeat reported, or 0.
     pub overdue_epoch: Epoch,
-    /// The last proposal to it, and when it was sent.
+    /// The last proposal sent to the peer, and when it was sent.
     proposed: Option<(Stamp, i64)>,
-    /// Its proposal, which is answered on the link when so many changes are saved.
+    /// The peer's pending proposal: its stamp, the link to reply on, and the `saved_changes` value to wait for.
     unanswered: Option<(Stamp, LinkId, u64)>,
-    /// Its last echo to this master.
+    /// The peer's last echo to this master.
     echo: Option<master::Echo>,
-    /// Until when it lets this master serve.
+    /// When the lease that the peer granted this master expires.
     lease_until_ms: Option<i64>,
-    /// When the lease has last grown, even if too late to be of use.
+    /// When the lease was last extended, even if the echo came too late to be useful.
     echoed_ms: i64,
-    /// The lease has grown since the last round.
+    /// Whether the lease has been extended since the last review round.
     has_answered: bool,
     beat_sent_ms: Option<i64>,
-    /// Until when it may serve as a master with the lease of this node.
+    /// When the lease that this node granted the peer expires.
     pub promised_until_ms: Option<i64>,
 }
 
 impl Machine {
-    /// Returns the number of changes that [`Machine::nodes_conf`] contains, for [`Event::Saved`](super::Event::Saved).
+    /// Returns the number of in-sync set changes that [`Machine::nodes_conf`] includes, for
+    /// [`Event::Saved`](super::Event::Saved).
     pub fn set_changes(&self) -> u64 {
         self.in_sync.changes
     }
 
-    /// Returns the number in the last [`Event::Saved`](super::Event::Saved).
+    /// Returns the change count from the last [`Event::Saved`](super::Event::Saved).
     pub fn saved_set_changes(&self) -> u64 {
         self.in_sync.saved_changes
     }
@@ -114,7 +116,7 @@ impl Machine {
         self.in_sync.as_master.is_some()
     }
 
-    /// Lets a master that has a new epoch have its set stored again.
+    /// Makes this master propose its set again, after its epoch has changed.
     pub(crate) fn propose_set_again(&mut self) {
         if let Some(master) = &mut self.in_sync.as_master {
             (master.has_changed, master.stored) = (true, None);
@@ -126,19 +128,20 @@ impl Machine {
         self.in_sync.is_intact && self.is_synchronous()
     }
 
-    /// Returns the set of this node's shard, if that is synchronous.
+    /// Returns the in-sync set of this node's shard, or `None` if the shard is asynchronous.
     fn my_set(&self) -> Option<&InSyncSet> {
         self.in_sync.sets.get(&self.me().shard).filter(|set| !set.members.is_empty())
     }
 
-    /// Whether a quorum of the voters, which can include this node, has sent it something after this Unix time.
+    /// Whether this node has heard from a quorum of the voters since the Unix time `since_ms`. It counts itself if it
+    /// is a voter.
     pub(crate) fn hears_voters_after(&self, since_ms: i64) -> bool {
         let voters = self.nodes.iter().filter(|(_, node)| node.is_voter());
         voters.filter(|(idx, node)| *idx == self.me || node.data_received_ms > since_ms).count()
             >= self.quorum()
     }
 
-    /// Takes over what the server knows about its dataset.
+    /// Updates whether this node is intact, based on the server's latest replication state.
     pub(crate) fn note_dataset(&mut self) {
         if !self.replication.is_starting && !std::mem::replace(&mut self.in_sync.has_started, true) {
             self.in_sync.is_intact |= self.replication.has_intact_files && !self.in_sync.is_rolled_back;
@@ -157,12 +160,12 @@ impl Machine {
         self.log_in_sync_warning(cx);
     }
 
-    /// Does what follows from the last event. Called at the end of each call.
+    /// Advances the synchronous replication state. Runs at the end of every call into the state machine.
     pub(crate) fn advance_in_sync(&mut self, cx: &mut Cx<'_>) {
         if self.me().is_master() {
             return self.advance_as_master(cx);
         }
-        // The rule stays until the server has changed its role, too.
+        // Keep the commit rule until the server has also changed its role.
         if self.in_sync.as_master.take().is_some() {
             self.in_sync.serves_until_ms = Some(i64::MIN);
             self.broadcast_pong(cx, Audience::Everybody);

@@ -1,9 +1,11 @@
-//! The voter's side: it stores the sets of all shards, and its pledges.
+//! The voter's side of synchronous replication: stores every shard's in-sync set, and its own *pledges* (records of
+//! votes that may have elected a candidate).
 //!
-//! **Invariant:** a set is in nodes.conf before its master hears of that, and no set is confirmed that a pledge forbids.
+//! **Invariant:** a voter confirms a set only after saving it in nodes.conf, and never if a pledge forbids it.
 //!
-//! Voters are replaced too. So a vote hands down all that the voter has stored, and an answer counts only together with
-//! those whose senders back its sender.
+//! Voters can themselves be replaced. A vote therefore passes everything that the voter has stored to the candidate,
+//! and responses form a quorum only if their senders *back* each other: each considers the others voters and knows of
+//! no successor to them.
 
 use super::PeerState;
 use crate::id::{Epoch, NodeId};
@@ -12,16 +14,16 @@ use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, Machine};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// The masters that a voter backs in its last answer, with their epochs.
+/// The masters that a voter recognized as current voters in its last response, with their epochs.
 #[derive(Clone, Debug)]
 pub(crate) struct Backing {
-    /// The configuration epoch of the voter. The answer does not count for a later time as a master.
+    /// The voter's configuration epoch. The response no longer counts once the voter has a greater one.
     epoch: Epoch,
     masters: Vec<(NodeId, Epoch)>,
 }
 
 impl Machine {
-    /// Processes the extensions of a heartbeat that concern sets. Requires: its role and slots are processed.
+    /// Processes a heartbeat's in-sync set extensions. Requires: the sender's role and slots have been processed.
     pub(crate) fn process_sets(
         &mut self,
         cx: &mut Cx<'_>,
@@ -36,7 +38,7 @@ impl Machine {
             && self.in_sync.sets.contains_key(&node.shard)
             && !self.is_superseded(sender, node.config_epoch, None)
         {
-            // Its replies wait for nobody.
+            // This master does not support synchronous replication, so its shard's set is no longer valid.
             self.in_sync.sets.remove(&node.shard);
             self.todo.save();
         }
@@ -82,12 +84,12 @@ impl Machine {
         }
     }
 
-    /// Keeps a set if it is the newest one of its shard.
+    /// Stores a set if it is the newest known for its shard.
     pub(super) fn adopt_set(&mut self, set: &InSyncSet) {
         if self.in_sync.sets.get(&set.shard).is_none_or(|known| known.stamp < set.stamp) {
             self.in_sync.sets.insert(set.shard, set.clone());
             self.in_sync.changes += 1;
-            // Nothing waits for the disk meanwhile: a slow one must not make this node look dead.
+            // Save in the background, so that a slow disk does not make this node look dead.
             self.todo.save();
             self.todo.failover |= set.shard == self.me().shard;
         }
@@ -109,13 +111,13 @@ impl Machine {
         Extension::Answer { stored, backs: backed.map(|(_, node)| (node.id, node.config_epoch)).collect() }
     }
 
-    /// Whether another node than `candidate` may have replaced a master that has this epoch.
+    /// Whether a node other than `candidate` may have replaced `master` after `epoch`.
     pub(super) fn is_superseded(&self, master: NodeIdx, epoch: Epoch, candidate: Option<NodeId>) -> bool {
         self.has_successor(master, epoch)
             || self.pledges_against(master, epoch).any(|pledge| Some(pledge.candidate) != candidate)
     }
 
-    /// Whether the shard of a master with this epoch has a later master, or a set of one.
+    /// Whether the shard of `master` has another master, or an in-sync set, with an epoch greater than `epoch`.
     pub(crate) fn has_successor(&self, master: NodeIdx, epoch: Epoch) -> bool {
         let is_replaced = self.nodes.iter().any(|(idx, node)| {
             idx != master
@@ -135,7 +137,7 @@ impl Machine {
         self.obligations.pledges().iter().filter(forbids)
     }
 
-    /// Whether this node takes another one for a voter that nobody replaces, except for `candidate`.
+    /// Whether node `idx` is a voter with no possible successor other than `candidate`.
     fn backs(&self, idx: NodeIdx, candidate: Option<NodeId>) -> bool {
         self.nodes[idx].is_voter() && !self.is_superseded(idx, self.nodes[idx].config_epoch, candidate)
     }
@@ -144,7 +146,7 @@ impl Machine {
         self.in_sync.sets.values().any(|set| !set.members.is_empty())
     }
 
-    /// Returns how many of the voters that have answered this node back each other.
+    /// Counts the responding `voters` that this node and all the other responders back.
     pub(crate) fn count_backed(
         &self,
         voters: &[NodeIdx],
@@ -179,12 +181,13 @@ impl Machine {
         (!set.members.is_empty()).then(|| set.members.contains(&self.nodes[replica].id))
     }
 
-    /// Sends a candidate what it must know as a voter. Requires: the vote for it follows.
+    /// Sends a candidate the sets and pledges that it will need as a voter. Requires: the vote is sent next.
     pub(crate) fn hand_down_sets(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
         let id = self.nodes[candidate].id;
         if !self.in_sync.sets.is_empty() {
             let sets = self.in_sync.sets.values().cloned().map(Extension::KnownSet);
-            // The pledges against a master are void if it is re-elected, and would only hinder it otherwise.
+            // Omit the pledges against a master that runs for re-election. They are void if it wins, and only get in
+            // its way if it loses.
             let own_shard = (candidate == master).then_some(self.nodes[master].shard);
             let is_needed = |pledge: &&Pledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
             let pledges = self.obligations.pledges().iter().filter(is_needed);
@@ -194,8 +197,8 @@ impl Machine {
         }
     }
 
-    /// Ends the pledge to a replica that is no candidate, unless it may have won and been replaced. Older messages have a
-    /// smaller epoch.
+    /// Releases the pledge to a replica that is no longer a candidate, unless it may have won and since been replaced.
+    /// Messages from before the vote are recognized by their smaller epoch.
     pub(crate) fn end_pledge(&mut self, sender: NodeIdx, header: &Header<'_>) {
         let has_ended = self.obligations.end_pledges(|pledge| {
             let has_lost = header.config_epoch < pledge.epoch || self.nodes[sender].shard != pledge.shard;
@@ -204,8 +207,8 @@ impl Machine {
         self.todo.save |= has_ended && !self.in_sync.sets.is_empty();
     }
 
-    /// Forgets the sets of shards without nodes, and pledges that say nothing more. That of a winner stays until a set shows
-    /// its epoch, so that it is handed down.
+    /// Removes the sets of shards without nodes, and obsolete pledges. A winner's pledge is kept until a set carries
+    /// its epoch, so that the pledge is passed on to new voters.
     pub(super) fn prune_sets(&mut self) {
         let nodes = &self.nodes;
         self.in_sync.sets.retain(|shard, _| nodes.iter().any(|(_, node)| node.shard == *shard));
@@ -217,17 +220,17 @@ impl Machine {
         self.todo.save |= has_ended && !self.in_sync.sets.is_empty();
     }
 
-    /// Sends a node the set of the shard of `master`, if there is one.
+    /// Sends `to` the in-sync set of `master`'s shard, if there is one.
     pub(crate) fn send_set(&mut self, cx: &mut Cx<'_>, to: NodeIdx, master: NodeIdx) {
         if let Some(set) = self.in_sync.sets.get(&self.nodes[master].shard) {
             self.send_about_sets(cx, to, vec![Extension::KnownSet(set.clone())]);
         }
     }
 
-    /// Returns the link for a vote or its request, and for the sets that must arrive before these.
+    /// Returns the link for votes, vote requests, and the sets that must precede them.
     ///
-    /// That is the one on which the node was heard last. The other one may be broken, which can go unnoticed for more than the
-    /// node timeout.
+    /// This is the link that most recently received a message from the node. The other link may be broken, which can go
+    /// unnoticed for longer than the node timeout.
     pub(crate) fn election_link(&self, idx: NodeIdx) -> Option<LinkId> {
         let node = &self.nodes[idx];
         if self.in_sync.sets.is_empty() || node.abilities.knows_sets != Some(true) {
@@ -246,14 +249,15 @@ impl Machine {
         }
     }
 
-    /// Tells the replicas of a failed master whether they are members. The master may not have reached them.
+    /// Sends a failed master's in-sync set to its replicas, which may not have received it from the master.
     pub(crate) fn send_set_to_replicas(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         for replica in self.nodes[master].replicas.clone() {
             self.send_set(cx, replica, master);
         }
     }
 
-    /// Sends the voters the set of this node's shard, which they may have missed, and so whether it is a candidate.
+    /// Sends this shard's in-sync set to the voters, which may have missed it. The header also shows whether this node
+    /// is a candidate.
     pub(crate) fn send_set_to_voters(&mut self, cx: &mut Cx<'_>) {
         for idx in self.nodes.indices() {
             if self.nodes[idx].is_voter() {

@@ -1,12 +1,12 @@
-//! What operators see of a synchronous shard.
+//! The status and warnings of a synchronous shard, as reported to operators.
 
 use crate::id::NodeId;
 use crate::machine::{Cx, LogLevel, Machine, log};
 
-/// A set that is not stored after this time is worth a warning.
+/// How long storing an in-sync set may take before a warning is shown.
 const SLOW_STORE_MS: i64 = 2000;
 
-/// The part of a node in synchronous replication.
+/// A node's synchronous replication status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum InSyncStatus {
     /// The shard is asynchronous.
@@ -14,7 +14,7 @@ pub enum InSyncStatus {
     Off,
     /// A master that serves keys.
     Serving,
-    /// A master that serves no keys.
+    /// A master that cannot serve keys until it has a stored set and its members' leases.
     Waiting,
     /// A replica that may be elected.
     Member,
@@ -27,7 +27,7 @@ pub struct InSyncView {
     pub status: InSyncStatus,
     /// The replicas in the set.
     pub replicas: Vec<NodeId>,
-    /// Why the promise is not kept, or the shard waits.
+    /// Explains why acknowledged writes are at risk, or what the shard is waiting for.
     pub warning: Option<String>,
 }
 

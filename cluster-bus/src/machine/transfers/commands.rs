@@ -1,4 +1,4 @@
-//! The steps of a migration that the server takes.
+//! The methods through which the server drives an atomic slot migration.
 
 use super::Entry;
 use crate::id::{MigrationId, NodeId};
@@ -19,7 +19,7 @@ impl Machine {
         }
     }
 
-    /// Checks that this master can send slots to another one, at once or when an earlier migration has ended.
+    /// Checks that this master can export `slots` to `target`, either now or after an earlier migration ends.
     pub fn check_export(&self, slots: &SlotSet, target: &NodeId) -> Result<(), CommandError> {
         self.check_migrations()?;
         if slots.iter().any(|slot| self.slots.owner(slot) != Some(self.me)) {
@@ -53,7 +53,7 @@ impl Machine {
         !matches!(stage, None | Some(Stage::Left | Stage::Withdrawn | Stage::Taken | Stage::Abandoned))
     }
 
-    /// Refuses CLUSTER SETSLOT for a slot of a migration.
+    /// Fails if the slot is part of an atomic migration, which rules out CLUSTER SETSLOT.
     pub(crate) fn require_no_transfer(&self, slot: Slot) -> Result<(), CommandError> {
         match self.transfers.of_slot(slot).map(|transfer| transfer.stage.is_of_source()) {
             Some(true) => Err(CommandError::ExportInProgress),
@@ -75,7 +75,7 @@ impl Machine {
         if transfer.stage.is_of_source() {
             transfer.slots.iter().for_each(|slot| _ = self.slots.imported.remove(&slot));
         } else {
-            // The files must not have keys of a migration that nodes.conf does not know.
+            // nodes.conf must record the import before any of its keys reach the data files.
             self.todo.save_and_sync();
         }
         let start = cx.out.len();
@@ -85,7 +85,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Tells the shard that the slots of an export will be released soon.
+    /// Notifies the replicas that an export's slots are about to be released.
     pub fn offer_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
         self.change_transfer(cx, name, &[Stage::Exporting], |machine, cx, at| {
             machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
@@ -93,14 +93,16 @@ impl Machine {
         })
     }
 
-    /// Makes commands for the offered slots wait, from the next routing table on. Requires: the shard knows the offer.
+    /// Pauses commands for the offered slots, starting with the next routing table. Requires: the replicas have
+    /// confirmed the offer.
     pub fn hold_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
         self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
             (machine.transfers.entries[at].is_held, machine.todo.routing) = (true, true);
         })
     }
 
-    /// Must be called before the grant is sent. Returns false if it must not be.
+    /// Records that the target is about to be granted the slots. Call this first, and do not send the grant if it
+    /// returns false.
     pub fn grant_slots(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
         self.change_transfer(cx, name, &[Stage::Offered], |machine, _, at| {
             let transfer = &mut machine.transfers.entries[at].transfer;
@@ -110,7 +112,8 @@ impl Machine {
         })
     }
 
-    /// Requires: the grant has arrived, and the replicas have all writes before it.
+    /// Advances an import to `Prepared`. Requires: the source's grant has arrived, and the replicas have all preceding
+    /// writes.
     pub fn prepare_import(&mut self, cx: &mut Cx<'_>, name: &MigrationId, has_stock_peer: bool) -> bool {
         self.change_transfer(cx, name, &[Stage::Importing], |machine, cx, at| {
             machine.transfers.entries[at].transfer.has_stock_peer = has_stock_peer;
@@ -118,10 +121,11 @@ impl Machine {
         })
     }
 
-    /// Makes a migration fail. Returns false if that is too late.
+    /// Aborts a migration. Returns false if it is too late to abort.
     pub fn give_up_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) -> bool {
         let mut stages = vec![Stage::Exporting, Stage::Offered, Stage::Importing];
-        // A Balas source decides about a prepared import. An earlier master of this shard may have taken its slots.
+        // If the source runs Balas, only it can abort a prepared import, because an earlier master of this shard may
+        // have taken the slots.
         if self.transfers().any(|transfer| transfer.name == *name && transfer.has_stock_peer) {
             stages.push(Stage::Prepared);
         }
@@ -131,14 +135,15 @@ impl Machine {
         })
     }
 
-    /// Records that the connection of an export has ended, so that a stock target will not get a grant any more.
+    /// Records that an export's connection has closed, so a Redis or Valkey target can no longer receive the grant.
     pub fn note_disconnected(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
         self.change_transfer(cx, name, &[Stage::Released], |machine, cx, at| {
             machine.transfers.entries[at].disconnected_ms.get_or_insert(cx.steady_ms);
         });
     }
 
-    /// Forgets a migration. Requires: the shard knows its last stage, and this node has no keys of slots that it does not own.
+    /// Removes a finished migration. Requires: the replicas have confirmed its final stage, and this node has no keys
+    /// in slots that it does not own.
     pub fn end_transfer(&mut self, cx: &mut Cx<'_>, name: &MigrationId) {
         let stages = [Stage::Left, Stage::Withdrawn, Stage::Taken, Stage::Abandoned];
         self.change_transfer(cx, name, &stages, |machine, _, at| {
@@ -148,7 +153,7 @@ impl Machine {
         });
     }
 
-    /// Calls `change` with the position of a migration, if this is its master and it is at one of the stages.
+    /// Calls `change` with a migration's index, if this node is a master and the migration is at one of `stages`.
     fn change_transfer(
         &mut self,
         cx: &mut Cx<'_>,

@@ -1,5 +1,5 @@
-//! Atomic slot migration: who owns the slots. The server moves their keys. `docs/internals/slot-migration.md` has the
-//! argument.
+//! The ownership transfer in an atomic slot migration. The server moves the keys separately.
+//! `docs/internals/slot-migration.md` explains why the protocol is safe.
 //!
 //! ```text
 //!  replicas          source                           target             replicas
@@ -11,11 +11,13 @@
 //!     │                │─────────── Left ───────────────▶│ outbids the source│
 //! ```
 //!
-//! **Invariant:** the target takes slots only when the source has released them, and the source serves them again only when
-//! the target has refused them. Before either side commits itself, its replicas and its nodes.conf know that it may.
+//! **Invariant:** the target takes slots only after the source has released them, and the source serves them again only
+//! after the target has refused them. Before either side commits, it records its intent on its replicas and in
+//! nodes.conf.
 //!
-//! The source claims the slots until it hears of `Taken`, and its epoch can grow meanwhile. So epochs do not decide between
-//! the two sides, and the migration ends only when the epoch of the target is greater than that of all these claims.
+//! The source keeps claiming the slots until it receives `Taken`, and its epoch can grow meanwhile. Epochs therefore do
+//! not decide ownership between the two sides, and the migration ends only when the target's epoch exceeds the epochs
+//! of all those claims.
 
 mod commands;
 mod peer;
@@ -34,27 +36,27 @@ pub(crate) struct Transfers {
     entries: Vec<Entry>,
     /// The slots whose keys were deleted after a migration. Older files can still contain them.
     pub discarded: SlotSet,
-    /// The replicas must be told of a change.
+    /// A change has not been sent to the replicas yet.
     has_changed: bool,
 }
 
-/// A migration, with what only this process knows about it. Times are from the steady clock.
+/// A migration, plus state that is neither saved nor replicated. Times are monotonic.
 struct Entry {
     transfer: Transfer,
     since_ms: i64,
     /// The replicas that have confirmed the stage.
     confirmed: Vec<NodeId>,
-    /// The stage is known to the shard.
+    /// Every replica that could be elected knows the current stage.
     is_known: bool,
     /// The source has answered this stage, and the next step needs a new epoch.
     is_answered: bool,
-    /// The source has left the taken slots. From then on, epochs decide.
+    /// The source has stopped claiming the slots. From then on, epochs decide ownership as usual.
     has_source_left: bool,
-    /// Commands for the slots wait.
+    /// Commands for the slots are paused.
     is_held: bool,
-    /// Since when there has been no connection to the other side.
+    /// When the migration's connection to the peer closed.
     disconnected_ms: Option<i64>,
-    /// When the other side was last told of the stage.
+    /// When the current stage was last sent to the peer.
     told_ms: Option<i64>,
 }
 
@@ -83,7 +85,7 @@ impl Transfers {
         self.iter().position(|transfer| transfer.name == *name)
     }
 
-    /// Returns the migration that has a slot.
+    /// Returns the migration that includes `slot`.
     pub(super) fn of_slot(&self, slot: Slot) -> Option<&Transfer> {
         self.iter().find(|transfer| transfer.slots.contains(slot))
     }
@@ -120,7 +122,7 @@ impl Machine {
         Some((entry.transfer.stage, entry.is_known && !self.awaits_source(entry) && !self.may_be_outranked()))
     }
 
-    /// Whether this shard may have taken a slot from the shard of a node, and that has not said yet that it has left it.
+    /// Whether this shard may have taken `slot` from the shard of node `idx`, which has not reported `Left` yet.
     pub(super) fn is_taken_from(&self, slot: Slot, idx: NodeIdx) -> bool {
         let is_open = |entry: &&Entry| entry.transfer.slots.contains(slot) && !entry.has_source_left;
         let source = self
@@ -133,7 +135,7 @@ impl Machine {
             && self.transfers.may_have_taken(slot)
     }
 
-    /// Whether a replica may have data that this master has lost in a restart. A write would hide that.
+    /// Whether a replica may have data that this master lost in a restart. A new write would mask the loss.
     fn may_be_outranked(&self) -> bool {
         self.me().is_master() && (self.is_in_doubt() || self.state.is_restarted_master)
     }
@@ -151,8 +153,8 @@ impl Machine {
         self.nodes.find(id).is_some_and(|idx| slots.iter().all(|slot| self.is_in_shard_of(slot, idx)))
     }
 
-    /// Returns the slots of other masters that have been here in a migration, or that this node lost as a master. Keys in them
-    /// are outdated.
+    /// Returns other masters' slots for which this node may still have stale keys, from a migration or from losing the
+    /// slots as a master.
     pub fn discarded_slots(&self) -> impl Iterator<Item = Slot> {
         self.transfers.discarded.iter().filter(|slot| {
             self.slots.owner(*slot).is_some_and(|owner| owner != self.me)
@@ -182,7 +184,7 @@ impl Machine {
         self.slots.owner(slot).is_some_and(|owner| self.nodes[owner].shard == self.nodes[idx].shard)
     }
 
-    /// Returns the present master of the other side.
+    /// Returns the current master of the peer's shard.
     fn peer_of(&self, transfer: &Transfer) -> Option<NodeIdx> {
         self.nodes.find(&transfer.peer).map(|idx| self.successor(idx))
     }
@@ -203,7 +205,7 @@ impl Machine {
         self.begin_stage(cx, at);
     }
 
-    /// Saves the stage of a migration, and tells the shard.
+    /// Saves a migration's new stage, and schedules its announcement to the replicas.
     fn begin_stage(&mut self, cx: &mut Cx<'_>, at: usize) {
         let entry = &mut self.transfers.entries[at];
         let stage = entry.transfer.stage;
@@ -217,12 +219,12 @@ impl Machine {
         self.transfers.has_changed = true;
         self.todo.routing = true;
         self.todo.save = true;
-        // A restart must not undo these.
+        // These stages must survive a restart.
         self.todo.fsync |=
             matches!(stage, Stage::Offered | Stage::Left | Stage::Withdrawn | Stage::Prepared | Stage::Taken);
     }
 
-    /// Does what follows from the last event. Called at the end of each call.
+    /// Advances all migrations. Runs at the end of every call into the state machine.
     pub(super) fn advance_transfers(&mut self, cx: &mut Cx<'_>) {
         if self.me().is_replica() {
             return;
@@ -233,7 +235,7 @@ impl Machine {
             }
             self.check_known(cx, at);
             self.advance_with_peer(cx, at);
-            // That may have led to the next stage.
+            // Check again, because the stage may have advanced.
             self.check_known(cx, at);
         }
         if std::mem::take(&mut self.transfers.has_changed) {
@@ -241,7 +243,7 @@ impl Machine {
         }
     }
 
-    /// Checks what holds for the migrations of a master after each call.
+    /// Asserts the invariants of a master's migrations, after each call.
     pub(super) fn assert_transfers(&self) {
         use Stage::*;
         for (at, entry) in self.transfers.entries.iter().enumerate().filter(|_| self.me().is_master()) {
@@ -262,7 +264,7 @@ impl Machine {
         }
     }
 
-    /// Follows the other side through a failover, and ends a migration whose slots have moved or whose peer is forgotten.
+    /// Updates the peer after a failover, and ends a migration whose slots have moved or whose peer was forgotten.
     fn follow_owners(&mut self, cx: &mut Cx<'_>, at: usize) {
         let transfer = &self.transfers.entries[at].transfer;
         let peer = self.peer_of(transfer).filter(|peer| *peer != self.me);
@@ -302,11 +304,11 @@ impl Machine {
         );
     }
 
-    /// Tells all nodes with a new epoch that this one owns the slots of a migration.
+    /// Takes a new epoch, and announces to all nodes that this node owns a migration's slots.
     fn claim(&mut self, cx: &mut Cx<'_>, at: usize) {
         let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
         if has_stock_peer {
-            // It does not say when its claims have ended.
+            // Redis and Valkey do not report when they stop claiming the slots.
             slots.iter().for_each(|slot| self.defend(cx, slot));
         }
         self.current_epoch = self.max_epoch().next();

@@ -1,5 +1,5 @@
-//! The hand-over between the two masters. Each repeats its stage until the other one answers, so the same messages decide
-//! after a restart or a failover.
+//! The ownership exchange between a migration's source and target. Each resends its stage until the other responds, so
+//! the same messages also settle the outcome after a restart or failover.
 
 use crate::machine::node::NodeIdx;
 use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
@@ -9,7 +9,7 @@ use protocol::slot_set::bitmap_has;
 
 /// A stage is repeated after this time without an answer.
 const REPEAT_MS: i64 = 200;
-/// In this time, a stock server notices that the connection of a migration has ended.
+/// The time allowed for Redis or Valkey to notice that a migration's connection has closed.
 const CLOSE_ARRIVES_MS: i64 = 500;
 
 impl Machine {
@@ -22,7 +22,7 @@ impl Machine {
         }
         let entry = &self.transfers.entries[at];
         let (stage, is_disconnected) = (entry.transfer.stage, entry.disconnected_ms.is_some());
-        // The target waits for `Left`, which is said once by itself.
+        // The target is waiting for `Left`, so send it once without being asked.
         let has_left = stage == Stage::Left && entry.is_known && entry.told_ms.is_none();
         let is_open = has_left && !entry.transfer.has_stock_peer && self.speaks_for_shard(cx)
             || stage == Stage::Released
@@ -39,7 +39,7 @@ impl Machine {
                 self.transfers.entries[at].told_ms = Some(cx.steady_ms);
                 for link in self.answered_links(peer) {
                     match has_stock_peer {
-                        // The claims in its reply show what it has done.
+                        // Ping a Redis or Valkey peer: the slot claims in its PONG reveal the outcome.
                         true if link.is_incoming() || self.nodes[peer].ping_sent_ms != 0 => {}
                         true => self.send_heartbeat(cx, link, Heartbeat::Ping),
                         false => self.send_stage(cx, link, &transfer, stage),
@@ -50,7 +50,8 @@ impl Machine {
         }
     }
 
-    /// Takes the slots that the source has released, or outbids the source that has left them.
+    /// Takes the slots after the source reports `Released`, or takes a greater epoch than the source after it reports
+    /// `Left`.
     fn follow_answer(&mut self, cx: &mut Cx<'_>, at: usize) {
         let entry = &mut self.transfers.entries[at];
         if entry.transfer.stage == Stage::Prepared {
@@ -65,7 +66,7 @@ impl Machine {
         self.send_heartbeat_with(cx, link, Heartbeat::Pong, vec![extension]);
     }
 
-    /// Serves slots again that a stock target has been granted, but has not claimed.
+    /// Resumes serving slots that a Redis or Valkey target was granted but has not claimed.
     fn take_back(&mut self, cx: &mut Cx<'_>, at: usize) {
         if self.speaks_for_shard(cx) {
             let name = self.transfers.entries[at].transfer.name;
@@ -79,7 +80,7 @@ impl Machine {
         }
     }
 
-    /// Processes a heartbeat of another master, whose claims have been applied.
+    /// Processes another master's heartbeat. Requires: its slot claims have been applied.
     pub(super) fn hear_peer(
         &mut self,
         cx: &mut Cx<'_>,
@@ -107,7 +108,8 @@ impl Machine {
         }
     }
 
-    /// Acts on the stage of the other side. `at` is the position of this side, if this node has it. Returns the answer.
+    /// Handles the stage that the peer reported, and returns the stage to respond with. `at` is the index of the local
+    /// entry for the migration, if any.
     fn answer_stage(
         &mut self,
         cx: &mut Cx<'_>,
@@ -118,10 +120,10 @@ impl Machine {
     ) -> Option<Stage> {
         let own = at.map(|at| (at, &self.transfers.entries[at]));
         let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
-        // A slot has no owner if that has become a replica before its successor has claimed the slot.
+        // A slot is unowned if its owner became a replica before the successor claimed it.
         let is_senders = |slot| self.slots.owner(slot).is_none() || self.is_in_shard_of(slot, sender);
         let are_senders = theirs.slots.iter().all(is_senders);
-        // A successor of this node can have sent the slots back.
+        // A successor of this node may have migrated the slots back.
         let has_them_again = theirs.slots.iter().any(|slot| bitmap_has(header.slots, slot));
         match (theirs.stage, own) {
             (Stage::Abandoned, Some((at, Stage::Released, ..))) => self.set_stage(cx, at, Stage::Withdrawn),
@@ -130,7 +132,7 @@ impl Machine {
                 self.set_stage(cx, at, Stage::Abandoned);
             }
             (Stage::Taken, Some((_, Stage::Offered | Stage::Released, ..))) => {
-                // The claims of the target count, whatever its epoch is.
+                // Accept the target's claims regardless of its epoch.
                 self.slots
                     .unclaimed
                     .extend(theirs.slots.iter().filter(|slot| bitmap_has(header.slots, *slot)));
@@ -145,7 +147,8 @@ impl Machine {
             _ if !self.speaks_for_shard(cx) => {}
             (Stage::Taken, None | Some((_, Stage::Left, true, _))) => return Some(Stage::Left),
             (Stage::Prepared, Some((at, stage @ (Stage::Offered | Stage::Released), _, true))) => {
-                // The shard and nodes.conf need not know this: they take an offer for a release.
+                // No need to save or replicate this step: after a restart or failover, `Offered` is treated as
+                // `Released`.
                 let entry = &mut self.transfers.entries[at];
                 if stage == Stage::Offered {
                     entry.transfer.advance_to(Stage::Released);
@@ -154,14 +157,14 @@ impl Machine {
                 return Some(Stage::Released);
             }
             (Stage::Prepared, None | Some((_, Stage::Left | Stage::Withdrawn, true, _))) => {
-                // The predecessor of the sender may have taken them.
+                // The sender's predecessor may have taken the slots.
                 return Some(if are_senders { Stage::Released } else { Stage::Withdrawn });
             }
             (Stage::Released, Some((at, Stage::Prepared, ..)))
             | (Stage::Left, Some((at, Stage::Taken, ..))) => {
                 let entry = &mut self.transfers.entries[at];
                 entry.is_answered = !entry.has_source_left;
-                // The replies tell which epoch they know.
+                // Ping the members that may be behind. Their replies report which epoch they know.
                 let links: Vec<LinkId> =
                     self.members_behind().filter_map(|idx| self.nodes[idx].inbound).collect();
                 links.into_iter().for_each(|link| self.send_heartbeat(cx, link, Heartbeat::Ping));
@@ -175,7 +178,7 @@ impl Machine {
         None
     }
 
-    /// Stops waiting for answers if the other side has been replaced by a node that knows nothing of the hand-over.
+    /// Stops waiting for responses if the peer was replaced by a node that does not support this protocol.
     fn notice_stock_successor(&mut self, cx: &Cx<'_>, at: usize, sender: NodeIdx) {
         let entry = &self.transfers.entries[at];
         let stage = entry.transfer.stage;
@@ -188,13 +191,13 @@ impl Machine {
         }
         let entry = &mut self.transfers.entries[at];
         (entry.transfer.has_stock_peer, entry.disconnected_ms) = (true, Some(cx.steady_ms));
-        // Taken slots may have new writes, so this node outbids the successor.
+        // Slots that were already taken may have new writes, so this node must keep them by taking a greater epoch.
         entry.is_answered = stage == Stage::Taken;
         self.transfers.has_changed = true;
         self.todo.save_and_update();
     }
 
-    /// Decides by the claims of a stock server whose connection has ended.
+    /// Infers the outcome from the slot claims of a Redis or Valkey peer, after the migration's connection has closed.
     fn hear_stock_peer(&mut self, cx: &mut Cx<'_>, at: usize, sender: NodeIdx, header: &Header<'_>) {
         let entry = &self.transfers.entries[at];
         let is_recent =

@@ -1,5 +1,5 @@
-//! Migrations survive restarts and failovers. A master sends them with each heartbeat on its link to a replica, which
-//! saves them and sends them back.
+//! Preserves migrations across restarts and failovers. A master includes them in every heartbeat on its outgoing link
+//! to a replica. The replica saves them, and echoes them back as confirmation.
 
 use super::Entry;
 use crate::machine::node::NodeIdx;
@@ -7,11 +7,11 @@ use crate::machine::{Cx, LinkId, Machine};
 use crate::transfer::{Stage, Transfer};
 use crate::wire::{Extension, Header, Heartbeat};
 
-/// An asynchronous master that hears the voters waits this long for a replica to confirm a stage.
+/// How long an asynchronous master waits for a replica to confirm a stage, provided that the voters are reachable.
 const CONFIRMATION_MS: i64 = 1000;
 
 impl Machine {
-    /// Returns the migrations for a heartbeat to a node. A replica forgets those that a heartbeat of its master lacks.
+    /// Returns the migrations to include in a heartbeat. A replica discards any that its master's heartbeat omits.
     pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
         let node = &self.nodes[peer];
         let is_told = self.leads_to_follower(link, peer) || self.me().master == Some(peer);
@@ -49,10 +49,10 @@ impl Machine {
         }
     }
 
-    /// Replaces the migrations of this replica by those of its master, and confirms them.
+    /// Replaces this replica's migrations with its master's, and confirms them.
     fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
         if !self.nodes[master].abilities.is_balas {
-            // It does not tell which slots it imports key by key.
+            // Redis and Valkey do not report key-by-key imports on the bus, so keys in these slots may be valid again.
             self.transfers.discarded = Default::default();
         }
         if self.transfers().eq(&told) {
@@ -98,7 +98,8 @@ impl Machine {
             Some(rule) => {
                 rule.is_stored && !rule.awaited.iter().filter_map(|id| self.nodes.find(id)).any(lacks)
             }
-            // If this master is the one that is cut off, the replica will be elected.
+            // Stop waiting only if the voters are reachable. If this master is the partitioned node, the replica will
+            // be elected.
             None if waited_ms >= CONFIRMATION_MS
                 && self.hears_voters_after(cx.now_ms - waited_ms + CONFIRMATION_MS / 2) =>
             {
@@ -113,13 +114,14 @@ impl Machine {
         }
     }
 
-    /// Takes over the migrations in nodes.conf.
+    /// Restores the migrations saved in nodes.conf.
     pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[Transfer]) {
         self.transfers.entries =
             saved.iter().map(|transfer| Entry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {
-            // The files may lack imported keys, and the source still has them. But another node of this shard may have taken
-            // the slots, and then it has the keys.
+            // Abandon prepared imports, because the data files may lack imported keys and the source still has them.
+            // This is safe only if this node is alone in its shard: another node may have taken the slots, and would
+            // have the keys.
             let is_alone =
                 self.nodes.iter().all(|(idx, node)| idx == self.me || node.shard != self.me().shard);
             let prepared = self
@@ -132,7 +134,7 @@ impl Machine {
         }
     }
 
-    /// Continues the migrations of the process that this one replaces. Their connections have ended with it.
+    /// Resumes the previous master process's migrations after a restart or promotion. Their connections are gone.
     pub(crate) fn inherit_transfers(&mut self, cx: &mut Cx<'_>) {
         for at in 0..self.transfers.entries.len() {
             let entry = &mut self.transfers.entries[at];
@@ -141,7 +143,7 @@ impl Machine {
                 Stage::Exporting => Stage::Withdrawn,
                 Stage::Offered => Stage::Released,
                 Stage::Importing => Stage::Abandoned,
-                // As a replica, this node has believed a claim of the source.
+                // While it was a replica, this node accepted a stale claim from the source.
                 Stage::Taken if !is_owner => Stage::Prepared,
                 stage => stage,
             };
