@@ -1,13 +1,13 @@
-//! The types of Redis 8 and Valkey that Balas does not have, so that errors can name them.
+//! The Redis 8 and Valkey types that Balas does not support, listed so that error messages can name them.
 
 /// A type that Balas does not have.
 #[derive(PartialEq, Eq, Debug)]
 pub struct AbsentType {
     /// The reply to TYPE.
     pub name: &'static str,
-    /// What users call its values.
+    /// The human-readable name, in plural form.
     pub title: &'static str,
-    /// The names of its commands. One that ends with a dot stands for all that begin with it.
+    /// The type's commands, separated by spaces. A name that ends with a dot is a prefix.
     commands: &'static str,
 }
 

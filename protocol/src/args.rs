@@ -7,7 +7,7 @@ use crate::number::{parse_i64, parse_u64};
 /// The start and end of an argument in its buffer.
 pub type Range = (u32, u32);
 
-/// If a range has this start, it refers to a large argument, and its end is the index in [`LargeBytes`].
+/// A sentinel start offset that marks a large argument. The range's end is then an index into [`LargeBytes`].
 const LARGE: u32 = u32::MAX;
 
 /// Returns the range that refers to the large argument `index`.
@@ -65,7 +65,7 @@ impl<'a> Argv<'a> {
 
     #[inline]
     fn at(&self, (start, end): Range) -> &'a [u8] {
-        // The range of a large argument is invalid in every buffer, so other arguments need no extra check.
+        // A large argument's range is always out of bounds, so the bounds check detects it at no extra cost.
         self.buf.get(start as usize..end as usize).unwrap_or_else(|| self.large_at(end))
     }
 
@@ -170,7 +170,7 @@ impl<'a> FromIterator<&'a [u8]> for ArgVec {
 
 /// A cursor over the arguments after the name of the command or subcommand.
 ///
-/// If an argument is missing or invalid, the methods return the error that the client must get.
+/// If an argument is missing or invalid, the methods return the error to send to the client.
 #[derive(Clone)]
 pub struct Args<'a> {
     argv: Argv<'a>,
@@ -229,7 +229,7 @@ impl<'a> Args<'a> {
         parse_i64(self.bytes()?).ok_or(ReplyError::NOT_INTEGER)
     }
 
-    /// Returns the next argument as an integer, or `error` if it is no integer in `range`.
+    /// Returns the next argument as an integer, or `error` if it is not an integer in `range`.
     pub fn i64_in(
         &mut self,
         range: std::ops::RangeInclusive<i64>,

@@ -1,7 +1,7 @@
-//! Reads replies in RESP2 and RESP3, which may arrive in parts.
+//! Incremental parsers for RESP2 and RESP3 replies.
 //!
-//! [`Decoder`] builds values, and [`Skipper`] only finds where replies end. Both take from the input what they have
-//! understood, and continue there when more has arrived. Memory is allocated only for what has arrived.
+//! [`Decoder`] builds values, and [`Skipper`] only finds reply boundaries. Both consume as much input as they can
+//! parse, and resume when more arrives. Memory is allocated only for data that has arrived.
 
 use crate::number::parse_i64;
 use crate::value::Value;
@@ -12,9 +12,9 @@ use std::fmt;
 pub struct Limits {
     pub line_bytes: usize,
     pub bulk_bytes: usize,
-    /// The number of elements of one aggregate.
+    /// Maximum number of elements in one aggregate.
     pub elements: usize,
-    /// The number of aggregates within each other.
+    /// Maximum nesting depth of aggregates.
     pub depth: usize,
 }
 
@@ -27,7 +27,7 @@ impl Limits {
 /// The input is not RESP, or exceeds the limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InvalidReply {
-    /// A reply begins with this byte.
+    /// The reply begins with this unknown type byte.
     Type(u8),
     Line,
     Integer,
@@ -51,7 +51,7 @@ impl fmt::Display for InvalidReply {
 
 impl std::error::Error for InvalidReply {}
 
-/// A scalar, or the beginning of an aggregate. `kind` is the first byte of its type.
+/// A scalar, or the header of an aggregate. `kind` is the RESP type byte.
 enum Token<'a> {
     Text { kind: u8, bytes: &'a [u8] },
     Integer(i64),
@@ -60,7 +60,7 @@ enum Token<'a> {
     Aggregate { kind: u8, elements: usize },
 }
 
-/// Takes the first token from `input`. Takes nothing and returns `None` if it is not complete.
+/// Consumes the first token of `input`. If the token is incomplete, consumes nothing and returns `None`.
 #[inline]
 fn take_token<'a>(input: &mut &'a [u8], limits: &Limits) -> Result<Option<Token<'a>>, InvalidReply> {
     let Some((&kind, after_kind)) = input.split_first() else { return Ok(None) };
@@ -134,8 +134,8 @@ impl Decoder {
         Decoder { limits, open: Vec::new() }
     }
 
-    /// Takes the next reply from `input`. If it is not complete, takes a part of it and returns `None`. Then the next
-    /// call needs the rest of `input`, followed by new bytes.
+    /// Decodes the next reply, advancing `input`. If the reply is incomplete, consumes what it can and returns `None`.
+    /// Call again with the unconsumed bytes followed by new data.
     pub fn decode(&mut self, input: &mut &[u8]) -> Result<Option<Value>, InvalidReply> {
         loop {
             let value = if let Some(complete) = self.open.pop_if(|open| open.items.len() == open.elements) {
@@ -216,7 +216,7 @@ impl Skipper {
                 self.missing = 1;
             }
             let following = match token {
-                // An attribute stands before the value that it describes.
+                // An attribute is followed by the value that it describes.
                 Token::Aggregate { kind: b'|', elements } => elements + 1,
                 Token::Aggregate { elements, .. } => elements,
                 _ => 0,

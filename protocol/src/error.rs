@@ -1,16 +1,16 @@
-//! Error replies, with the exact texts of Redis.
+//! Error replies, with messages that match Redis exactly.
 
 use crate::slot::Slot;
 
-/// A first word that is longer is not an error code.
+/// Maximum length of an error code. A longer first word is not treated as a code.
 const CODE_LEN_MAX: usize = 30;
 
-/// Why a command has failed. The server decides by this, never by the text.
+/// Why a command failed. The server branches on this, never on the message text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
-    /// This server does not accept the command. An error has this kind unless it is given another one.
+    /// This server rejects the command. This is the default kind.
     Refused,
-    /// The command does not fit the present data, or the state of the connection. Any server would fail in the same way.
+    /// The command is invalid for the current data or connection state. Any server would fail in the same way.
     State,
     /// The command needs a database that this server does not have.
     Database,
@@ -18,7 +18,8 @@ pub enum ErrorKind {
     Memory,
     /// The command has changed nothing, and runs again with exclusive access. The error is not sent.
     NeedsExclusive,
-    /// The slot is being handed over. The command waits instead of getting the error, unless it has begun.
+    /// The slot is being handed over to another node. The command waits instead of failing, unless it has already
+    /// started.
     SlotHeld,
 }
 
@@ -28,7 +29,8 @@ pub enum ErrorKind {
 #[derive(Clone, Eq)]
 pub struct ReplyError(Text);
 
-/// The kind is in each variant, where it takes no further room. Each handler returns this type.
+/// The kind is repeated in each variant so that it fits in the enum's padding. Size matters, because every handler
+/// returns this type.
 #[derive(Clone, PartialEq, Eq)]
 enum Text {
     Fixed(ErrorKind, &'static [u8]),
@@ -124,7 +126,7 @@ impl ReplyError {
         kind
     }
 
-    /// Creates an error whose text can contain data of clients. Replaces line breaks with spaces, because a line
+    /// Creates an error whose text may contain client data. Replaces line breaks with spaces, because a line
     /// break ends the reply.
     pub fn new(text: impl Into<Vec<u8>>) -> ReplyError {
         let mut text = text.into();

@@ -2,7 +2,7 @@
 //!
 //! | pattern | matches |
 //! |---|---|
-//! | `*` | any number of bytes, also none |
+//! | `*` | zero or more bytes |
 //! | `?` | one byte |
 //! | `[abc]`, `[a-z]`, `[^a]` | one byte that is in the class, or not in it |
 //! | `\x` | the character `x`, even if it is a special one |
@@ -16,7 +16,7 @@ const STARS_MAX: usize = 1000;
 /// Whether all of `text` matches `pattern`. The time is at most proportional to the product of their lengths.
 #[inline]
 pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Most patterns begin with plain bytes, in which most texts differ.
+    // Fast path: most patterns start with a literal prefix, which rejects most inputs.
     while let [byte, rest @ ..] = pattern
         && !matches!(byte, b'*' | b'?' | b'[' | b'\\')
     {
@@ -35,9 +35,8 @@ pub fn matches_any_case(pattern: &[u8], text: &[u8]) -> bool {
 
 fn matches_with(pattern: &[u8], text: &[u8], any_case: bool) -> bool {
     let (mut p, mut t) = (0, 0);
-    // For the last star: the position after it in the pattern, and the position in the text up to which the
-    // star matches. Only the last star is tried again, because the part between two stars can always match at
-    // the first position where it fits.
+    // The backtracking point: the pattern position after the last star, and the end of the text that this star matches.
+    // Only the last star needs retrying, because the part between two stars can always take its earliest match.
     let mut star: Option<(usize, usize)> = None;
     let mut stars = 0;
     while t < text.len() {

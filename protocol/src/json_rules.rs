@@ -1,11 +1,11 @@
-//! Records whether a logged JSON write has the semantics of Redis or of Valkey. Both log these commands as they were sent, but
-//! can get different documents from one command.
+//! Records whether a logged JSON write has Redis or Valkey semantics. Both servers log these commands verbatim, but the
+//! same command can produce different documents.
 //!
-//! Balas records the rules in the letter case of the command's name, its *mark*. Every server ignores the case, and the length
-//! stays the same. So a replica can mark its master's stream without changing an offset, and the mark reaches the AOF, the
-//! backlog, further replicas and the targets of slot migrations.
+//! Balas encodes the semantics in the letter case of the command name, called its *mark*. All servers ignore case, and
+//! the length is unchanged, so a replica can mark its master's stream without shifting offsets. The mark then reaches
+//! the AOF, the backlog, chained replicas and slot migration targets.
 
-/// The server whose paths and writes a JSON command has.
+/// Which server's path and write semantics a JSON command follows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rules {
     Redis,
@@ -15,19 +15,19 @@ pub enum Rules {
 /// The server that has logged a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Writer {
-    /// Without a mark, its commands have the rules of Redis.
+    /// Balas, whose unmarked commands have Redis semantics.
     #[default]
     Balas,
     /// Redis 8.8 or later.
     Redis,
-    /// Depending on the version of its module, JSON.DEL deletes or keeps a document that it has emptied.
+    /// Redis before 8.8. Whether JSON.DEL deletes an emptied document depends on the module's version.
     EarlierRedis,
     Valkey,
     Unknown,
 }
 
 impl Writer {
-    /// Returns the writer of commands whose rules are certain.
+    /// Returns the writer to assume for commands with known semantics.
     pub fn with(rules: Rules) -> Writer {
         if rules == Rules::Valkey { Writer::Valkey } else { Writer::Balas }
     }
@@ -36,7 +36,7 @@ impl Writer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Mark {
     pub rules: Rules,
-    /// The other rules give the same document, except perhaps for the order of members.
+    /// Whether Redis and Valkey produce the same document, except possibly for member order.
     pub is_portable: bool,
 }
 
@@ -77,7 +77,7 @@ fn is_prefix(bytes: &[u8]) -> bool {
     bytes.eq_ignore_ascii_case(b"json.")
 }
 
-/// Whether a server with these rules gets the same data from a logged command as Balas did.
+/// Returns whether a server with these semantics would get the same result as Balas from the logged command `name`.
 pub fn is_safe_for(rules: Rules, name: &[u8]) -> bool {
     !is_write(name)
         || Mark::of(name).map_or(rules == Rules::Redis, |mark| mark.is_portable || mark.rules == rules)
@@ -99,7 +99,7 @@ impl Mark {
         }
     }
 
-    /// Requires: `bytes` begins with the name of a JSON command.
+    /// Applies the mark in place. Requires: `bytes` begins with the name of a JSON command.
     pub fn put(self, bytes: &mut [u8]) {
         bytes[..PREFIX_LEN].copy_from_slice(self.prefix());
     }

@@ -1,7 +1,22 @@
-//! The protocol of clients: RESP2 and RESP3, inline commands, hash slots, redirects and error texts.
+//! The Redis client protocol: RESP2 and RESP3, inline commands, hash slots, redirects and error messages.
+//!
+//! Start with [`request::Progress`], which parses commands. Handlers read the arguments through [`Argv`] and [`Args`],
+//! and respond with a [`Reply`] or a [`ReplyError`]. Clients parse replies into [`Value`]s with a [`Decoder`]. [`Slot`]
+//! maps keys to hash slots.
+//!
+//! ```
+//! use balas_protocol::{Decoder, Limits, Reply, Resp, Value};
+//!
+//! let mut bytes = Vec::new();
+//! Reply::new(&mut bytes, Resp::V2).bulk(b"hello");
+//! assert_eq!(bytes, b"$5\r\nhello\r\n");
+//!
+//! let reply = Decoder::new(Limits::CLIENT).decode(&mut bytes.as_slice()).unwrap();
+//! assert_eq!(reply, Some(Value::Bulk(b"hello".to_vec())));
+//! ```
 //!
 //! **Invariant:** this crate does not use the dataset and does no IO. Its functions read slices and write to
-//! buffers of the caller.
+//! caller-provided buffers.
 
 mod absent;
 pub mod glob;

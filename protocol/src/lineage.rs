@@ -1,4 +1,5 @@
-//! The lineage of a dataset. Comparing two lineages shows which dataset is newer.
+//! A dataset's *lineage*: the sequence of replication IDs it has had. Comparing two lineages shows which dataset is
+//! newer.
 //!
 //! ```text
 //!  A  ──── R1 ────┬──── R3 ────▶         A was promoted at the fork
@@ -12,7 +13,7 @@
 
 use std::fmt;
 
-/// A lineage has at most so many terms, so that its text fits into a line of the handshake.
+/// Maximum number of terms in a lineage, so that its text fits in one line of the replication handshake.
 pub const TERMS_MAX: usize = 12;
 
 /// The part of a lineage that was written under one replication ID.
@@ -21,22 +22,22 @@ pub struct Term {
     pub replid: String,
     /// The offset up to which the dataset has the writes of this term.
     pub end: u64,
-    /// The term began with a restart, and not with a decision to leave later writes behind. It does not count against
-    /// a dataset that has them.
+    /// Whether the term began with a restart, as opposed to a deliberate decision to abandon later writes. A
+    /// provisional term does not make this dataset diverge from one that has those writes.
     pub is_provisional: bool,
 }
 
-/// The files with which a node has started. This matters only until it has writes of its own.
+/// The origin of the files that a node loaded at startup. This matters only until the node has writes of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Start {
-    /// It has written them itself.
+    /// The node wrote the files itself.
     #[default]
     Own,
-    /// They may be a backup: they came without a record, or the last process was stopped without saving.
+    /// The files may be a backup: they have no lineage record, or the last process was stopped without saving.
     Unknown,
-    /// Somebody has replaced its files.
+    /// The node's files were replaced externally.
     Replaced,
-    /// An operator has said that they are right.
+    /// An operator has declared the files authoritative.
     Restored,
 }
 
@@ -49,12 +50,13 @@ const STARTS: [(Start, &str); 4] = [
 
 const BLANK: &str = "blank";
 
-/// Where a dataset comes from. Its text is `START KEYS REPLID:END,REPLID:END? [blank]`, with `?` after provisional terms.
+/// A dataset's replication history. Serialized as `START KEYS REPLID:END,REPLID:END? [blank]`, with `?` after
+/// provisional terms.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
     /// The oldest first.
     pub terms: Vec<Term>,
-    /// Whether the dataset has keys or functions, apart from those of provisional terms.
+    /// Whether the dataset has keys or functions, excluding those written in provisional terms.
     pub has_keys: bool,
     pub start: Start,
     /// The dataset has never had any data, on any node.
@@ -65,10 +67,10 @@ pub struct Lineage {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Relation {
     Equal,
-    /// It has everything that the other has, and more.
+    /// This dataset has all of the other's writes, and more.
     Ahead,
     Behind,
-    /// Each has gone on from a common point.
+    /// Both datasets have advanced independently from a common point.
     Diverged,
     Unrelated,
 }
@@ -88,7 +90,7 @@ impl Term {
     }
 }
 
-/// Whether one of these terms counts.
+/// Returns whether any of these terms is not provisional.
 fn counts(terms: &[Term]) -> bool {
     terms.iter().any(|term| !term.is_provisional)
 }
@@ -116,11 +118,12 @@ impl Lineage {
         }
     }
 
-    /// Whether a replica with this dataset should replace its master, instead of copying it. `was_linked`: it has not
-    /// restarted since it had a link to this master, so it was not stopped for a restore.
+    /// Returns whether a replica with this dataset should replace its master instead of syncing from it. `was_linked`
+    /// means that the replica has not restarted since it was connected to this master, so it was not stopped for a
+    /// restore.
     ///
-    /// That takes an operator's word, or proof that the master has lost writes of its own history. Unrelated data proves
-    /// nothing, because an operator may have put it there.
+    /// Replacing the master requires an operator's decision, or proof that the master has lost writes from its own
+    /// history. Unrelated data proves nothing, because an operator may have put it there.
     pub fn outranks(&self, master: &Lineage, was_linked: bool) -> bool {
         if self.start == Start::Restored {
             return true;
@@ -135,13 +138,13 @@ impl Lineage {
             Some((_, its)) => {
                 self.compare(master) == Relation::Ahead && (was_linked || !master.may_be_backup_of(its))
             }
-            // Every history begins without keys.
+            // Every history starts empty, so a master without keys may be behind even without a common term.
             None => counts(&self.terms) && !master.has_keys,
         }
     }
 
-    /// Whether this dataset is that of a later master than the restarted `master`. That one may still have writes which it
-    /// had not sent before it was replaced.
+    /// Returns whether this dataset comes from a successor of the restarted `master`. The old master may still have
+    /// writes that it had not replicated before it was replaced.
     pub fn succeeds(&self, master: &Lineage) -> bool {
         master.is_provisional()
             && !(self.is_blank && master.has_keys)
@@ -153,8 +156,8 @@ impl Lineage {
             })
     }
 
-    /// Whether an operator may have gone back to the term at this index on purpose. A provisional term has begun with the
-    /// files in question, so a node that has that term has accepted them, and has continued from there.
+    /// Returns whether an operator may have deliberately rolled back to the term at `index`. This is false for a
+    /// provisional term: it started from the files in question, so any node that shares it has already accepted them.
     fn may_be_backup_of(&self, index: usize) -> bool {
         self.start == Start::Unknown && !self.terms[index].is_provisional
     }
@@ -174,7 +177,7 @@ impl Lineage {
         self.terms.iter().rposition(|term| term.replid == replid)
     }
 
-    /// Adds the newest term. If there are too many, the oldest provisional one goes, or else the oldest.
+    /// Appends a term. If the lineage is full, drops the oldest provisional term, or else the oldest term.
     pub fn push(&mut self, term: Term) {
         if self.terms.len() >= TERMS_MAX {
             self.terms.remove(self.terms.iter().position(|term| term.is_provisional).unwrap_or(0));
@@ -182,7 +185,7 @@ impl Lineage {
         self.terms.push(term);
     }
 
-    /// Removes everything after `point`. If its term is not known, it becomes the only one.
+    /// Truncates the lineage at `point`. If its term is unknown, `point` becomes the only term.
     pub fn cut_at(&mut self, point: &Term) {
         match self.find(&point.replid) {
             Some(at) => {
@@ -193,12 +196,12 @@ impl Lineage {
         }
     }
 
-    /// Makes all terms count.
+    /// Marks all terms as non-provisional.
     pub fn settle(&mut self) {
         self.terms.iter_mut().for_each(|term| term.is_provisional = false);
     }
 
-    /// Further words are ignored, so that later versions can add some.
+    /// Parses a lineage. Unknown trailing words are ignored, for forward compatibility.
     pub fn parse(text: &str) -> Option<Lineage> {
         let mut words = text.split(' ');
         let name = words.next()?;

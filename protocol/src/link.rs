@@ -1,14 +1,15 @@
-//! The evidence that the process at the other end of a connection has ended. A cluster and Sentinels share this rule.
+//! Decides whether a closed connection is evidence that the peer process has exited. Used by both the cluster and
+//! Sentinel.
 //!
-//! A running Balas process resets each connection to a peer that it closes. So an orderly close (FIN) comes from the
-//! kernel, after the end of the process, or from a proxy. A reset, a refused connection and silence show nothing,
-//! because a firewall makes them without the knowledge of the process.
+//! A running Balas process always closes peer connections with a reset. An orderly close (FIN) therefore comes either
+//! from the kernel after the process has exited, or from a proxy. A reset, a refused connection or silence proves
+//! nothing, because a firewall can cause them without the process knowing.
 //!
 //! Most proxies change an address or a port, so only a *direct* link counts: both ends see the same two addresses and
 //! ports. A transparent proxy changes nothing, but its close reaches both ends.
 //!
-//! **Invariant:** both ends apply [`is_evidence`]. What the others take for the end of a master's process, that master,
-//! if it lives, takes for the end of their support.
+//! **Invariant:** both ends apply [`is_evidence`]. If peers conclude from a close that a master has exited, but it is
+//! still running, then that master concludes from the same close that it has lost their support.
 
 use std::net::SocketAddr;
 
@@ -26,12 +27,12 @@ impl Endpoints {
     /// `from` is the end that has opened the connection.
     pub fn new(from: SocketAddr, to: SocketAddr) -> Endpoints {
         let text = |end: SocketAddr| format!("{} {} ", end.ip().to_canonical(), end.port());
-        // FNV-1a. Other versions compute the same digest, so it cannot be the hasher of the standard library.
+        // FNV-1a. The digest must be stable across versions, which the standard library's hasher does not guarantee.
         let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         Endpoints((text(from) + &text(to)).bytes().fold(0xcbf2_9ce4_8422_2325, add).max(1))
     }
 
-    /// Reads what a peer has sent. It sends 0 if it does not know the rule.
+    /// Decodes a digest received from a peer. Peers that do not support this check send 0.
     pub fn from_bits(bits: u64) -> Option<Endpoints> {
         (bits != 0).then_some(Endpoints(bits))
     }
@@ -41,17 +42,17 @@ impl Endpoints {
     }
 }
 
-/// How the other side has ended a connection.
+/// How a connection to a peer ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkEnd {
-    /// In order, with a FIN.
+    /// An orderly close, with a FIN.
     Closed,
     /// With a reset, a timeout or another error.
     Broken,
 }
 
-/// Whether this end of a connection is evidence. `own` is how this side has seen it, and `peers` what the other side has
-/// said about it.
+/// Returns whether the way a connection ended is evidence that the peer exited. `own` is the local digest of its
+/// endpoints, and `peers` is the digest that the peer reported.
 pub fn is_evidence(end: LinkEnd, own: Endpoints, peers: Option<Endpoints>) -> bool {
     end == LinkEnd::Closed && peers == Some(own)
 }

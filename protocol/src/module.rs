@@ -1,7 +1,7 @@
-//! The parts of Balas that are modules in Redis and Valkey.
+//! Built-in Balas features that are modules in Redis and Valkey.
 //!
-//! Clients look for them in MODULE LIST, configuration files load them, and a peer may lack them. All of this follows from
-//! the table here.
+//! Clients look for them in MODULE LIST, configuration files load them, and a peer may lack them. One table drives all
+//! three cases.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Module {
@@ -10,13 +10,13 @@ pub enum Module {
     Search,
 }
 
-/// A row of the table.
+/// The properties of one module.
 struct Row {
     /// The name in MODULE LIST.
     name: &'static str,
     /// The version in MODULE LIST: 10,000 × major + 100 × minor + patch.
     version: i64,
-    /// A command that a server has only if it can hold the data of this module in the form that Balas writes.
+    /// A command whose presence shows that a server can load this module's data in the format that Balas writes.
     witness: &'static str,
     /// The names of its libraries in the distributions of Redis and Valkey, without `lib` and the extension.
     libraries: &'static [&'static str],
@@ -53,12 +53,12 @@ impl Module {
         Module::ALL.into_iter().find(|module| module.name().as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Returns a command by which COMMAND INFO shows whether a server has the module.
+    /// Returns the command to look up with COMMAND INFO to detect whether a server has the module.
     pub const fn witness(self) -> &'static str {
         self.row().witness
     }
 
-    /// Returns the module that the path in a `loadmodule` line stands for.
+    /// Returns the module that the path in a `loadmodule` directive refers to.
     pub fn of_library(path: &str) -> Option<Module> {
         let file = path.rsplit('/').next()?.to_ascii_lowercase();
         let stem = file.strip_prefix("lib").unwrap_or(&file).split('.').next()?;

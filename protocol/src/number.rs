@@ -40,8 +40,7 @@ pub fn parse_u64(text: &[u8]) -> Option<u64> {
     }
 }
 
-/// Parses a number of bytes with an optional unit, in any case. Without digits, the number is 0. One that does not fit
-/// becomes the maximum.
+/// Parses a byte count with an optional, case-insensitive unit. Missing digits mean 0, and overflow saturates.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let unit = match text[digits..].to_ascii_lowercase().as_str() {

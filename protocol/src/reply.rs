@@ -1,15 +1,16 @@
-//! Writes replies in the protocol version of the client, up to its limit.
+//! Writes replies in the client's protocol version, subject to a size limit.
 
 use crate::error::ReplyError;
 
-/// A buffer of this size grows only if there is memory for it.
+/// Growing a buffer to this size or more first checks that memory is available.
 const LARGE_BYTES: usize = 16 << 20;
-/// The spare room of such a buffer for a caller of [`Reply::room_for`] that writes more than it has announced.
+/// Slack reserved in a large buffer, in case a caller of [`Reply::room_for`] writes more than it requested.
 const SPARE_BYTES: usize = 4 << 20;
-/// More than the header and the end of a string.
+/// An upper bound on a bulk string's header plus its trailing CRLF.
 const FRAME_BYTES: usize = 64;
 /// Longer strings are copied in pieces of this size. glibc copies larger pieces with `rep movsb`. On AMD processors, this
-/// is slow if the source begins at a page and the destination a few bytes after one, as it does after a header.
+/// is slow if the source is page-aligned and the destination starts a few bytes past a page boundary, as it does after
+/// a header.
 const PIECE_BYTES: usize = 2048;
 
 /// The protocol version of a connection, which the client selects with HELLO.
@@ -34,7 +35,7 @@ impl Resp {
 #[derive(Clone, Copy)]
 pub struct ReplyLimit {
     pub bytes_max: usize,
-    /// Tells whether the process can get so many more bytes.
+    /// Returns whether the process can allocate the given number of additional bytes.
     pub has_memory_for: fn(u64) -> bool,
 }
 
@@ -52,7 +53,7 @@ pub enum Overflow {
 /// Appends replies to a buffer; each method appends one RESP value. RESP2 has fewer types, so its clients get maps
 /// as flat arrays, doubles as bulk strings and booleans as integers.
 ///
-/// The limit is checked when the buffer has to grow, so it costs a short reply nothing.
+/// The limit is checked when the buffer has to grow, so short replies have no overhead.
 pub struct Reply<'b> {
     pub out: &'b mut Vec<u8>,
     pub resp: Resp,
@@ -72,7 +73,7 @@ impl<'b> Reply<'b> {
         Reply { out, resp, limit, overflow: None }
     }
 
-    /// Appends bytes that are in RESP already.
+    /// Appends bytes that are already RESP-encoded.
     #[inline(always)]
     pub fn raw(&mut self, bytes: &[u8]) {
         if bytes.len() > self.spare_bytes() {
@@ -94,7 +95,7 @@ impl<'b> Reply<'b> {
         self.out.capacity().wrapping_sub(self.out.len())
     }
 
-    /// Returns the buffer for appending at least so many bytes, or `None` after an overflow.
+    /// Returns the buffer with capacity for at least `bytes` more bytes, or `None` if the reply has exceeded its limit.
     #[inline]
     pub fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>> {
         let len = self.out.len().saturating_add(bytes);
@@ -105,14 +106,14 @@ impl<'b> Reply<'b> {
         self.overflow.is_none().then_some(self.out)
     }
 
-    /// Gives the buffer at least the capacity `wanted`, for a content of `len` bytes.
+    /// Grows the buffer to a capacity of at least `wanted`, to hold `len` bytes.
     #[cold]
     fn grow(&mut self, len: usize, wanted: usize) -> Result<(), Overflow> {
         if len > self.limit.bytes_max {
             return Err(Overflow::Length);
         }
         let old = self.out.capacity();
-        // The longer a reply is, the more memory it must leave to others.
+        // Require headroom proportional to the reply's size, so that a huge reply cannot take all remaining memory.
         let fits = |&new: &usize| {
             new < LARGE_BYTES || (self.limit.has_memory_for)((new - old).saturating_add(new / 4) as u64)
         };
@@ -209,7 +210,7 @@ impl<'b> Reply<'b> {
         self.number_line(b'*', len as i64);
     }
 
-    /// Inserts a header at `start`, before values whose number was not known.
+    /// Inserts a header at `start`, for an aggregate whose length was not known in advance.
     pub fn insert_at(&mut self, start: usize, write_header: impl FnOnce(&mut Self)) {
         let end = self.out.len();
         write_header(self);

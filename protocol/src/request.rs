@@ -62,7 +62,7 @@ impl Progress {
         self.ranges.clear();
     }
 
-    /// Frees the ranges if their memory is larger than most commands need.
+    /// Frees the `ranges` buffer if an unusually long command has grown it.
     ///
     /// Requires: no command is partly parsed.
     pub fn give_back_room(&mut self) {
@@ -86,9 +86,8 @@ impl Progress {
         self.ranges.iter().map(|&(start, end)| end.saturating_sub(start) as usize).sum()
     }
 
-    /// Returns the length of the current argument if it has at least `min_len` bytes. The caller must then receive
-    /// these bytes into memory of their own. The parser treats the argument as an empty one that begins after the
-    /// parsed bytes.
+    /// Returns the length of the current argument if it is at least `min_len`. The caller must then read the argument
+    /// into a separate buffer. The parser treats it as an empty argument at the current position.
     pub fn take_large(&mut self, min_len: usize) -> Option<usize> {
         let len = self.bulk.filter(|&len| len >= min_len)?;
         self.bulk = Some(0);
@@ -157,7 +156,7 @@ impl Progress {
         const SHORT: usize = 256;
         let mut start = 0;
         for (at, &byte) in buf.iter().enumerate().take(SHORT) {
-            // Quotes, blanks and control characters have codes up to that of `'`.
+            // Quotes, spaces and control characters all have byte values up to `'`.
             if byte > b'\'' {
                 continue;
             }
@@ -208,7 +207,7 @@ impl Progress {
     }
 
     /// Parses the line at `self.at`. Returns the number after its first byte and the position of the next line, or
-    /// `None` if the line has not arrived completely. An invalid number is `None`, too.
+    /// `None` if the line is incomplete. The inner `Option` is `None` if the number is invalid.
     fn head(&self, buf: &[u8], too_long: &str) -> Result<Option<(Option<i64>, usize)>, ReplyError> {
         let line = &buf[self.at..];
         match line.iter().take(LINE_MAX + 1).position(|&b| b == b'\r') {

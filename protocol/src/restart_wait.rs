@@ -1,10 +1,10 @@
-//! Why a node that has restarted refuses writes. Errors, INFO and the tools all name the cause from this list.
+//! The reasons why a restarted node refuses writes, as reported in errors, INFO and the tools.
 
-/// What a node waits for.
+/// What a restarted node is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestartWait {
     Sentinels,
-    /// Replicas of a server under Sentinel, one of which may have replaced it.
+    /// Under Sentinel: the node's replicas, one of which may have been promoted.
     Successor,
     /// Other nodes of its shard, which may have writes that it has lost.
     Replicas,
@@ -12,7 +12,7 @@ pub enum RestartWait {
     FormerMaster,
     /// A majority of the masters of a cluster.
     Masters,
-    /// Nothing ends this wait: another process has the ID of this node.
+    /// Another process has this node's ID. This wait never ends.
     DuplicateId,
 }
 
@@ -37,9 +37,9 @@ const WAITS: [(RestartWait, &str, &str); 7] = [
 ];
 
 impl RestartWait {
-    /// The field of INFO that has the [name](RestartWait::name).
+    /// The INFO field that reports the [name](RestartWait::name).
     pub const FIELD: &str = "restart_wait";
-    /// A write waits for at most this time. Then it gets an error that names the cause.
+    /// How long a write waits before it fails with an error that names the cause.
     pub const PATIENCE_MS: i64 = 5000;
 
     pub fn parse(name: &str) -> Option<RestartWait> {
@@ -50,7 +50,7 @@ impl RestartWait {
         WAITS[self as usize].1
     }
 
-    /// Returns the cause, as the predicate of a sentence about the node.
+    /// Returns a description that completes the sentence "The node …".
     pub fn cause(self) -> &'static str {
         WAITS[self as usize].2
     }

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 /// A host at which nodes of this cluster may be found (`cluster-seeds`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seed {
-    /// An IP address, or a name with any number of addresses.
+    /// An IP address, or a hostname that may resolve to several addresses.
     pub host: String,
     /// `None` means the bus port of this node.
     pub bus_port: Option<u16>,
 }
 
 impl Seed {
-    /// Parses `host`, `host:port` or `host:port@bus-port`. An IPv6 address with a port stands in brackets.
+    /// Parses `host`, `host:port` or `host:port@bus-port`. An IPv6 address with a port must be in brackets.
     pub fn parse(text: &str) -> Option<Seed> {
         if text.parse::<IpAddr>().is_ok() {
             return Some(Seed { host: text.to_owned(), bus_port: None });

@@ -67,8 +67,8 @@ fn checksum(bytes: &[u8]) -> u16 {
     if bytes.len() >= 16 {
         return CRC16.checksum(bytes);
     }
-    // The crate would hash these one after the other. Table n has the checksum of a byte with n zeros after it, so these
-    // lookups do not wait for each other.
+    // The `crc` crate would process a short input one byte at a time. Table n holds the checksum of a byte followed by
+    // n zeros, so these lookups are independent and can run in parallel.
     bytes.iter().rev().zip(CRC16.table()).fold(0, |sum, (&byte, table)| sum ^ table[usize::from(byte)])
 }
 

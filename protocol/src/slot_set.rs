@@ -1,4 +1,4 @@
-//! A set of hash slots, stored as the bitmap that messages of the cluster bus contain.
+//! A set of hash slots, stored in the bitmap format of cluster bus messages.
 
 use crate::slot::{SLOT_COUNT, Slot};
 use std::fmt;
@@ -62,7 +62,7 @@ impl SlotSet {
         SlotSet::of_bitmap([u8::MAX; SLOT_BITMAP_LEN])
     }
 
-    /// Leaves out numbers that are no slots.
+    /// Creates a set from ranges of slot numbers, ignoring numbers that are out of range.
     pub fn of(ranges: impl IntoIterator<Item = impl Into<RangeInclusive<u16>>>) -> SlotSet {
         ranges.into_iter().flat_map(Into::into).filter_map(Slot::new).collect()
     }
@@ -152,7 +152,7 @@ impl SlotSet {
         let (mut ranges, mut first) = (Vec::new(), None);
         let Some(bits) = &self.bits else { return ranges };
         for (at, word) in words(bits).enumerate() {
-            // The slots that differ from the one before them.
+            // A bit for each slot whose membership differs from the previous slot's.
             let mut edges = word ^ (word << 1 | u64::from(first.is_some()));
             while edges != 0 {
                 let slot = at as u16 * 64 + edges.trailing_zeros() as u16;
@@ -173,7 +173,7 @@ impl SlotSet {
         ranges.collect::<Vec<_>>().join(separator)
     }
 
-    /// Reads what [`SlotSet::text`] returns for a set that is not empty.
+    /// Parses the output of [`SlotSet::text`] for a non-empty set.
     pub fn parse(text: &str, separator: char) -> Option<SlotSet> {
         SlotSet::of_ranges(text.split(separator).map(|range| {
             let (first, last) = range.split_once('-')?;
@@ -181,7 +181,7 @@ impl SlotSet {
         }))
     }
 
-    /// Returns `None` unless each item is the first and the last slot of a range behind the one before it.
+    /// Creates a set from inclusive ranges. Returns `None` unless they are all valid, ascending and non-overlapping.
     pub fn of_ranges(ranges: impl Iterator<Item = Option<(u16, u16)>>) -> Option<SlotSet> {
         let (mut set, mut from) = (SlotSet::default(), 0);
         for range in ranges {

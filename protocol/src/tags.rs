@@ -1,17 +1,17 @@
-//! A short hash tag for each slot, so that a key or a cursor can be aimed at it.
+//! A short hash tag for each slot, used to route a key or cursor to a chosen slot.
 
 use crate::slot::{SLOT_COUNT, Slot};
 use std::sync::LazyLock;
 
-/// In this order, the tags are those of `redis-benchmark`, so each program finds the keys of the other one.
+/// This order yields the same tags as `redis-benchmark`, so each program can find the other's keys.
 const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// Up to three characters. A shorter tag is filled with `}`, which ends it.
+/// A hash tag of up to three characters, padded with the closing `}`.
 pub type Tag = [u8; 3];
 
 static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
     let mut tags = vec![Tag::default(); SLOT_COUNT];
-    // The first of the shortest tags of a slot is written last.
+    // Iterate in reverse, so that each slot ends up with the first of its shortest tags.
     for len in (1..=3).rev() {
         for number in (0..ALPHABET.len().pow(len as u32)).rev() {
             let tag = spell(number, len);

@@ -11,7 +11,7 @@ pub enum Value {
     Null,
     Array(Vec<Value>),
     Set(Vec<Value>),
-    /// A key, its value, the next key, and so on.
+    /// Alternating keys and values.
     Map(Vec<Value>),
     Push(Vec<Value>),
     /// The number as the server has written it.
@@ -23,7 +23,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Returns the content of a string or a double. Returns `None` for other replies, also for errors.
+    /// Returns the contents of a string or double, or `None` for other replies, including errors.
     pub fn bytes(&self) -> Option<&[u8]> {
         match self {
             Value::Status(bytes)
