@@ -1,23 +1,23 @@
-//! The access bits of a key, with the time or frequency of accesses. The low 24 have the same meaning as in
-//! Redis, and so have OBJECT IDLETIME, OBJECT FREQ and the settings.
+//! A key's access bits, which record how recently or how often it was used. The low 24 bits, OBJECT IDLETIME, OBJECT
+//! FREQ and the related settings mean the same as in Redis.
 //!
 //! ```text
 //!  LRU   │ 0 │ seconds since the epoch, modulo 2^24 (194 days)       │
 //!  LFU   │ 1 │ minutes since the epoch, modulo 2^16 │ counter, 0…255 │
 //! ```
 //!
-//! A key keeps its form until it is used, whatever happens to `maxmemory-policy`. So both forms have an idle time and a
-//! counter: for LFU, a key in the form of LRU was used once.
+//! When `maxmemory-policy` changes, a key keeps its format until its next access. Both formats must therefore yield an
+//! idle time and a counter: LFU treats a key in LRU format as used once.
 //!
 //! The LFU counter is logarithmic: the higher it is, the less likely an access increments it. It decreases by
 //! one per `lfu-decay-time` minutes without an access.
 
 const LRU_MAX: u32 = (1 << 24) - 1;
-/// The bit that marks the form of LFU.
+/// The bit that marks the LFU format.
 const IS_LFU: u32 = 1 << 24;
 const MINUTES_MAX: u32 = (1 << 16) - 1;
-/// A key can have been used after `now_ms`: by another thread, or during a snapshot. Up to this many minutes, that counts as
-/// now, and not as almost a whole turn of the clock ago.
+/// An access time can be later than `now_ms`, if another thread used the key or a snapshot is running. A time up to
+/// this many minutes ahead is treated as now, not as a clock wraparound.
 const AHEAD_MINUTES: u32 = 4 * 60;
 const IDLE_MAX_S: u32 = LRU_MAX - 60 * AHEAD_MINUTES;
 /// The counter of a new key. It is greater than 0, so that the key is not evicted before it can be read.
@@ -27,7 +27,7 @@ const LFU_INITIAL: u8 = 5;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LfuKnobs {
     pub log_factor: u32,
-    /// 0: counters never decrease.
+    /// In minutes. 0 disables decay.
     pub decay_time_min: u32,
 }
 
@@ -49,13 +49,13 @@ pub fn lru_idle_for(idle_s: u32, now_ms: i64) -> u32 {
     if now >= idle { now - idle } else { now + (LRU_MAX - idle) }
 }
 
-/// Returns the bits that Redis has, too.
+/// Returns only the 24 bits that Redis stores.
 pub fn as_in_redis(access: u32) -> u32 {
     access & !IS_LFU
 }
 
-/// Returns the idle time in milliseconds, with a precision of one second. In the form of LFU, it begins at the end of
-/// the minute of the last access.
+/// Returns the idle time in milliseconds, with a precision of one second. In LFU format, idle time is measured from the
+/// end of the minute of the last access.
 #[inline]
 pub fn lru_idle_ms(access: u32, now_ms: i64) -> u64 {
     if access & IS_LFU != 0 {
@@ -77,7 +77,7 @@ pub fn lfu_with(counter: u8, now_ms: i64) -> u32 {
     IS_LFU | minutes(now_ms) << 8 | counter as u32
 }
 
-/// Returns the LFU counter after its decrease since the last access.
+/// Returns the LFU counter, decayed for the time since the last access.
 #[inline]
 pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
     let (counter, elapsed) = if access & IS_LFU != 0 {
@@ -91,8 +91,9 @@ pub fn lfu_counter(access: u32, now_ms: i64, knobs: LfuKnobs) -> u8 {
 
 /// Returns a number that is higher for keys that LFU evicts earlier.
 ///
-/// With equal counters, the key that is idle for longer goes first, so that keys which were once popular make room for new
-/// ones. But a key that has decayed to the counter of new keys has been used more often than they, and gets the same chance.
+/// Ties are broken by idle time, so that formerly popular keys make room for new ones. Idle time is ignored once a
+/// counter has decayed to the initial value: such a key has been used more often than a new key, so it should not be
+/// evicted sooner.
 #[inline]
 pub(crate) fn lfu_score(access: u32, now_ms: i64, knobs: LfuKnobs) -> u64 {
     let counter = lfu_counter(access, now_ms, knobs);

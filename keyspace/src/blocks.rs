@@ -14,10 +14,10 @@ pub const fn allocated(bytes: usize) -> usize {
 
 /// Blocks of at least this size are *large*.
 pub const LARGE_BYTES: usize = 128 << 10;
-/// A large block begins this many bytes after its allocation.
+/// Offset of a large block from the start of its allocation.
 ///
-/// If a large string began at a page, sending it as a reply could take twice as long: on AMD processors, the kernel copies
-/// slowly if the source begins at a page and the destination a few bytes after one.
+/// Sending a page-aligned string as a reply can take twice as long: on AMD processors, the kernel copies slowly if the
+/// source is page-aligned and the destination starts a few bytes past a page boundary.
 pub const LARGE_OFFSET: usize = 256;
 
 /// Returns the size up to which a block of `bytes` can grow without more memory.
@@ -29,11 +29,12 @@ pub const fn usable(bytes: usize) -> usize {
 
 /// Blocks of at least this size are [mapped](is_mapped).
 pub const MAPPED_BYTES: usize = 64 << 20;
-/// So are growing blocks from this size on. Linux allows 65,530 mappings by default, which is at least 255 GB of them.
+/// Growing blocks of at least this size are also mapped. Linux allows 65,530 mappings by default, enough for at least
+/// 255 GB.
 const MAPPED_GROWING_BYTES: usize = 4 << 20;
 
-/// Returns the size to ask for if a block of `bytes` is likely to grow. The allocator learns only this size, so a block to be
-/// mapped has an unusual one: it ends 8 bytes before the end of a page.
+/// Returns the size to request for a block that is likely to grow. The allocator sees only the size, so an unusual size
+/// signals that the block should be mapped: it ends 8 bytes before a page boundary.
 #[inline]
 pub const fn growing(bytes: usize) -> usize {
     const UNUSED: usize = LARGE_OFFSET + 8;

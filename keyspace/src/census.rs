@@ -1,8 +1,8 @@
-//! The number of keys per partition, which can be read without locking it.
+//! Per-partition key counts that can be read without locking the partition.
 //!
-//! A thread that has locked a partition stores its count. There are also sums over groups of 128 partitions. So DBSIZE
-//! adds at most 128 numbers, and empty partitions are skipped quickly. Selecting a random one, weighted by its number of
-//! keys, needs only two short loops.
+//! The thread that holds a partition's lock updates its count. Counts are also summed over groups of 128 partitions, so
+//! DBSIZE adds at most 128 numbers and empty partitions are skipped quickly. Picking a random partition, weighted by
+//! key count, takes only two short loops.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -15,7 +15,7 @@ use crate::partitions::Partitions;
 const GROUP: usize = 128;
 
 /// The number of keys per partition. A count is exact while the partition is locked. Otherwise, it may be slightly
-/// outdated. Methods return a partition as its first slot.
+/// outdated. Methods identify a partition by its first slot.
 pub struct Census {
     partitions: Partitions,
     /// Allocated with the first key.
@@ -48,7 +48,7 @@ impl Census {
 
     /// Sets the count of a slot's partition.
     ///
-    /// Requires: it is locked.
+    /// Requires: the partition is locked.
     pub(crate) fn set(&self, slot: Slot, count: u32) {
         let counts = self.counts.get_or_init(|| {
             let each: Box<[_]> = (0..self.partitions.count()).map(|_| AtomicU32::new(0)).collect();
@@ -76,7 +76,7 @@ impl Census {
         std::iter::successors(self.next(0), |slot| self.next(slot.index() + 1))
     }
 
-    /// Finds a key by the number of keys before it. Returns its slot, and how many of these keys are in that slot.
+    /// Locates the key with overall rank `before`. Returns its slot, and its rank within that slot.
     pub(crate) fn place_of_key(&self, before: usize) -> Option<(Slot, usize)> {
         let (Counts { each, groups }, mut left) = (&**self.counts.get()?, before as u64);
         let first = GROUP * locate(groups, |group| group.load(Relaxed), &mut left).unwrap_or(0);
@@ -87,7 +87,7 @@ impl Census {
 
 /// Returns the index at which the sum of `counts` exceeds `left`, and subtracts the counts before it from `left`.
 fn locate<T>(counts: &[T], count_of: impl Fn(&T) -> u64, left: &mut u64) -> Option<usize> {
-    /// So many counts are added without a branch.
+    /// Number of counts summed per branch.
     const RUN: usize = 8;
     let mut is_here = |count: u64| left.checked_sub(count).map(|rest| *left = rest).is_none();
     let runs = counts.as_chunks::<RUN>().0.iter();
@@ -133,7 +133,7 @@ impl Hidden {
     }
 }
 
-/// A [`Census`] without the hidden slots. Its methods are those of the census.
+/// A view of [`Census`] that excludes hidden slots.
 #[derive(Clone, Copy)]
 pub struct Visible<'a> {
     pub(crate) census: &'a Census,
@@ -170,7 +170,8 @@ impl Visible<'_> {
         self.census.count(slot)
     }
 
-    /// If keys were removed meanwhile, the result is any partition that has keys.
+    /// Locates the visible key with rank `before`. Falls back to any non-empty partition if keys were removed
+    /// concurrently.
     pub(crate) fn place_of_key(self, before: usize) -> Option<(Slot, usize)> {
         let place =
             if self.hidden.is_any() { self.find_key(before) } else { self.census.place_of_key(before) };
@@ -206,10 +207,10 @@ impl Visible<'_> {
     }
 }
 
-/// For each partition, the earliest expiry of a field. A time is exact while the partition is locked.
+/// The earliest hash field expiry in each partition. A time is exact while the partition is locked.
 pub(crate) struct FirstExpiries {
     partitions: Partitions,
-    /// Allocated with the first such field. `i64::MAX` stands for none.
+    /// Allocated when the first field gets an expiry. `i64::MAX` means that no field expires.
     times_ms: OnceLock<Box<[AtomicI64]>>,
 }
 
@@ -223,13 +224,13 @@ impl FirstExpiries {
         let allocate = || (0..self.partitions.count()).map(|_| AtomicI64::new(i64::MAX)).collect();
         let known = &self.times_ms.get_or_init(allocate)[self.partitions.index(slot)];
         let first_ms = first_ms.unwrap_or(i64::MAX);
-        // Neighboring slots share the cache line, and most commands change nothing.
+        // Avoid redundant stores: neighboring slots share the cache line, and most commands do not change the time.
         if known.load(Relaxed) != first_ms {
             known.store(first_ms, Relaxed);
         }
     }
 
-    /// Returns the slots whose time is before `now_ms`, with this time.
+    /// Returns the earliest expiry and the slot of each partition with a field that expires before `now_ms`.
     pub(crate) fn before(&self, now_ms: i64) -> impl Iterator<Item = (i64, Slot)> {
         let times = self.times_ms.get().into_iter().flatten().map(|first_ms| first_ms.load(Relaxed)).zip(0..);
         times

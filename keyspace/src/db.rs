@@ -1,12 +1,12 @@
-//! The databases, and the locks of slots.
+//! Databases and slot locking.
 //!
 //! ```text
 //!  Keyspace ─▶ Db 0 ─▶ a cell for each partition (mutex + SlotData, one cache line)
 //!              Db 1 …  counts of keys, of expiring keys, of hashes with expiring fields
 //! ```
 //!
-//! **Invariant:** the data of a slot is protected only by the slot's lock. Several slots are locked in the
-//! order of databases, and then of slots. The slots of one [partition](Partitions) have the same lock and the same data.
+//! **Invariant:** a slot's data is protected only by the slot's lock. Multiple slots are locked in ascending order of
+//! database, then slot. All slots in a [partition](Partitions) share one lock and one table.
 
 mod cells;
 pub mod slot;
@@ -65,7 +65,7 @@ struct Censuses {
 impl Keyspace {
     /// Returns the key of a hash with fields that expire, if there is one.
     ///
-    /// Requires: the caller holds no lock of a slot.
+    /// Requires: the caller holds no slot lock.
     pub fn first_timed_hash(&self) -> Option<Box<[u8]>> {
         self.first_key(Db::timed_census, |slot| slot.first_timed().map(|entry| entry.key().into()))
     }
@@ -73,19 +73,19 @@ impl Keyspace {
     /// Returns the key of an [extended stream](crate::types::stream::StreamValue::is_extended), if there is one. It can
     /// also be a key that had such a stream a moment ago.
     ///
-    /// Requires: the caller holds no lock of a slot.
+    /// Requires: the caller holds no slot lock.
     pub fn first_extended_stream(&self) -> Option<Box<[u8]>> {
         self.first_key(Db::streams_census, |slot| slot.first_extended_stream().map(Box::from))
     }
 
-    /// Returns a key with a type of this module, if there is one.
+    /// Returns a key whose type belongs to `module`, if there is one.
     ///
-    /// Requires: the caller holds no lock of a slot.
+    /// Requires: the caller holds no slot lock.
     pub fn first_of_module(&self, module: Module) -> Option<Box<[u8]>> {
         self.first_key(Db::keys_census, |slot| slot.first_of_module(module))
     }
 
-    /// Returns the first key that `find` returns for one of the slots that a census counts.
+    /// Calls `find` on each slot with a nonzero count in `census`, and returns the first key found.
     fn first_key(
         &self,
         census: impl Fn(&Db) -> Option<&Census>,
@@ -99,8 +99,8 @@ impl Keyspace {
         Keyspace::with_partitions(databases, Partitions::PER_SLOT)
     }
 
-    /// Only the cells of database 0 are allocated at once. Commands reach them sooner, and its first keys do not fill a tight
-    /// `maxmemory` with cells, which no eviction can free.
+    /// Creates an empty keyspace. Only database 0 allocates its partitions up front. This saves an indirection per
+    /// command, and keeps the first keys from filling a tight `maxmemory` with overhead that eviction cannot free.
     pub fn with_partitions(databases: usize, partitions: Partitions) -> Keyspace {
         let (snapshots, hidden) = (Arc::new(Snapshots::default()), Arc::new(Hidden::default()));
         let db = |index| Db {
@@ -120,7 +120,8 @@ impl Keyspace {
         &self.compression
     }
 
-    /// Must be called after databases were emptied. The dictionary consists of parts of values.
+    /// Discards the compression dictionary if no keys remain. Must be called after a flush, because the dictionary
+    /// contains fragments of values.
     pub fn forget_dictionary_if_empty(&self) {
         if self.is_empty() {
             self.compression.reset();
@@ -171,7 +172,8 @@ impl Keyspace {
         }
     }
 
-    /// Returns the memory of the blocks that commands have copied from such a string. `None` if the slot stays locked.
+    /// Returns the bytes that commands have copied from a string shared with a snapshot, or `None` if locking the slot
+    /// times out.
     pub fn copied_string_bytes(&self, db: usize, slot: Slot, key: &[u8]) -> Option<usize> {
         let guard = self.db(db)?.try_lock_for(slot, Duration::from_micros(200))?;
         Some(match guard.get(key).and_then(Entry::object_arc).map(Deref::deref) {
@@ -244,7 +246,7 @@ impl Db {
         self.len() == 0
     }
 
-    /// Returns the number of keys with an expiry that clients can see.
+    /// Returns the number of visible keys that have an expiry.
     pub fn expires(&self) -> usize {
         self.visible_expires().map_or(0, Visible::total)
     }
@@ -286,7 +288,7 @@ impl Db {
         self.expires_census().map(|census| Visible { census, hidden: &self.hidden })
     }
 
-    /// Whether a slot may have keys, or clients that watch or cache some.
+    /// Returns whether a slot may have keys, or clients that watch or track its keys.
     pub fn is_used(&self, slot: Slot) -> bool {
         self.used_cell(slot).is_some()
     }
@@ -305,7 +307,7 @@ impl Db {
         self.timed_census().map_or(0, Census::total)
     }
 
-    /// Returns the counts of these hashes; `None` if the database never had any keys.
+    /// Returns the counts of hashes with expiring fields; `None` if the database never had any keys.
     pub fn timed_census(&self) -> Option<&Census> {
         self.censuses.get().map(|censuses| &censuses.timed)
     }
@@ -323,7 +325,7 @@ impl Db {
         self.streams_census().is_some_and(|census| census.total() > 0)
     }
 
-    /// Returns the slots with such streams; `None` if the database never had any keys.
+    /// Returns the slots with extended streams; `None` if the database never had any keys.
     pub fn streams_census(&self) -> Option<&Census> {
         self.censuses.get().map(|censuses| &censuses.streams)
     }
@@ -360,9 +362,9 @@ impl Db {
         Some(self.guard(slot, self.cell(slot).try_lock()?))
     }
 
-    /// Calls `work` with a slot, unless it is locked. A thread that waits for the slot gets it next.
+    /// Calls `work` on a slot unless it is already locked. Unlocks fairly, so a waiting thread gets the lock next.
     ///
-    /// Requires: `work` adds and removes no keys.
+    /// Requires: `work` does not add or remove keys.
     pub(crate) fn try_borrow<R>(&self, slot: Slot, work: impl FnOnce(&mut SlotData) -> R) -> Option<R> {
         let mut data = self.cell(slot).try_lock()?;
         let result = work(&mut data);
@@ -370,7 +372,7 @@ impl Db {
         Some(result)
     }
 
-    /// Prefetches all that the lookups of keys will read, given their slots and hashes.
+    /// Prefetches the memory needed to look up keys, given their slots and hashes.
     pub fn prefetch_keys(&self, keys: &[(Slot, u64)]) {
         /// Enough for a key with a value of about 100 bytes.
         const ENTRY_LINES: usize = 3;
@@ -384,9 +386,10 @@ impl Db {
         items.iter().filter_map(|(slot, _)| self.used_cell(*slot)).for_each(|cell| prefetch(cell));
     }
 
-    /// Prefetches the place that `find` returns for each item, unless its slot is locked.
+    /// Prefetches the address that `find` returns for each item, unless its slot is locked.
     ///
-    /// Taking a lock waits until the processor has translated all earlier addresses. So the prefetches follow the last lock.
+    /// Acquiring a lock stalls until the processor has translated all earlier addresses, so each chunk's prefetches are
+    /// issued after its last lock.
     #[inline]
     pub(crate) fn prefetch_in_slots<T>(
         &self,
@@ -408,7 +411,7 @@ impl Db {
     }
 
     /// Prefetches members of a set or a sorted set, or fields of a hash. Does nothing for other types, or if the slot is locked.
-    /// `arguments` returns the argument with this index of each command.
+    /// `arguments(i)` yields argument `i` of each upcoming command.
     pub fn prefetch_members<'m, I: Iterator<Item = &'m [u8]>>(
         &self,
         slot: Slot,
@@ -441,9 +444,10 @@ impl Db {
         Some(self.guard(slot, self.cell(slot).try_lock_for(patience)?))
     }
 
-    /// Like [`Db::lock`], but asks `gives_up` from time to time while it waits.
+    /// Like [`Db::lock`], but polls `gives_up` while waiting, and returns `None` if it returns true.
     pub fn lock_unless(&self, slot: Slot, gives_up: impl Fn() -> bool) -> Option<SlotGuard<'_>> {
-        // Each attempt spins first. On a busy machine, a thread with only short ones would never sleep.
+        // Each attempt spins before it sleeps. On a busy machine, short timeouts would expire before the thread ever
+        // slept.
         const INTERVALS_MS: RangeInclusive<u64> = 10..=100;
         let mut interval_ms = *INTERVALS_MS.start();
         loop {
@@ -462,7 +466,7 @@ impl Db {
         used_slots([self]).filter_map(|slot| self.lock_write(slot).flush()).collect()
     }
 
-    /// Returns the first slot of each partition that has visible keys, and one of `slots`.
+    /// Returns the first slot of each partition that overlaps `slots` and has visible keys.
     pub fn visible_slots(&self, slots: RangeInclusive<Slot>) -> impl Iterator<Item = Slot> {
         let mut from = self.partitions.first_slot(*slots.start()).index();
         std::iter::from_fn(move || {
@@ -473,7 +477,7 @@ impl Db {
     }
 
     /// Visits whole buckets in the partitions of `slots` until it has seen `count` keys, for SCAN. Returns the next cursor, or 0
-    /// at the end. The guarantees are those of [`Table::scan`].
+    /// at the end. Provides the same guarantees as [`Table::scan`].
     ///
     /// The low bits of a cursor are the index of the partition. The others are the [`reversed`] position in its table.
     pub fn scan(
@@ -483,7 +487,7 @@ impl Db {
         count: usize,
         mut visit: impl FnMut(&Entry),
     ) -> u64 {
-        /// Other threads wait for about this number of keys.
+        /// Approximate number of keys visited per lock acquisition, which bounds how long other threads wait.
         const KEYS_PER_LOCK: usize = 64;
         let (partitions, bits) = (self.partitions, self.partitions.count().ilog2());
         let first = partitions.slot_at(cursor as usize & (partitions.count() - 1)).expect("a partition");
@@ -530,7 +534,7 @@ impl Db {
     }
 }
 
-/// A locked slot, with the others of its partition. The counts are updated when it is unlocked.
+/// A lock on the partition that contains a slot. Dropping the guard publishes the partition's key counts.
 pub struct SlotGuard<'a> {
     data: MutexGuard<'a, SlotData>,
     db: &'a Db,
@@ -580,7 +584,7 @@ impl SlotGuard<'_> {
         }
     }
 
-    /// Unlocks the slot. A thread that waits for it gets it before this one can lock it again.
+    /// Unlocks the slot fairly: a waiting thread gets the lock before this thread can take it again.
     pub(crate) fn unlock_fairly(mut self) {
         self.update_census();
         MutexGuard::bump(&mut self.data);
@@ -598,7 +602,7 @@ impl SlotGuard<'_> {
         (self.keys, self.expires) = (keys, expires);
     }
 
-    /// Tells the expire cycles about the slot's hashes with expiring fields, and its extended streams.
+    /// Publishes the slot's counts of hashes with expiring fields and of extended streams, for the expire cycles.
     #[inline(never)]
     fn publish_indexes(&mut self) {
         let censuses = self.db.censuses();

@@ -1,7 +1,8 @@
 //! Defragmentation: a pass over all keys, which moves their memory out of sparse pages in short steps.
 //!
-//! The caller decides which pages are sparse. A move changes no key, no value and no order, so nothing is saved for a
-//! snapshot, logged or notified. A pass holds only positions between its steps, so any command may run there.
+//! The caller decides which pages are sparse. Moving memory does not change keys, values or their order, so it triggers
+//! no snapshot copy, log entry or notification. A pass keeps only cursors between steps, so any command may run in
+//! between.
 
 pub use crate::mover::{InBlock, IsSparse, Tally};
 
@@ -12,10 +13,10 @@ use crate::mover::{Bookmark, Mover};
 use crate::table::Item;
 use protocol::slot::Slot;
 
-/// After this many steps that find a slot locked, the pass goes on without it: a script may hold it for long.
+/// A slot is skipped after this many steps have found it locked, because a script may hold it for a long time.
 const MAX_ATTEMPTS: u32 = 20;
 
-/// The position of a pass.
+/// The progress of one defragmentation pass over all keys.
 #[derive(Default)]
 pub struct Pass {
     db: usize,
@@ -35,11 +36,11 @@ pub enum Progress {
 
 #[derive(Default)]
 struct SlotCursor {
-    /// The position in the indexes of the slot, which are moved before its keys.
+    /// Where to resume in the slot's auxiliary indexes, which are moved before its keys.
     extras_from: Bookmark,
     /// The number of buckets that are left. `None` before the first step.
     buckets_left: Option<usize>,
-    /// The large values of the last buckets.
+    /// Values from already visited buckets that did not fit in a step's budget.
     unfinished: Vec<Unfinished>,
 }
 

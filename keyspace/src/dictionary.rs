@@ -1,4 +1,4 @@
-//! The dictionaries of the process, and the compressed strings that refer to them by number.
+//! The process-wide table of compression dictionaries, and the compressed strings that refer to them by number.
 //!
 //! ```text
 //!  ┌────────────┬──────────────────┬───────────┐
@@ -7,8 +7,8 @@
 //!  └────────────┴──────────────────┴───────────┘
 //! ```
 //!
-//! A key can outlive its keyspace: in a snapshot, in the queue of values to free, or in the copy of a debugger. So the
-//! dictionaries belong to the process, and count their users.
+//! A key can outlive its keyspace: in a snapshot, in the lazy-free queue, or in a debugger's copy. Dictionaries are
+//! therefore global and reference-counted.
 //!
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
@@ -28,19 +28,19 @@ pub const LENGTHS: RangeInclusive<usize> = 100..=64 * 1024;
 pub(crate) const HEADER_BYTES: usize = 3;
 /// LZ4 looks back 64 KB at most, so the first 16 KB of a string can use the whole dictionary.
 pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
-/// The number of the dictionary without content, which always exists.
+/// The number of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
 
 static PLACES: [Place; 64] = [const { Place::new() }; 64];
 
 struct Place {
     content: ArcSwapOption<Vec<u8>>,
-    /// Writers change these, so they are in another cache line than what readers need.
+    /// Updated by writers, so kept on a separate cache line from `content`, which readers need.
     counts: CachePadded<Counts>,
 }
 
 struct Counts {
-    /// One for each string, and [`HANDLE`] while the [`Dictionary`] exists.
+    /// The reference count: one per stored string, plus [`HANDLE`] while the [`Dictionary`] exists.
     users: AtomicU64,
     plain_bytes: AtomicU64,
     stored_bytes: AtomicU64,
@@ -96,7 +96,7 @@ pub(crate) struct Dictionary {
 }
 
 impl Dictionary {
-    /// Returns `None` if all numbers are in use.
+    /// Registers a dictionary. Returns `None` if all dictionary numbers are in use.
     pub(crate) fn new(DictionaryContent(content): DictionaryContent) -> Option<Dictionary> {
         if content.is_empty() {
             return Some(Dictionary::default());
@@ -131,7 +131,7 @@ impl Dictionary {
         string.0[0] == self.number
     }
 
-    /// Whether it has content, with which no stored string is compressed.
+    /// Returns whether this is a non-empty dictionary that no stored string uses.
     pub(crate) fn is_unused(&self) -> bool {
         self.number != EMPTY && PLACES[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
     }
@@ -145,7 +145,7 @@ impl Drop for Dictionary {
     }
 }
 
-/// A compressed string. Its dictionary exists while it is borrowed. Other crates can neither create nor read one.
+/// A borrowed compressed string, whose dictionary stays alive during the borrow. Opaque to other crates.
 #[derive(Clone, Copy)]
 pub struct Compressed<'a>(pub(crate) &'a [u8]);
 
@@ -245,7 +245,7 @@ impl fmt::Debug for CompressedString {
     }
 }
 
-/// The sums over all compressed strings of the process.
+/// Totals over all compressed strings in the process.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Totals {
     pub strings: u64,

@@ -1,10 +1,14 @@
 //! `Entry`: a key and its value in one block of memory, behind one pointer.
 //!
-//! There are four kinds of values: a string of up to [`INLINE_MAX`] bytes after the key; a collection in the same
-//! place, if it is one block of this size; an integer, for a string that is the decimal text of an `i64`; and a
-//! `SharedObject`, for everything else. A new value is written in place if the size of the block stays the same.
-//! A string is also an object if that takes less memory. `entry/block.rs` shows the layout.
-//! For a [compressed](crate::compression) string, the compressed length counts.
+//! A value is stored in one of four ways:
+//!
+//! - A string of up to [`INLINE_MAX`] bytes is stored inline, after the key, unless a separate object takes less
+//!   memory. For a [compressed](crate::compression) string, the compressed length counts.
+//! - A collection that packs into [`INLINE_MAX`] bytes is also stored inline.
+//! - A string that is the decimal form of an `i64` is stored as an integer.
+//! - Everything else is a `SharedObject`.
+//!
+//! A new value is written in place if the block size stays the same. `entry/block.rs` shows the layout.
 
 mod block;
 mod refs;
@@ -29,17 +33,17 @@ use block::{Block, COMPRESSED, Stored, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
 pub const EMBSTR_MAX: usize = 44;
-/// The number of blocks of a [`PatchedString`] that a change moves back.
+/// Minimum number of a [`PatchedString`]'s changed blocks that each write merges back into the original string.
 const SETTLED_PER_CHANGE: usize = 32;
-/// The same for [`Entry::settle_string`].
+/// Number of changed blocks merged back per call to [`Entry::settle_string`].
 const SETTLED_PER_STEP: usize = 256;
 
-/// The bits of a tag with the [`Packing`] of a small collection. They are 0 or [`COMPRESSED`] for a string.
+/// The tag bits that hold an inline collection's [`Packing`]. For a string, they are 0 or [`COMPRESSED`].
 const PACKING: u8 = 7;
 const _: () = assert!(Packing::MAX < COMPRESSED);
 /// The tag of a string that was modified in place. Its encoding is `raw`, even if it is short.
 const RAW: u8 = 8;
-/// In the tag of a small collection: it has no elements.
+/// The tag bit for an inline collection with no elements.
 const EMPTY: u8 = 8;
 
 /// A key with its value, expiry and access information.
@@ -56,7 +60,7 @@ pub enum NewValue<'a> {
     Raw(&'a [u8]),
     Int(i64),
     Object(Object),
-    /// An object to which others refer, too.
+    /// An object that may have other references.
     Shared(SharedObject),
     /// Only [`Compression::store`](crate::compression::Compression::store) creates one.
     Compressed(Compressed<'a>),
@@ -144,7 +148,7 @@ fn with_object_bytes(head: usize, len: usize) -> usize {
 /// together with their key.
 #[inline]
 fn is_smaller_as_object(len: usize, key_len: usize, expires: bool) -> bool {
-    /// Up to this length, an object saves too little for its two further allocations.
+    /// Up to this length, a separate object saves too little to justify two extra allocations.
     const SHORT: usize = 448;
     let head = head_bytes(key_len, expires);
     len > SHORT && with_object_bytes(head, len) < allocated(head + len)
@@ -209,7 +213,7 @@ impl Entry {
         self.0.parts().expire_at_ms
     }
 
-    /// Does not read the memory of the entry.
+    /// Returns whether the key has an expiry. Checks a tag in the pointer, without dereferencing it.
     #[inline]
     pub fn has_expiry(&self) -> bool {
         self.0.has_expiry()
@@ -235,7 +239,7 @@ impl Entry {
         }
     }
 
-    /// Returns the string, if it has one of the [`LENGTHS`]. Copies no collection.
+    /// Returns the value if it is a string whose length is in [`LENGTHS`]. Never copies an inline collection.
     pub fn compressible(&self) -> Option<StringRef<'_>> {
         match self.packed().is_none().then(|| self.value())? {
             ValueRef::String(string) if LENGTHS.contains(&string.len()) => Some(string),
@@ -272,10 +276,10 @@ impl Entry {
         }
     }
 
-    /// Returns the collection for a change, if the value has this type. Copies it first if others refer to it.
+    /// Returns mutable access to the collection, if the value is a `T`. A shared collection is copied first.
     #[inline]
     pub fn collection_mut<T: TypedValue>(&mut self) -> Option<RefMut<'_, T>> {
-        /// Memory for another element.
+        /// Spare capacity for one more element.
         const ROOM_BYTES: usize = 48;
         const { assert!(!matches!(T::TYPE, Type::String), "short strings are no objects") };
         match self.packed() {
@@ -304,8 +308,8 @@ impl Entry {
         }
     }
 
-    /// Returns the object, if it is outside of the entry. A clone of the reference keeps the current value, for snapshots,
-    /// copies and replies.
+    /// Returns the object, unless the value is stored inline. Cloning the reference preserves the current value, for
+    /// snapshots, copies and replies.
     #[inline]
     pub fn object_arc(&self) -> Option<&SharedObject> {
         match self.0.parts().value {
@@ -314,8 +318,8 @@ impl Entry {
         }
     }
 
-    /// Returns the object for changes in place, if it is outside of the entry. Copies it first if others refer
-    /// to it. The caller must not change its type.
+    /// Returns mutable access to the object, unless the value is stored inline. A shared object is copied first. The
+    /// caller must not change its type.
     #[inline]
     pub fn object_mut(&mut self) -> Option<&mut Object> {
         self.object_arc_mut().map(SharedObject::make_mut)
@@ -402,7 +406,8 @@ impl Entry {
         {
             let before = string.changed_blocks();
             let result = string.edit(range, edit);
-            // More than this change has added. Otherwise, long changes would keep the string twice for ever.
+            // Merge back more blocks than this write added. Otherwise, repeated long writes would keep two copies of
+            // the string forever.
             let count = SETTLED_PER_CHANGE + 4 * (string.changed_blocks() - before);
             if let Some(whole) = string.settle(count) {
                 *object = Object::string(whole);
@@ -427,14 +432,14 @@ impl Entry {
         })
     }
 
-    /// Returns the object if it is a [`PatchedString`], or a long shared string, which becomes one.
+    /// Returns the object if it is a [`PatchedString`]. A long shared string is converted to one first.
     fn patched_mut(&mut self) -> Option<&mut Object> {
         let object = self.object_arc_mut()?;
         PatchedString::replace_shared(object);
         object.is_unsettled().then(|| SharedObject::make_mut(object))
     }
 
-    /// Moves a part of a [`PatchedString`] back to its original string, if nobody else refers to that any more.
+    /// Merges some of a [`PatchedString`]'s changes back into the original string, if that is no longer shared.
     /// Returns false if there is nothing left to do now.
     pub fn settle_string(&mut self) -> bool {
         let Some(object) = self.object_arc_mut().and_then(SharedObject::get_mut) else { return false };
@@ -485,7 +490,7 @@ impl Entry {
         self.0.size() + self.object_arc().map_or(0, |object| object_bytes(object))
     }
 
-    /// Like [`Entry::memory_bytes`], for a node that does not compress.
+    /// Like [`Entry::memory_bytes`], but as if compression were disabled.
     pub fn plain_memory_bytes(&self) -> usize {
         match self.compressible().filter(|string| string.as_compressed().is_some()) {
             Some(string) => string_memory_bytes(string.len(), self.key().len(), self.has_expiry()),

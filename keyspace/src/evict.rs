@@ -1,12 +1,14 @@
 //! Eviction: selects the next key to delete.
 //!
-//! As in Redis, the order is approximate: each database is sampled, and the best candidates of all samples are kept in a pool. But
-//! under load, one larger sample pays for a *round* of victims, because its keys can be loaded from memory together.
+//! As in Redis, the order is approximate: each database is sampled, and the best candidates from all samples are kept
+//! in a pool. Under load, one larger sample supplies a whole *round* of victims, because its keys can be prefetched
+//! together.
 //!
-//! **Invariant:** a round ends with its millisecond. So each victim is compared with keys as they are now, however seldom keys
-//! are evicted. A round has as many victims as this millisecond or the last one with any, so few keys are sampled in vain.
+//! **Invariant:** a round never outlasts the millisecond in which it began, so every victim is chosen using a fresh
+//! sample, however rarely keys are evicted. To avoid sampling more than necessary, a round is sized by the number of
+//! evictions in the current millisecond, or in the last one that had any.
 //!
-//! Eviction waits for a locked slot as a command does. That slot may have the best keys, or the only ones.
+//! Eviction waits for a locked slot, as a command does, because that slot may hold the best or the only candidates.
 
 mod sweep;
 
@@ -41,7 +43,7 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// All policies, in the order of Redis.
+    /// All policies, in the order in which Redis lists them.
     pub const ALL: [Policy; 10] = [
         Policy::VolatileLru,
         Policy::VolatileLfu,
@@ -96,7 +98,7 @@ impl Policy {
         matches!(self, Policy::VolatileRandom | Policy::AllkeysRandom)
     }
 
-    /// Returns the part of a key from which its score follows.
+    /// Returns the key's *stamp*: the access bits or expiry from which this policy computes its score.
     fn stamp(self, entry: &Entry) -> u64 {
         match self {
             Policy::VolatileTtl => entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64),
@@ -123,7 +125,7 @@ pub struct UnknownPolicy;
 impl FromStr for Policy {
     type Err = UnknownPolicy;
 
-    /// Parses the name of a policy. Upper and lower case are equal.
+    /// Parses a policy name, ignoring case.
     fn from_str(name: &str) -> Result<Policy, UnknownPolicy> {
         Policy::ALL.into_iter().find(|policy| policy.name().eq_ignore_ascii_case(name)).ok_or(UnknownPolicy)
     }
@@ -145,8 +147,9 @@ impl Default for Knobs {
 }
 
 impl Knobs {
-    /// Neighbors often have one hash tag and so one age, and tell less than random keys. One more makes up for that. But the
-    /// more keys LFU compares, the more new keys it evicts before their second use.
+    /// Returns how many keys to sample per eviction. Adjacent keys often share a hash tag and thus an age, so they are
+    /// less informative than random keys, and one extra sample compensates. LFU gets no extra sample: the more keys it
+    /// compares, the more new keys it evicts before their second use.
     fn keys_per_victim(self) -> usize {
         if self.policy.is_random() { STEP_KEYS } else { self.samples + usize::from(!self.policy.is_lfu()) }
     }
@@ -161,7 +164,7 @@ pub struct Victim<'k> {
 /// Why no key was selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoVictim {
-    /// The policy allows none of the keys.
+    /// No key is eligible under the policy.
     NoneAllowed,
     /// The caller did not want to wait for a slot any longer.
     GaveUp,
@@ -176,35 +179,35 @@ pub struct Evictor {
     sources: BTreeMap<usize, Source>,
     /// The time of the last victim, and of the scores in the pool.
     now_ms: i64,
-    /// The number of victims at that time.
+    /// The number of keys evicted in the millisecond `now_ms`.
     victims: usize,
-    /// Their number at the time before.
+    /// The number of keys evicted at the previous value of `now_ms`.
     last_victims: usize,
     /// The number of victims until the next round.
     victims_left: usize,
-    /// The size of the sample of one database in this round.
+    /// The number of keys to sample per database in this round.
     sample_keys: usize,
     /// The database that must be sampled before the next victim.
     exhausted: Option<usize>,
 }
 
-/// A database that has been sampled.
+/// The sampling state of one database.
 struct Source {
     sweep: Sweep,
-    /// The number of victims for which its last sample still pays.
+    /// How many more keys may be evicted from this database before it must be sampled again.
     victims_left: usize,
 }
 
 #[derive(Clone, Copy)]
 struct Candidate {
     score: u64,
-    /// Random. Among equal scores, the lowest one is evicted first.
+    /// A random tiebreaker. Among equal scores, the lowest is evicted first.
     lot: f32,
     stamp: u64,
     db: usize,
     slot: Slot,
     hash: u64,
-    /// The value, or the entry that contains it.
+    /// The address of the value, or of the entry that contains it, for prefetching.
     value: Address,
 }
 
@@ -217,15 +220,17 @@ impl Candidate {
 const POOL: usize = 144;
 /// The largest sample of one database, unless a single victim needs more.
 const ROUND_KEYS: usize = 256;
-/// A round evicts at most this fraction of all keys, because better victims may have been written since it began.
+/// A round evicts at most `1 / ROUND_FRACTION` of all keys, because better victims may have been written since it
+/// began.
 const ROUND_FRACTION: usize = 128;
-/// More databases than these share their samples, so that a victim does not cost more with each one.
+/// With more databases than this, each gets a smaller sample, so that the cost per eviction does not grow with their
+/// number.
 const FULL_SAMPLES: usize = 8;
 
 impl Evictor {
     /// Returns the next key to evict. For `gives_up`, see [`Db::lock_unless`](crate::Db::lock_unless).
     ///
-    /// Requires: this thread has locked no slot.
+    /// Requires: the caller holds no slot lock.
     pub fn pick<'k>(
         &mut self,
         keyspace: &'k Keyspace,
@@ -265,7 +270,7 @@ impl Evictor {
         }
     }
 
-    /// Ends the round, and lets the candidates age.
+    /// Ends the round, and rescores the pooled candidates for the new time.
     fn set_time(&mut self, now_ms: i64) {
         let Knobs { policy, lfu, .. } = self.knobs;
         (self.now_ms, self.last_victims, self.victims, self.victims_left) = (now_ms, self.victims, 0, 0);
@@ -307,7 +312,7 @@ impl Evictor {
         Ok(())
     }
 
-    /// Adds a sample of each population to the pool. Returns the number of victims for which they pay.
+    /// Adds a sample of each population to the pool. Returns how many evictions the samples are sufficient for.
     fn sample(
         &mut self,
         populations: &[Population<'_>],
@@ -323,7 +328,7 @@ impl Evictor {
                 keep_best(&mut found);
             }
             let (db, start) = (population.db.index(), found.len());
-            // A candidate of a large database stands for more keys, and wins as many more ties.
+            // A candidate from a large database represents more keys, so it wins proportionally more ties.
             let sampled_share = self.sample_keys.min(population.keys) as f32 / population.keys as f32;
             let source =
                 self.sources.entry(db).or_insert_with(|| Source { sweep: Sweep::new(rng), victims_left: 0 });

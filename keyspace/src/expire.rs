@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`ExpireCycle`] | by visiting the keys of each database in turn, and at random places |
 //! | [`FieldCycle`] | by deadline |
-//! | [`StreamCycle`] | by visiting the streams with records in turn |
+//! | [`StreamCycle`] | by visiting the streams with IDMP records in turn |
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -24,7 +24,8 @@ use crate::types::stream::StreamValue;
 /// skips it.
 const PATIENCE: Duration = Duration::from_millis(1);
 
-/// The cycle that removes keys. Each database has its own round, so one with many keys that stay does not delay the others.
+/// The cycle that removes expired keys. Each database has its own cursor, so one with many long-lived keys does not
+/// delay the others.
 pub struct ExpireCycle {
     rounds: BTreeMap<usize, Position>,
     /// The database of the last step.
@@ -65,9 +66,10 @@ impl ExpireCycle {
         later.iter().chain(earlier).filter(|db| db.expires() > 0)
     }
 
-    /// Visits about `entries` keys of the next slot with expiring keys. Calls `on_expired` for each expired
-    /// key, which must delete and log it. The slot is locked and saved by a running snapshot then. Returns
-    /// `None` if no key has an expiry.
+    /// Visits about `entries` keys in the next slot that has expiring keys. Returns `None` if no key has an expiry.
+    ///
+    /// `on_expired` must delete and log each expired key. It runs with the slot locked, after
+    /// [`SlotGuard::ensure_saved`].
     pub fn step(
         &mut self,
         db: &Db,
@@ -81,7 +83,7 @@ impl ExpireCycle {
         Some(Step { is_new_lap, ..position.visit(guard, now_ms, entries, on_expired) })
     }
 
-    /// Like [`ExpireCycle::step`], at the place of a random key with an expiry.
+    /// Like [`ExpireCycle::step`], but starts at a random position among the expiring keys.
     pub fn probe(
         &mut self,
         db: &Db,
@@ -165,8 +167,9 @@ impl FieldCycle {
         self.due.is_empty()
     }
 
-    /// Calls `on_overdue` for the hash with the earliest expired field, which must remove and log at least this one. The slot
-    /// is locked then. While it returns true, the other such hashes of the slot follow under the same lock.
+    /// Calls `on_overdue`, with the slot locked, for the hash with the earliest expired field. The callback must remove
+    /// and log at least that field. As long as it returns true, it is called again for the slot's other hashes with
+    /// expired fields.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
@@ -189,7 +192,7 @@ impl FieldCycle {
     }
 }
 
-/// The position of the cycle that removes expired records of IDMP from streams.
+/// The cycle that removes expired IDMP (idempotency) records from streams.
 #[derive(Default)]
 pub struct StreamCycle {
     db: usize,

@@ -1,5 +1,23 @@
 //! The keyspace: values and their encodings, hash tables per slot, expiry, eviction and snapshots.
 //!
+//! A [`Keyspace`] holds the numbered databases. [`Db::lock`] and [`Db::lock_write`] lock a hash slot and return a
+//! [`SlotGuard`], which dereferences to the slot's [`SlotData`]. Each key is an [`Entry`], and collections are
+//! [`Object`]s. Start with [`db`] for locking, [`entry`] for the key layout, and [`types`] for the data types.
+//!
+//! ```
+//! use balas_keyspace::{Keyspace, NewValue, ValueRef};
+//! use protocol::Slot;
+//!
+//! let keyspace = Keyspace::new(16);
+//! let db = keyspace.db(0).unwrap();
+//! let slot = Slot::of(b"visits");
+//! db.lock_write(slot).upsert(b"visits", NewValue::Str(b"42"), None);
+//!
+//! let guard = db.lock(slot);
+//! let entry = guard.get(b"visits").unwrap();
+//! assert!(matches!(entry.value(), ValueRef::Int(42)));
+//! ```
+//!
 //! **Invariant:** this crate does no IO, reads no clock and creates no random numbers. Callers pass the time
 //! in milliseconds since the Unix epoch, and a random generator.
 

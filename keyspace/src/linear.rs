@@ -20,9 +20,11 @@ pub(crate) fn depth_of(index: usize, count: usize) -> u32 {
     level + u32::from(is_split)
 }
 
-/// Converts a position of a scan, which has `bits` bits, to the cursor that clients get, and back. Higher bits are ignored.
+/// Converts between a scan position of `bits` bits and the cursor that clients see, in either direction. Higher bits
+/// are ignored.
 ///
-/// That cursor is less than twice the number of buckets, as in Redis. Many clients keep it in a double, or in 32 bits.
+/// As in Redis, the client's cursor is less than twice the number of buckets. This matters because many clients store
+/// it in a double or a 32-bit integer.
 #[inline]
 pub(crate) fn reversed(position: u64, bits: u32) -> u64 {
     position.reverse_bits() >> (64 - bits)

@@ -1,25 +1,25 @@
 //! `Mover`: moves blocks of memory out of sparse pages, for [defragmentation](crate::defrag).
 //!
-//! A block moves in safe code: a copy is allocated, and the old block is dropped. The allocator puts the copies next to
-//! each other. A block that has several owners stays, because a copy would not free it.
+//! Moving a block needs no unsafe code: a copy is allocated, and the original is dropped. The allocator packs the
+//! copies together. Shared blocks are not moved, because copying one would not free the original.
 //!
-//! A value of any size is moved in steps. It calls [`Mover::part`] for each of its long sequences, always in the same order.
-//! The mover skips the parts that earlier steps have completed, and remembers where its budget has ended. If commands
-//! change the value between two steps, some blocks are visited twice or not at all, which does no harm.
+//! Large values are moved incrementally. A value calls [`Mover::part`] for each of its long sequences, always in the
+//! same order. The defragmenter skips the parts that earlier steps completed, and records where its budget ran out. If
+//! commands change the value between steps, some blocks are visited twice or not at all, which is harmless.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::ops::AddAssign;
 use triomphe::Arc;
 
-/// Larger blocks have pages of their own.
+/// The largest block worth moving. Larger blocks have dedicated pages.
 const MAX_MOVED_BYTES: usize = 512 << 10;
 /// Copying this many bytes takes about as long as visiting a block.
 const BYTES_PER_VISIT: usize = 256;
-/// The nodes of a B-tree can only be moved all at once. Those of larger trees stay.
+/// The largest B-tree that is defragmented. Its nodes can only be moved by rebuilding the whole tree in one step.
 pub(crate) const MAX_TREE_LEN: usize = 2048;
 
-/// Any value in a block of memory. Only its address matters.
+/// A type-erased value inside a memory block. Only its address is used.
 pub trait InBlock {}
 
 impl<T> InBlock for T {}
@@ -53,7 +53,7 @@ pub struct Bookmark {
     at: u128,
 }
 
-/// The state of one step.
+/// Moves memory blocks out of sparse pages, within the budget of one defragmentation step.
 pub struct Mover {
     is_sparse: IsSparse,
     /// The number of blocks that may still be visited.
@@ -78,17 +78,17 @@ impl Mover {
         self.budget = self.budget.saturating_sub(blocks);
     }
 
-    /// Lets `visit` continue a value at `from`. Returns where to continue, if the budget was not enough.
+    /// Runs `visit` to defragment a value, resuming at `from`. Returns where to resume if the budget ran out.
     pub fn value(&mut self, from: Bookmark, visit: impl FnOnce(&mut Mover)) -> Option<Bookmark> {
         (self.from, self.next_part) = (from, 0);
         visit(self);
         self.stopped_at.take()
     }
 
-    /// Visits the next part of a value, unless it is complete or an earlier one is not. `visit` gets a position, which is 0
-    /// at first. It visits one element there, and returns the position of the next one, if there is one.
+    /// Visits the next part of a value, unless that part is already done or an earlier part ran out of budget. `visit`
+    /// receives a position, initially 0. It processes one element and returns the next position, or `None` at the end.
     ///
-    /// Requires: `visit` has no parts of its own.
+    /// Requires: `visit` does not call this method recursively.
     pub fn part(&mut self, mut visit: impl FnMut(&mut Mover, u128) -> Option<u128>) {
         let part = self.next_part;
         self.next_part += 1;
@@ -181,7 +181,8 @@ impl Mover {
         Arc::get_mut(shared)
     }
 
-    /// Returns whether a B-tree must be built again: it is small, and `has_sparse` finds a block of it that should move.
+    /// Returns whether a B-tree should be rebuilt: it is small enough, and `has_sparse` finds one of its blocks in a
+    /// sparse page.
     pub fn must_move_tree(&mut self, len: usize, has_sparse: impl FnOnce(IsSparse) -> bool) -> bool {
         if !(1..=MAX_TREE_LEN).contains(&len) {
             return false;

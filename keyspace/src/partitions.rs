@@ -1,18 +1,19 @@
-//! Which slots share a table and a lock.
+//! Partitions: groups of slots that share a table and a lock.
 //!
 //! A partition is a range of slots. In a cluster it is one slot, because slots are counted, listed and migrated. Elsewhere,
 //! partitions only let threads work in parallel, so a few are enough.
 //!
-//! Any slot of a partition locks it, and its first slot names it. So partitions have the order of their slots.
+//! Locking any slot locks its whole partition. A partition is identified by its first slot, so partitions are ordered
+//! like their slots.
 
 use protocol::{SLOT_COUNT, Slot};
 
 /// Outside a cluster, the databases share this number of partitions. Each takes about 100 bytes when it is used.
 const SHARED: usize = 4096;
-/// A database has at least this number for each thread, so that threads seldom wait for each other.
+/// Minimum number of partitions per thread in each database, to keep lock contention low.
 pub(crate) const PER_THREAD: usize = 8;
 
-/// The partitions of a database. All databases of a keyspace have the same.
+/// The mapping from slots to partitions. It is the same for all databases in a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Partitions {
     /// The number of low bits in which the slots of a partition differ.
@@ -28,7 +29,7 @@ impl Partitions {
         Partitions { slot_bits: SLOT_COUNT.ilog2() - count.ilog2() }
     }
 
-    /// Returns the slot that names the partition of `slot`.
+    /// Returns the first slot of the partition that contains `slot`.
     #[inline]
     pub fn first_slot(self, slot: Slot) -> Slot {
         self.slot_at(self.index(slot)).unwrap_or(slot)

@@ -7,7 +7,7 @@
 
 pub(crate) const CACHE_LINE: usize = 64;
 
-/// A place to prefetch later. It may have been freed by then.
+/// An address to prefetch later. The memory may have been freed by then, which is harmless.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Address(usize);
 

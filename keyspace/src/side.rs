@@ -11,7 +11,7 @@ use crate::table::{Item, Table};
 /// The ID of a client, as in CLIENT ID.
 pub type ClientId = u64;
 
-/// The side tables of a slot. Only the server uses them.
+/// The side tables of a slot. This crate only stores them on behalf of the server.
 #[derive(Default)]
 pub struct SideTables {
     /// Clients that watch keys (WATCH).
@@ -51,7 +51,7 @@ impl Waiters {
         self.by_key.find(hash(key), key).map_or(&[], |waiting| &waiting.0.1)
     }
 
-    /// Adds a client. Returns false if it exists.
+    /// Adds a client to a key. Returns false if it was already registered.
     pub fn add(&mut self, key: &[u8], client: ClientId) -> bool {
         let make = || Waiting(Box::new((key.into(), Vec::new())));
         let (waiting, _) = self.by_key.find_or_insert_with(hash(key), key, make);
@@ -63,7 +63,7 @@ impl Waiters {
         is_new
     }
 
-    /// Removes a client. Returns false if it does not exist.
+    /// Removes a client from a key. Returns false if it was not registered.
     pub fn remove(&mut self, key: &[u8], client: ClientId) -> bool {
         let hash = hash(key);
         let Some(Waiting(waiting)) = self.by_key.find_mut(hash, key) else { return false };

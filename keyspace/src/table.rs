@@ -1,4 +1,4 @@
-//! `Table`: a hash table for items of one word. Growing never blocks it.
+//! `Table`: a hash table for pointer-sized items that resizes incrementally, without pauses.
 //!
 //! **Linear hashing.** The table grows by one bucket at a time: an insertion above the mean load splits one
 //! bucket into two, and a removal below it merges two into one. An insertion never moves more than one
@@ -48,13 +48,13 @@ pub trait Item {
 
 /// The number of items in a bucket.
 const PLACES: usize = 6;
-/// The mean number of items per bucket above which an insertion splits one. A lower number wastes places, a
-/// higher one overflow buckets. Between 4½ and 5½, the memory per item hardly changes.
+/// The mean number of items per bucket above which an insertion splits a bucket. A lower value leaves buckets
+/// underfilled, and a higher one needs more overflow buckets. Between 4½ and 5½, the memory per item hardly changes.
 const MAX_LOAD: usize = 5;
 /// The mean number of items per bucket below which a removal merges two. It is well below [`MAX_LOAD`], so
 /// that a table whose size changes little does not split and merge all the time.
 const MIN_LOAD: usize = 3;
-/// The maximum number of buckets in the first segment. It is so small that the segment can be moved quickly.
+/// The maximum number of buckets in the first segment, kept small so that reallocating the segment is fast.
 const FIRST: usize = 1024;
 /// The number of buckets in other segments. Their size is 4 KiB, which allocators align without waste.
 const SEGMENT: usize = 64;
@@ -64,7 +64,7 @@ const PREFETCHED: usize = 32;
 pub(crate) const POSITION_BITS: u32 = 48;
 /// The position after the last one.
 pub(crate) const END: u64 = 1 << POSITION_BITS;
-/// The lowest bit of each fingerprint: one byte per place. A fingerprint of 0 means a free place.
+/// The lowest bit of each fingerprint byte. A bucket has one *lane* per item, and a fingerprint of 0 marks a free lane.
 const LANES: u64 = 0x0000_0101_0101_0101;
 
 /// A hash table. An empty one needs no other memory. The table contains its root directly, which saves a
@@ -92,7 +92,7 @@ type Segments<T> = Vec<Vec<Bucket<T>>>;
 struct Bucket<T> {
     marks: Fingerprints,
     items: [Option<T>; PLACES],
-    /// Invariant: places are filled in the order of the chain. So only the last bucket has free places, and
+    /// Invariant: a chain's buckets are filled in order. So only the last bucket has free lanes, and
     /// an overflow bucket is never empty.
     overflow: Option<Box<Bucket<T>>>,
 }
@@ -144,7 +144,7 @@ impl<T> Table<T> {
     }
 }
 
-/// Operations on all items. Each item would be a cache miss, so those of several buckets are loaded together.
+/// Operations on all items. Reading each item would be a cache miss, so items are prefetched several buckets at a time.
 impl<T: Item> Table<T> {
     /// Like [`Table::iter`], for callers that read the items.
     pub fn iter_prefetched(&self) -> impl Iterator<Item = &T> {
@@ -152,7 +152,8 @@ impl<T: Item> Table<T> {
         groups.inspect(|group| prefetch_items(group)).flatten().flat_map(Bucket::chain_items)
     }
 
-    /// Visits the items of [`Table::iter_prefetched`]. For a tiny table, creating that iterator takes as long as the visits.
+    /// Like [`Table::iter_prefetched`], but faster for tiny tables, where creating that iterator costs as much as
+    /// visiting the items.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&T)) {
         for segment in self.segments() {
             for group in segment.chunks(PREFETCHED) {
@@ -217,13 +218,14 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Returns the place of the bucket for a hash.
+    /// Returns the address of the bucket for a hash.
     #[inline]
     pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
         (self.root.len > 0).then(|| Address::of(self.root.bucket(self.root.index_of(hash))))
     }
 
-    /// Returns the place that a lookup reads after the bucket: an item that may have this hash, or else the overflow bucket.
+    /// Returns the address that a lookup reads after the bucket: an item with a matching fingerprint, or else the
+    /// overflow bucket.
     #[inline]
     pub(crate) fn address_after_bucket(&self, hash: u64, of_item: impl Fn(&T) -> Address) -> Option<Address> {
         let bucket = (self.root.len > 0).then(|| self.root.bucket(self.root.index_of(hash)))?;
@@ -233,7 +235,7 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Divides the buckets into `total` parts, and returns those of some parts. Each bucket belongs to exactly one.
+    /// Divides the buckets into `total` disjoint parts, and returns the buckets in the range `parts`.
     fn buckets_of(
         &self,
         parts: &Range<usize>,
@@ -243,12 +245,12 @@ impl<T: Item> Table<T> {
         (index(parts.start)..index(parts.end)).map(|index| self.root.bucket(index))
     }
 
-    /// Returns the place of the first bucket that [`Table::visit_parts`] reads.
+    /// Returns the address of the first bucket that [`Table::visit_parts`] reads.
     pub(crate) fn address_of_parts(&self, parts: &Range<usize>, total: usize) -> Option<Address> {
         self.buckets_of(parts, total).next().map(|bucket| Address::of(bucket))
     }
 
-    /// Visits the items in some of `total` equal parts of the table.
+    /// Divides the table into `total` equal parts, and visits the items in the range `parts`.
     #[inline]
     pub(crate) fn visit_parts(&self, parts: &Range<usize>, total: usize, mut visit: impl FnMut(&T)) {
         for first in self.buckets_of(parts, total) {
@@ -386,8 +388,7 @@ impl<T: Item> Table<T> {
 
     /// Returns a random item. All items have the same probability, if overflow chains are short.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<&T> {
-        /// Each bucket is treated as if it had this many places. If a free place is selected, the selection
-        /// is repeated.
+        /// Rejection sampling: each chain is treated as having this many lanes, and picking a free lane causes a retry.
         const DRAWN: usize = 2 * PLACES;
         const TRIES: usize = 256;
         let root = &self.root;
@@ -433,7 +434,7 @@ fn hash_at(position: u64) -> u64 {
     (position << (64 - POSITION_BITS)).reverse_bits()
 }
 
-/// The location of an item: the bucket, the index in its overflow chain, and the place.
+/// The location of an item: its bucket index, its depth in the overflow chain, and its lane.
 struct Located {
     index: usize,
     depth: usize,
@@ -625,7 +626,7 @@ impl<T> Bucket<T> {
         self.take(place).map(|item| (mark, item))
     }
 
-    /// Inserts an item into the first free place of the chain. Adds an overflow bucket if necessary.
+    /// Inserts an item into the first free lane of the chain. Adds an overflow bucket if necessary.
     fn place(&mut self, mark: u8, item: T) -> &mut T {
         let mut bucket = self;
         loop {
@@ -639,7 +640,7 @@ impl<T> Bucket<T> {
 }
 
 impl<T: Item> Bucket<T> {
-    /// Returns the place of a key in this bucket. Does not search the chain.
+    /// Returns the lane that holds `key` in this bucket. Does not search the overflow chain.
     #[inline]
     fn place_of(&self, mark: u8, key: &[u8]) -> Option<usize> {
         self.marks
@@ -669,7 +670,7 @@ impl<T: Item> Bucket<T> {
     }
 }
 
-/// Removes an item from the last bucket of a chain, and the bucket if it is empty then.
+/// Removes an item from the last bucket of a chain, and frees that bucket if it becomes empty.
 fn take_last<T>(mut link: &mut Option<Box<Bucket<T>>>) -> Option<(u8, T)> {
     while link.as_ref()?.overflow.is_some() {
         link = &mut link.as_mut()?.overflow;
@@ -682,7 +683,7 @@ fn take_last<T>(mut link: &mut Option<Box<Bucket<T>>>) -> Option<(u8, T)> {
     taken
 }
 
-/// The fingerprints of a bucket, one byte per place. They are compared in parallel.
+/// The fingerprints of a bucket, one byte per lane. They are compared in parallel.
 #[derive(Clone, Copy)]
 struct Fingerprints(u64);
 
@@ -697,8 +698,8 @@ impl Fingerprints {
         self.0 = self.0 & !(0xff << (8 * place)) | (mark as u64) << (8 * place);
     }
 
-    /// Returns the places with this fingerprint. There can be false positives after a true one. This does no
-    /// harm, because keys are compared anyway.
+    /// Returns the lanes with this fingerprint. False positives can follow a true match, which is harmless because keys
+    /// are compared anyway.
     #[inline]
     fn places_of(self, mark: u8) -> impl Iterator<Item = usize> {
         let mut hits = zero_bytes(self.0 ^ (LANES * mark as u64));
@@ -756,8 +757,8 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Table<T> {
 
 /// Defragmentation.
 impl<T: Item> Table<T> {
-    /// Moves the last few of the first `left` buckets, and calls `visit` for their items. Returns how many buckets are left.
-    /// The order is backwards, because a table that shrinks meanwhile moves its items to earlier buckets.
+    /// Defragments a few buckets at the end of the range `0..left`, and calls `visit` for their items. Returns the new
+    /// `left`. Works backward, because a table that shrinks between calls moves items to earlier buckets.
     pub(crate) fn defragment(
         &mut self,
         left: usize,

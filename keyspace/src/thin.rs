@@ -1,4 +1,4 @@
-//! `ThinBytes`: a byte string behind one pointer of one word.
+//! `ThinBytes`: a reference-counted byte string behind a thin pointer.
 //!
 //! `Box<[u8]>` has two words. There are many set members and hash fields, and most are short. So their length
 //! is stored in their block, and `Option<ThinBytes>` has only one word:
@@ -10,8 +10,8 @@
 //!          └────────┴────────┴────────────────┴────────┘
 //! ```
 //!
-//! Clones share the block until one of them changes it, as with `Arc::make_mut`. The number of owners has only one byte. If
-//! that is not enough, a clone is a copy.
+//! Clones share the block until one of them changes it, as with `Arc::make_mut`. The reference count is a single byte.
+//! When it is saturated, cloning makes a copy.
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -29,13 +29,13 @@ use crate::table::Item;
 #[repr(C)]
 struct Header {
     owners: AtomicU8,
-    /// A `u16`. With [`LONG`], a `usize` follows.
+    /// The length as a `u16`. If it equals [`LONG`], the real length follows as a `usize`.
     len: [u8; 2],
 }
 
 const LONG: usize = u16::MAX as usize;
 
-/// A byte string behind one pointer of one word.
+/// A reference-counted byte string behind a thin pointer.
 ///
 /// **Invariant:** the pointer comes from `alloc` with the [`layout`] of the length, and the whole block is initialised.
 pub struct ThinBytes(NonNull<u8>);
@@ -109,10 +109,11 @@ impl ThinBytes {
         self.parts().0
     }
 
-    /// Returns the number of owners, and the place of the bytes.
+    /// Returns the reference count and a pointer to the bytes.
     #[inline(always)]
     fn parts(&self) -> (&AtomicU8, *mut [u8]) {
-        // SAFETY: every block begins with a header, which a long length follows if it says so. Only `owners` changes.
+        // SAFETY: every block begins with a header, followed by a `usize` length if its `len` is `LONG`. Only `owners`
+        // is ever mutated.
         unsafe {
             let header = self.0.cast::<Header>().as_ref();
             let len = match usize::from(u16::from_ne_bytes(header.len)) {
@@ -124,12 +125,13 @@ impl ThinBytes {
     }
 }
 
-/// A part of a [`ThinBytes`]. It keeps the whole block alive, and never changes: another owner that writes gets a copy.
+/// An immutable slice of a [`ThinBytes`] that keeps the whole block alive. Other owners copy the block before writing
+/// to it.
 #[derive(Clone, Debug)]
 pub struct SharedBytes {
     block: ThinBytes,
     start: u32,
-    /// The number of bytes of the block behind the part.
+    /// The number of bytes in the block after the end of the slice.
     behind: u32,
 }
 
@@ -273,7 +275,7 @@ impl Ord for ThinBytes {
     }
 }
 
-/// The hash must be that of the bytes, because of `Borrow<[u8]>`.
+/// Must hash exactly like `[u8]`, as `Borrow<[u8]>` requires.
 impl std::hash::Hash for ThinBytes {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         (**self).hash(state);

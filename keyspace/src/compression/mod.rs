@@ -1,4 +1,4 @@
-//! Compression of strings, with LZ4 and a dictionary that is trained with the keyspace's own strings.
+//! String compression, using LZ4 and a dictionary trained on the keyspace's own strings.
 //!
 //! ```text
 //!  a write ──▶ Compression::store ──▶ Codec ──▶ an entry ──▶ StringRef ──▶ plain bytes
@@ -29,15 +29,15 @@ use sample::{Comparison, RandomStrings};
 use std::sync::Arc;
 use train::Trainer;
 
-/// All keys are converted only if this saves one part in so many.
+/// Recompressing all keys must save more than `1 / WORTH_DIVISOR` of their memory.
 const WORTH_DIVISOR: usize = 32;
 
 /// Which dictionary [`Compression::review`] prefers if both are about equally good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Preference {
-    /// A change is not worth a conversion of all keys.
+    /// Keep the current dictionary, because a small gain does not justify recompressing all keys.
     Current,
-    /// The current one may contain parts of keys that were deleted long ago.
+    /// Use the new dictionary, because the current one may contain fragments of values deleted long ago.
     New,
 }
 
@@ -51,10 +51,10 @@ pub enum Verdict {
 }
 
 impl Compression {
-    /// Trains a dictionary with a sample of `keyspace`, and takes it if it is better than the current one. Calls `pace` often,
-    /// with the memory that the review uses.
+    /// Trains a dictionary on a sample of `keyspace`, and adopts it if it beats the current one. Calls `pace`
+    /// frequently, passing the number of bytes that the review is using.
     ///
-    /// Requires: this is the compression of `keyspace`, and the caller holds no lock of a slot.
+    /// Requires: `self` belongs to `keyspace`, and the caller holds no slot lock.
     pub fn review(
         &self,
         keyspace: &Keyspace,
@@ -72,7 +72,7 @@ impl Compression {
         }
         drop(strings);
         if trainer.is_empty() {
-            // The sample can have missed a few strings, so only an unused dictionary goes.
+            // The sample may have missed a few strings, so drop the dictionary only if it is unused.
             if current.dictionary.is_unused() {
                 self.codec.compare_and_swap(&current, Arc::default());
             }

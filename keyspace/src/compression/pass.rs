@@ -1,7 +1,8 @@
-//! A pass over all keys, which gives each string the form in which it would be stored now.
+//! An incremental pass over all keys that recompresses each string with the current dictionary.
 //!
-//! A conversion changes nothing that a client can see, so nothing is saved for a snapshot, logged or notified. A pass holds only
-//! a position between its steps, so any command may run there. A key that it misses keeps its dictionary alive.
+//! Recompression is invisible to clients, so it triggers no snapshot copy, log entry or notification. A pass keeps only
+//! a cursor between steps, so any command may run in between. A key that the pass misses keeps its old dictionary
+//! alive.
 //!
 //! A sample can favor the wrong dictionary, so a new one is on *trial*. The first pass converts only the strings that do not
 //! grow, and measures the others. If they would lose more than the rest has gained, the previous dictionary returns. A second
@@ -18,7 +19,8 @@ use crate::table::Item;
 use protocol::Slot;
 use std::sync::Arc;
 
-/// A step ends after the bucket with which it has visited so many keys, or has found so many bytes to convert.
+/// A step ends at the next bucket boundary after it has visited `STEP_KEYS` keys or found `STEP_BYTES` bytes to
+/// convert.
 const STEP_KEYS: usize = 128;
 const STEP_BYTES: usize = 16 * 1024;
 
@@ -33,7 +35,7 @@ pub struct Conversion {
 struct Position {
     db: usize,
     slot: usize,
-    /// The cursor of SCAN within the slot.
+    /// The scan cursor within the slot.
     cursor: u64,
 }
 

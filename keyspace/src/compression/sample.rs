@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const COMPARED_BYTES: usize = 8 << 20;
-/// Strings can be rare among the keys.
+/// Maximum number of random keys to examine. It exceeds `MAX_STRINGS` because few keys may hold strings.
 const MAX_DRAWS: usize = 32 * 1024;
 /// After [`UNWEIGHTED_STRINGS`], the chance of a shorter string than this can be proportional to its length.
 const LONG_BYTES: usize = 8 * 1024;
 const UNWEIGHTED_STRINGS: usize = 1000;
-/// A class of lengths is skipped if the sample has at least so many of its strings, and none is compressible.
+/// A length class is skipped if the sample has at least this many strings in it, and none is compressible.
 const SKIPPED_MIN_STRINGS: usize = 64;
 const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
 /// Longer strings are never skipped, because a few compressible ones would save much.
@@ -23,7 +23,7 @@ const SKIPPED_MAX_BYTES: usize = 16 * 1024;
 /// The approximate memory of [`RandomStrings`], and of the encoder of a [`Comparison`].
 pub(super) const WORK_BYTES: usize = 128 * 1024;
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
-/// The longest wait for a slot. A script may hold it for long.
+/// How long to wait for a slot lock, which a script may hold for a long time.
 pub(super) const SLOT_PATIENCE: Duration = Duration::from_millis(1);
 /// After so many timeouts, busy slots are skipped immediately.
 const MAX_BLOCKED: usize = 20;

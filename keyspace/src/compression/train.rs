@@ -23,14 +23,14 @@ const NEW_LAYOUT_DIVISOR: usize = 8;
 const KEPT_BYTES: usize = FIRST_BYTES + 4 * DICTIONARY_BYTES;
 /// Beyond this offset in a string, LZ4 cannot reach the beginning of a full dictionary.
 const FULL_REACH_BYTES: u32 = (64 * 1024 - DICTIONARY_BYTES) as u32;
-/// Grams are counted by their hash. A single one can seem frequent by chance, but hardly several in a row.
+/// Grams are counted by hash. A collision can make one gram look frequent, but rarely several in a row.
 const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
 
 #[derive(Clone, Copy, Default)]
 struct Count {
     strings: u16,
-    /// The number of the last string with this gram, from 1.
+    /// The 1-based index of the last string that contained this gram.
     last: u16,
 }
 
@@ -76,7 +76,7 @@ impl Counts {
         &mut self.by_hash[index]
     }
 
-    /// Returns the gain of a piece for each byte that it takes.
+    /// Returns the benefit of a piece per byte of dictionary space.
     fn score(&mut self, piece: &[u8]) -> u32 {
         let sum: u32 = piece.windows(GRAM).map(|gram| u32::from(self.of(gram).strings)).sum();
         sum * 16 / piece.len() as u32

@@ -6,16 +6,16 @@ use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_outp
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// The size of the encoder's hash tables. With smaller ones, it would not find all of a full dictionary.
+/// The size of the encoder's hash tables. Smaller tables could not index a full dictionary.
 const TABLE_ENTRIES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub(crate) struct Codec {
     pub dictionary: Dictionary,
-    /// A bit for each [class of lengths](length_class) in which nothing was compressible in the last sample.
+    /// A bit for each [length class](length_class) in which nothing was compressible in the last sample.
     skipped: AtomicU32,
-    /// Each has a copy of the dictionary, so they belong to the codec and not to threads. There are as many as were ever in
-    /// use at the same time.
+    /// A pool of idle encoders. Each holds a copy of the dictionary, so they are pooled per codec instead of per
+    /// thread. The pool grows to the peak number of concurrent users.
     idle: Mutex<Vec<Encoder>>,
 }
 
@@ -24,7 +24,7 @@ struct Encoder {
     buffer: Vec<u8>,
 }
 
-/// Returns the power of two below a length.
+/// Returns the class of a length: its base-2 logarithm, rounded down.
 pub(crate) fn length_class(len: usize) -> usize {
     len.ilog2() as usize
 }
@@ -39,7 +39,7 @@ impl Codec {
         self.skipped.load(Relaxed) & 1 << length_class(len) != 0
     }
 
-    /// Returns whether a class is no longer skipped.
+    /// Sets the length classes to skip. Returns whether any previously skipped class is now enabled.
     pub(crate) fn set_skipped(&self, classes: u32) -> bool {
         self.skipped.swap(classes, Relaxed) & !classes != 0
     }
@@ -86,7 +86,8 @@ impl Encoder {
         if shape.memory_bytes(len) > plain_bytes - plain_bytes / 8 {
             return None;
         }
-        // The plain bytes are dropped afterwards. So a bug in the encoder must cost memory, and not data.
+        // Verify the round trip, because the original bytes will be dropped. An encoder bug then wastes memory instead
+        // of losing data.
         let decoded_len =
             decompress_into_with_dict(&stored[HEADER_BYTES..len], decoded, dictionary.content());
         let is_right = decoded_len.is_ok_and(|len| len == text.len()) && decoded == text;
@@ -96,8 +97,8 @@ impl Encoder {
     }
 }
 
-/// Compresses `texts` with `dictionary`, one after the other, and calls `check` with each text, its LZ4 block, and what a
-/// reader gets. Leaves out those that stay plain. For tests with another decoder.
+/// Compresses each of `texts` with `dictionary`, and calls `check` with the text, its LZ4 block and the decompressed
+/// result. Skips texts that stay uncompressed. Used to test against an independent decoder.
 pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(&[u8], &[u8], &[u8])) {
     let Some(codec) = Dictionary::new(DictionaryContent(dictionary.to_vec().into())).map(Codec::new) else {
         return;

@@ -1,4 +1,4 @@
-//! `Compression`: gives new and stored strings the form that the current dictionary allows. [`crate::compression`] chooses it.
+//! `Compression`: compresses new and existing strings with the current dictionary, which [`crate::compression`] trains.
 
 mod codec;
 
@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// What the memory of a key with a string depends on, besides the length of the string.
+/// The properties of a key that, together with its string's length, determine the size of its entry.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     pub key_len: usize,
@@ -55,7 +55,7 @@ impl Compression {
         self.is_on.load(Relaxed)
     }
 
-    /// Strings that are compressed stay so when it is turned off.
+    /// Enables or disables compression. Disabling it does not decompress existing strings.
     pub fn set_on(&self, is_on: bool) {
         if self.is_on.swap(is_on, Relaxed) != is_on {
             self.generation.store(next_generation(), Relaxed);
@@ -63,12 +63,14 @@ impl Compression {
         }
     }
 
-    /// Returns a number that changes when earlier reviews lose their meaning. No other keyspace has the same.
+    /// Returns a number that changes whenever earlier dictionary reviews become obsolete. It is unique across
+    /// keyspaces.
     pub fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
 
-    /// Gives up the dictionary, also one that is being trained. It is freed with the last string that needs it.
+    /// Discards the current dictionary, and any that is being trained. A dictionary is freed with the last string that
+    /// uses it.
     pub(crate) fn reset(&self) {
         self.set_dictionary(DictionaryContent::default());
     }
@@ -85,7 +87,7 @@ impl Compression {
         (!content.0.is_empty()).then_some(content)
     }
 
-    /// Gives up the dictionary if no string needs it.
+    /// Discards the dictionary if no string uses it.
     pub fn drop_unused_dictionary(&self) {
         if self.codec.load().dictionary.is_unused() {
             self.reset();
@@ -98,7 +100,7 @@ impl Compression {
         other.generation.store(self.generation.swap(other.generation(), Relaxed), Relaxed);
     }
 
-    /// Calls `store` with a value in the form in which it should be stored at `key`. Requires: compression is on.
+    /// Calls `store` with `value`, compressed if that is worthwhile. Requires: compression is enabled.
     pub fn store<R>(
         &self,
         key: &[u8],
@@ -124,7 +126,7 @@ impl Compression {
         stored.unwrap_or_else(|store| store(value))
     }
 
-    /// Returns the string of an entry, if [`Compression::convert`] has something to try.
+    /// Returns the entry's string if it is a candidate for [`Compression::convert`].
     pub(crate) fn unconverted<'e>(&self, entry: &'e Entry) -> Option<StringRef<'e>> {
         let string = entry.compressible()?;
         let codec = self.codec.load();
@@ -135,7 +137,7 @@ impl Compression {
         (!is_converted).then_some(string)
     }
 
-    /// Gives the string of an entry the form that a write would give it. Does nothing if compression is off.
+    /// Recompresses an entry's string with the current dictionary. Does nothing if compression is disabled.
     #[inline]
     pub fn convert(&self, entry: &mut Entry) {
         if self.is_on()

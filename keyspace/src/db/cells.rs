@@ -1,4 +1,4 @@
-//! The memory of the partitions of one database.
+//! Storage for one database's partitions. A *cell* holds the lock and the data of one partition.
 
 use std::sync::OnceLock;
 
@@ -23,7 +23,7 @@ type Group = OnceLock<Box<[Cell; GROUP]>>;
 pub(super) struct Cells {
     /// All cells, or none if they are in `groups`.
     all: Box<[Cell]>,
-    /// Each is allocated when it is first used.
+    /// Groups of cells, each allocated on first use.
     groups: OnceLock<Box<[Group]>>,
 }
 
@@ -41,7 +41,7 @@ impl Cells {
         }
     }
 
-    /// Allocates one of `count` cells, for which [`Cells::get`] has returned `None`.
+    /// Allocates cell `index` after [`Cells::get`] returned `None`. `count` is the total number of cells.
     #[cold]
     pub(super) fn allocate(&self, index: usize, count: usize) -> &Mutex<SlotData> {
         let groups = self.groups.get_or_init(|| (0..count / GROUP).map(|_| Group::new()).collect());

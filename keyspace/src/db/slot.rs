@@ -1,4 +1,4 @@
-//! The data of one slot in one database. Outside a cluster, it is that of all slots of a [partition](crate::Partitions).
+//! The data of one slot in one database. Outside a cluster, all slots of a [partition](crate::Partitions) share it.
 //!
 //! ```text
 //!  a cell, one cache line
@@ -45,31 +45,31 @@ pub struct SlotData {
     extras: Option<Box<Extras>>,
 }
 
-/// The former value of a key that has got a new one.
+/// What became of a key's previous value when it was overwritten.
 pub enum Replaced {
     Nothing,
-    /// It has been freed.
+    /// The value was small, and has already been freed.
     Small,
-    /// Freeing it can take long.
+    /// The value may be slow to free, so it is returned to the caller.
     Object(SharedObject),
 }
 
-/// Data that only few slots have.
+/// State that most slots do not need, allocated on demand.
 #[derive(Default)]
 struct Extras {
     side: Option<Box<SideTables>>,
     slow_save: Option<Box<SlowSave>>,
-    /// The same for a snapshot of this slot alone.
+    /// Like `slow_save`, but for a snapshot of this slot alone.
     own_save: Option<Box<SlowSave>>,
-    /// Where keys with an expiry are, if they are rare.
+    /// An index of the table regions that contain expiring keys. Used only if such keys are rare.
     expiring: Option<Box<expiring::Marks>>,
     /// For each hash or set with expiring fields, the earliest expiry.
     timed: Deadlines,
-    /// The number of sets among them.
+    /// The number of sets in `timed`.
     timed_sets: u32,
     /// The keys of [extended streams](StreamValue::is_extended). Can contain other keys.
     streams: BTreeSet<Box<[u8]>>,
-    /// The modules whose types the slot has, or has had since [`SlotData::first_of_module`] has looked.
+    /// The modules whose types may occur in this slot. [`SlotData::first_of_module`] removes stale entries.
     modules: Modules,
 }
 
@@ -149,7 +149,7 @@ impl SlotData {
 
     /// Sets the value and expiry of a key. Also returns what the key had before.
     ///
-    /// Requires: the value is no hash with expiring fields. [`SlotData::insert_entry`] stores those.
+    /// Requires: the value is not a hash with expiring fields. Use [`SlotData::insert_entry`] for those.
     pub fn upsert(
         &mut self,
         key: &[u8],
@@ -258,7 +258,7 @@ impl SlotData {
         }
     }
 
-    /// Like [`SlotData::scan`], for several buckets at once. Returns `None` at the end.
+    /// Like [`SlotData::scan`], but visits several buckets per call. Returns `None` at the end.
     pub fn scan_some(
         &self,
         mut cursor: u64,
@@ -304,7 +304,7 @@ impl SlotData {
         });
     }
 
-    /// Returns the place that [`SlotData::sample`] usually reads first.
+    /// Returns the address that [`SlotData::sample`] usually reads first, for prefetching.
     pub(crate) fn sample_address(&self, only_expiring: bool, ranks: &Range<usize>) -> Option<Address> {
         self.table.address_of_parts(ranks, self.population(only_expiring))
     }
@@ -323,8 +323,8 @@ impl SlotData {
         self.table.for_each(visit);
     }
 
-    /// Returns all keys, from a place that depends on their number. So a caller that keeps removing the first few does not pass
-    /// more and more empty buckets.
+    /// Returns all keys, starting at a bucket that varies with the key count. A caller that repeatedly removes the
+    /// first few keys therefore does not have to skip a growing run of empty buckets.
     pub fn iter_for_removal(&self) -> impl Iterator<Item = &Entry> {
         self.table.buckets_from(hash(&self.len().to_le_bytes())).flatten()
     }
@@ -356,7 +356,8 @@ impl SlotData {
         }
     }
 
-    /// Like [`SlotData::swap_entries`], for slots of one keyspace. A snapshot continues to save the keys in their new place.
+    /// Like [`SlotData::swap_entries`], for slots of the same keyspace. The state of a running snapshot moves with the
+    /// keys.
     pub(crate) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
         let (own_save, other_save) = (self.take_slow_save(), other.take_slow_save());
         self.swap_entries(other);
@@ -430,7 +431,8 @@ impl SlotData {
         }
     }
 
-    /// Returns the next key in the set after `after`, with its stream. Removes the key from the set if it has none.
+    /// Returns the next key in the set after `after`, with its stream. A key that no longer holds an extended stream is
+    /// removed from the set.
     pub fn next_extended_stream(
         &mut self,
         after: Option<&[u8]>,
@@ -455,7 +457,8 @@ fn extended_stream(entry: &Entry) -> Option<&StreamValue> {
 
 /// Values with the [type of a module](crate::ValueType::MODULE).
 impl SlotData {
-    /// Returns a key with a type of this module. Visits keys only if the slot has got one since the last search in vain.
+    /// Returns a key whose type belongs to `module`. Scans the table only if such a key was added since the last
+    /// unsuccessful search.
     pub fn first_of_module(&mut self, module: Module) -> Option<Box<[u8]>> {
         let extras = self.extras.as_mut().filter(|extras| extras.modules.contains(module))?;
         let found = self.table.iter().find(|entry| entry.type_of().module() == Some(module));
@@ -552,7 +555,7 @@ impl SlotData {
     }
 }
 
-/// Defragmentation. It changes no key, so a running snapshot saves nothing first.
+/// Defragmentation. It does not change the contents of keys, so a running snapshot need not save them first.
 impl SlotData {
     /// See [`Table::defragment`].
     pub(crate) fn defragment_table(
@@ -568,7 +571,7 @@ impl SlotData {
         self.table.find_mut(hash(key), key)
     }
 
-    /// Returns where to continue, if the budget was not enough.
+    /// Defragments the slot's auxiliary indexes. Returns where to resume if the budget ran out.
     pub(crate) fn defragment_extras(&mut self, from: Bookmark, mover: &mut Mover) -> Option<Bookmark> {
         let Extras { side, timed, streams, .. } = mover.boxed(self.extras.as_mut()?);
         if let Some(side) = side {

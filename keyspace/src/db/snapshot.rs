@@ -9,12 +9,12 @@
 //!  for writing
 //! ```
 //!
-//! Only a tiny slot is saved at once. Others are saved in several steps, in the order of [`Table::scan`]. Keys before
-//! the cursor are saved. A command that changes a key after the cursor saves only this key, and leaves a [`Mark`] for the walk.
-//! For a new expiry, the mark is sufficient. The order does not depend on the number of buckets, so the table can
-//! grow and shrink meanwhile.
+//! Only tiny slots are saved in one step. Others are saved incrementally, in [`Table::scan`] order, so keys before the
+//! cursor are already saved. A command that changes a key after the cursor saves just that key, and leaves a [`Mark`]
+//! for the walk. If only the expiry changes, the mark records the old expiry and the key is saved later. The scan order
+//! does not depend on the number of buckets, so the table can grow and shrink meanwhile.
 //!
-//! A migration takes a snapshot of one slot after the other, in the same way and independently of this one.
+//! Slot migration uses the same mechanism to snapshot one slot at a time, independently of any full snapshot.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
@@ -30,14 +30,14 @@ use crate::entry::Entry;
 use crate::hash::hash;
 use crate::table::{Item, Table, position};
 
-/// An amount of keys. It ends at the first of the two limits.
+/// Limits how much one step saves. The step ends when either limit is reached.
 #[derive(Clone, Copy)]
 pub(crate) struct Portion {
     keys: usize,
     bytes: usize,
 }
 
-/// A slot is saved at once if a copy of its keys needs no more memory than a [`SlowSave`].
+/// A slot is saved in one step if a copy of its keys needs no more memory than a [`SlowSave`].
 const SMALL_SLOT: Portion = Portion { keys: 16, bytes: SlotData::SLOW_SAVE_BYTES + Marks::BUCKET_BYTES };
 /// What the walk saves per step.
 const WALK_STEP: Portion = Portion { keys: 64, bytes: 32 * 1024 };
@@ -53,7 +53,7 @@ pub trait SlotSaver: Send + Sync {
     /// Takes over the keys of a slot that is emptied. The saver must call [`FlushedSlot::step`] until all are saved.
     fn adopt(&self, slot: FlushedSlot);
 
-    /// Tells by how much the memory has changed in which slots record their saved keys.
+    /// Reports a change in the memory that slots use to track which keys are saved.
     fn note_bookkeeping(&self, change_bytes: isize);
 }
 
@@ -68,7 +68,7 @@ pub struct Snapshots {
     epoch: AtomicU32,
     last: AtomicU32,
     saver: RwLock<Option<Arc<dyn SlotSaver>>>,
-    /// SWAPDB has moved slots, perhaps to a database that the walk has passed.
+    /// Set when SWAPDB moves slots, possibly into a database that the walk has already passed.
     has_swapped: AtomicBool,
 }
 
@@ -82,7 +82,7 @@ impl Keyspace {
             return None;
         }
         *current = Some(saver);
-        // New slots have mark 0, so no snapshot may use it.
+        // New slots have epoch 0, so no snapshot may use that epoch.
         let epoch = self.snapshots.last.load(Relaxed).wrapping_add(1).max(1);
         self.snapshots.last.store(epoch, Relaxed);
         self.snapshots.epoch.store(epoch, Relaxed);
@@ -128,9 +128,10 @@ impl Keyspace {
         }
     }
 
-    /// Frees the records of saved keys that an incomplete snapshot has left. A locked slot frees its own at its next change.
+    /// Frees the per-slot state left by an aborted snapshot. Locked slots are skipped, and free theirs on their next
+    /// change.
     ///
-    /// Requires: no snapshot is running or begins.
+    /// Requires: no snapshot is running or starts during the call.
     pub fn tidy_after_snapshot(&self) {
         for db in self.dbs() {
             for slot in self.used_slots(&[db.index()]) {
@@ -153,9 +154,10 @@ impl Keyspace {
     }
 }
 
-/// Snapshots of one slot, in all databases. A slot can have one at a time.
+/// Snapshots of a single slot across all databases. Each slot can have at most one in progress.
 impl Keyspace {
-    /// Begins such a snapshot. Calls `at_moment` while no command can change the slot. Returns `None` if it stays locked.
+    /// Begins a snapshot of `slot`, and calls `at_moment` while no command can change the slot. Returns `None` if the
+    /// slot could not be locked in all databases.
     ///
     /// Requires: no other thread has exclusive access.
     pub fn begin_slot_snapshot<R>(
@@ -216,7 +218,7 @@ impl Snapshots {
         }
     }
 
-    /// Must be called before two slots that are swapped are unlocked.
+    /// Records a swap of two slots. Must be called while both are still locked.
     pub(crate) fn note_swap(&self) {
         if self.running().is_some() {
             self.has_swapped.store(true, SeqCst);
@@ -234,13 +236,14 @@ pub enum Change {
     Removal,
 }
 
-/// What the walk must know about the keys with one hash, if commands have changed them. With the hash in place of the name, a
-/// mark has a small and fixed size.
+/// Records that commands have changed the keys with a given hash before the walk reached them. Marks are indexed by
+/// hash instead of by key, so they have a small, fixed size.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mark {
-    /// All these keys are saved or new.
+    /// All keys with this hash are already saved, or were created after the snapshot began.
     Saved,
-    /// There is one such key. It had this expiry when the snapshot began. Bytes need no padding, unlike an `i64`.
+    /// Exactly one key has this hash, and it had this expiry when the snapshot began. Stored as bytes to avoid an
+    /// `i64`'s padding.
     OldExpiry(Option<[u8; 8]>),
 }
 
@@ -269,7 +272,7 @@ impl Marks {
         };
     }
 
-    /// Estimates the memory. With those for overflow, two buckets have about seven marks.
+    /// Estimates the memory used, assuming about seven marks per two buckets, including overflow buckets.
     fn memory_bytes(&self) -> usize {
         (self.0.len() * 2).div_ceil(7) * Self::BUCKET_BYTES
     }
@@ -277,7 +280,7 @@ impl Marks {
 
 /// The state of saving a slot in several steps.
 pub(crate) struct SlowSave {
-    /// Invalid when the snapshot has ended.
+    /// Can no longer be upgraded once the snapshot has ended.
     saver: Weak<dyn SlotSaver>,
     /// The database that had the keys when the snapshot began.
     db: usize,
@@ -300,7 +303,7 @@ impl SlowSave {
         saver.note_bookkeeping(self.marks.memory_bytes() as isize - before_bytes as isize);
     }
 
-    /// Saves about a portion of the remaining keys, and at least one bucket. Returns true if all are saved.
+    /// Saves the next keys, up to about `portion` but at least one bucket. Returns true if all keys are saved.
     pub(crate) fn step(&mut self, table: &Table<Entry>, portion: Portion) -> bool {
         let Some(saver) = self.saver.upgrade() else { return true };
         let expected_keys = portion.keys.min(WALK_STEP.keys);
@@ -373,11 +376,11 @@ impl SlowSave {
             None => Some(Mark::Saved),
         };
         self.set_mark(&*saver, key_hash, next);
-        // The walk visits no empty slot.
+        // The walk skips empty slots, so finish the save here if the last key is being removed.
         change == Change::Removal && table.len() == 1
     }
 
-    /// Gives the keys to the snapshot. Returns them if it has ended.
+    /// Transfers ownership of the table to the snapshot. Returns the table if the snapshot has ended.
     pub(crate) fn hand_over(self, table: Table<Entry>) -> Option<Table<Entry>> {
         let Some(saver) = self.saver.upgrade() else { return Some(table) };
         saver.adopt(FlushedSlot { save: self, table });

@@ -1,4 +1,4 @@
-//! `Block`: the memory of an entry. No use of its methods can break the rules of memory safety.
+//! `Block`: the raw allocation behind an entry, wrapped in a safe API.
 //!
 //! ```text
 //!  ptr ──▶ ┌────────┬────────────┬───────────┬────────┬────────────┬────────┬─────────┐
@@ -15,8 +15,8 @@
 //!
 //! The size of the block follows from the flags and lengths, so no capacity is stored.
 //!
-//! **Invariant:** apart from its bit [`EXPIRES`], the pointer comes from `alloc` with the layout of the shape in the header, and
-//! every part of this shape is initialised.
+//! **Invariant:** apart from its [`EXPIRES`] tag bit, the pointer was returned by `alloc` for the layout that the
+//! header describes, and every field in that layout is initialized.
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -28,24 +28,26 @@ use crate::object::SharedObject;
 use crate::types::allocated;
 use crate::types::bytes::INLINE_MAX;
 
-/// From this length on, the length of a key does not fit into the header, and has a word of its own.
+/// Key lengths of at least this value do not fit in the header, and are stored in a separate word.
 pub(super) const WIDE_KEY: usize = 1 << (32 - KEY_SHIFT);
 pub(super) const WORD_BYTES: usize = 8;
 const STRING_BITS: u32 = INLINE_MAX.trailing_ones();
 const _: () = assert!(INLINE_MAX >> STRING_BITS == 0);
-/// The place of the highest access bit among the lengths.
+/// The bit of `Header::lengths` that holds the highest access bit.
 const ACCESS_HIGH: u32 = 1 << STRING_BITS;
 const KEY_SHIFT: u32 = STRING_BITS + 1;
 
 /// The value is a word: an `i64`, or with [`OBJECT`] an `Option<SharedObject>`.
 const WORD: u8 = 1;
-/// The pointer has this bit, too. So a search for keys with an expiry does not read the other keys.
+/// The key has an expiry. This bit is also set in the pointer, so a search for expiring keys need not dereference other
+/// entries.
 const EXPIRES: u8 = 2;
 const WIDE: u8 = 4;
 const OBJECT: u8 = 8;
-/// The other flags are the tag of a string.
+/// The upper four flag bits hold the tag of an inline value.
 const TAG_SHIFT: u32 = 4;
-/// The tag of a compressed string. Who stores one has [retained](Compressed::retain) it, and the block releases it.
+/// The tag of a compressed string. The caller must [retain](Compressed::retain) the string before storing it, and the
+/// block releases it.
 pub(super) const COMPRESSED: u8 = 7;
 
 pub(super) struct Block(NonNull<u8>);
@@ -65,9 +67,9 @@ const _: () = {
     is_send_and_sync::<SharedObject>();
 };
 
-/// The value in a block. `O` owns an object, or refers to it.
+/// The value in a block. `O` is an owned or borrowed object.
 pub(super) enum Stored<'a, O> {
-    /// Up to [`INLINE_MAX`] bytes after the key, with four bits that say what they mean.
+    /// Up to [`INLINE_MAX`] bytes stored after the key, with a 4-bit tag that identifies their encoding.
     String {
         bytes: &'a [u8],
         tag: u8,
@@ -76,7 +78,7 @@ pub(super) enum Stored<'a, O> {
     Object(O),
 }
 
-/// The contents of a block. The compiler reads only the parts that the caller uses.
+/// The decoded fields of a block. Reads of fields that the caller ignores are optimized away.
 pub(super) struct Parts<'a> {
     pub access: u32,
     pub expire_at_ms: Option<i64>,
@@ -84,7 +86,7 @@ pub(super) struct Parts<'a> {
     pub value: Stored<'a, &'a Option<SharedObject>>,
 }
 
-/// The parts of a block that can change without a change of its shape.
+/// The fields of a block that can be modified without changing its layout.
 pub(super) struct PartsMut<'a> {
     header: &'a mut Header,
     pub expire_at_ms: Option<&'a mut i64>,
@@ -112,8 +114,8 @@ impl Block {
         // SAFETY: a block is at least a header long.
         let Some(memory) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let mut block = Block(memory);
-        // SAFETY: the memory is new, has the layout of the shape, and the shape is that of these contents. Nothing here
-        // panics, so the block is not dropped before it is complete.
+        // SAFETY: the memory was just allocated for `shape`, which was computed from these contents. Nothing here
+        // panics, so the block is not dropped before it is fully initialized.
         unsafe {
             if shape.has(WIDE) {
                 block.at::<usize>(WORD_BYTES).write(key.len());
@@ -124,7 +126,7 @@ impl Block {
         block
     }
 
-    /// Replaces value and expiry. Allocates only if the size of the block or the place of the key changes.
+    /// Replaces the value and expiry. Allocates only if the block size or the key's offset changes.
     #[inline]
     pub(super) fn replace(&mut self, value: Stored<'_, SharedObject>, expire_at_ms: Option<i64>) {
         let (old, access) = (self.shape(), self.parts().access);
@@ -135,7 +137,7 @@ impl Block {
         }
         self.release_string();
         let replaced = self.take_object();
-        // SAFETY: the new shape is that of these contents, with the same layout and the key at the same place.
+        // SAFETY: `new` was computed from these contents, and has the same size and key offset as `old`.
         unsafe { self.write(new, value, expire_at_ms, access) };
         drop(replaced);
     }
@@ -144,7 +146,7 @@ impl Block {
     ///
     /// # Safety
     ///
-    /// The memory has the layout of `shape`, and `shape` is that of `value` and `expire_at_ms`.
+    /// The allocation must have the layout of `shape`, and `shape` must match `value` and `expire_at_ms`.
     #[inline(always)]
     unsafe fn write(
         &mut self,
@@ -177,7 +179,8 @@ impl Block {
     #[inline(always)]
     pub(super) fn parts(&self) -> Parts<'_> {
         let shape = self.shape();
-        // SAFETY: by the invariant, each part of the shape is initialised. It does not change while `self` is borrowed.
+        // SAFETY: by the module invariant, every field in `shape` is initialized. None changes while `self` is
+        // borrowed.
         unsafe {
             let value = if shape.has(OBJECT) {
                 Stored::Object(&*self.at(shape.word_at()))
@@ -214,7 +217,7 @@ impl Block {
         self.parts_mut().object?.take()
     }
 
-    /// Must be called once, before the value is overwritten or freed.
+    /// Releases a compressed string's dictionary. Must be called exactly once before the value is overwritten or freed.
     #[inline(always)]
     fn release_string(&self) {
         #[inline(never)]
@@ -247,7 +250,7 @@ impl Block {
 
     #[inline(always)]
     fn shape(&self) -> Shape {
-        // SAFETY: every block begins with an aligned header, which the length of the key follows if it says WIDE.
+        // SAFETY: every block begins with an aligned header. If `WIDE` is set, the key length follows it.
         let (header, key_len) = unsafe {
             let header = *self.at::<Header>(0);
             let narrow = (header.lengths >> KEY_SHIFT) as usize;
@@ -288,7 +291,7 @@ impl Header {
         u32::from_le_bytes([low, middle, high, 0]) | (self.lengths & ACCESS_HIGH) << (24 - STRING_BITS)
     }
 
-    /// Changes neither of the lengths.
+    /// Sets the access bits, preserving both lengths.
     #[inline(always)]
     fn set_access(&mut self, access: u32) {
         let [low, middle, high, _] = access.to_le_bytes();
@@ -344,8 +347,7 @@ impl Shape {
         self.key_at() + self.key_len
     }
 
-    /// Returns the size of the block. The allocator would round it up anyway, so a longer value can often use the same
-    /// block.
+    /// Returns the block size, rounded up as the allocator would round it, so a longer value can often reuse the block.
     #[inline]
     const fn size(self) -> usize {
         const ROUNDED_MAX: usize = 2048;

@@ -1,4 +1,4 @@
-//! `Ref` and `RefMut`: access to an object, whether it has memory of its own or is stored in its entry.
+//! `Ref` and `RefMut`: uniform access to an object, whether it is allocated separately or stored inline in its entry.
 
 use crate::entry::{Entry, NewValue};
 use crate::object::{Object, TypedValue};
@@ -57,7 +57,7 @@ impl<T: fmt::Debug> fmt::Debug for Ref<'_, T> {
 }
 
 /// A mutable reference to a collection. If the collection is stored in its entry, this is a copy, which
-/// is stored when the reference is dropped.
+/// is written back when the reference is dropped.
 pub struct RefMut<'a, T: TypedValue>(PlaceMut<'a, T>);
 
 enum PlaceMut<'a, T: TypedValue> {

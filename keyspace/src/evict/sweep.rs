@@ -1,14 +1,15 @@
 //! Takes the samples for eviction.
 //!
-//! The keys of a database have an order: by slot, and then by bucket. A cursor reads a few neighbors, which share the cache misses
-//! for their slot and bucket. Then it jumps ahead by the golden ratio of all keys, and wraps around at the end.
+//! A database's keys are ordered by slot, then by bucket. A cursor reads a few adjacent keys, which amortizes the cache
+//! misses for their slot and bucket. It then jumps ahead by 0.618 of all keys (the golden ratio), wrapping around at
+//! the end.
 //!
 //! ```text
 //!  keys   ├─1────6───────3───────8────5───────2────7───────4───────┤
 //! ```
 //!
-//! So any number of steps is spread evenly. A cursor without jumps would stay for long among the keys of one hash tag, which may
-//! all be in use.
+//! This spreads any number of steps evenly. Without jumps, the cursor would linger among the keys of one hash tag,
+//! which may all be hot.
 
 use std::ops::Range;
 
@@ -21,7 +22,7 @@ use crate::entry::Entry;
 
 /// The cursor reads this many keys between two jumps, which is about one bucket.
 pub(super) const STEP_KEYS: usize = 4;
-/// A smaller sample would come from too few places, and so from too few hash tags.
+/// Minimum sample size. A smaller sample would cover too few positions, and thus too few hash tags.
 pub(super) const SPREAD_KEYS: usize = 8 * STEP_KEYS;
 /// 0.618 of 2^64.
 const JUMP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -43,7 +44,8 @@ impl Population<'_> {
         (keys > 0).then_some(Population { db, keys, census, only_expiring })
     }
 
-    /// Returns the places of `count` consecutive keys, after the first `skipped`. The first key follows the last.
+    /// Returns the slots and in-slot ranks of `count` consecutive keys, starting at rank `skipped` and wrapping around
+    /// at the end.
     fn places(self, skipped: usize, mut count: usize) -> impl Iterator<Item = (Slot, Range<usize>)> {
         let mut next = self.census.place_of_key(skipped);
         std::iter::from_fn(move || {
@@ -61,12 +63,12 @@ impl Population<'_> {
 
 /// The cursor of one database.
 pub(super) struct Sweep {
-    /// The fraction of the keys before it, in units of 2^-64.
+    /// The fraction of keys before the cursor, in units of 2^-64.
     position: u64,
 }
 
 impl Sweep {
-    /// Begins at a random place, so that threads find different keys.
+    /// Starts at a random position, so that different threads sample different keys.
     pub(super) fn new(rng: &mut fastrand::Rng) -> Sweep {
         Sweep { position: rng.u64(..) }
     }

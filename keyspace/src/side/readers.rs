@@ -9,7 +9,7 @@ use crate::thin::ThinBytes;
 #[derive(Default)]
 pub struct Readers {
     by_key: Table<Box<TrackedKey>>,
-    /// The number of pairs of a key and a client.
+    /// The number of (key, client) pairs.
     items: usize,
 }
 
@@ -59,7 +59,7 @@ impl Readers {
         self.by_key.len()
     }
 
-    /// Returns the number of pairs of a key and a client.
+    /// Returns the number of (key, client) pairs.
     pub fn item_count(&self) -> usize {
         self.items
     }
@@ -68,8 +68,8 @@ impl Readers {
         !self.is_empty() && self.by_key.find(hash(key), key).is_some()
     }
 
-    /// Adds a client to a key. Before the list of the key grows, `prune` may remove clients from it. So its length depends on
-    /// the clients that stay, and not on those that come and go.
+    /// Adds a client to a key. Before the key's list is reallocated, `prune` may remove stale clients, so that
+    /// short-lived clients cannot make the list grow without bound.
     pub fn add(&mut self, key: &[u8], client: ClientId, prune: impl FnOnce(&mut Vec<ClientId>)) {
         let make = || Box::new(TrackedKey { key: key.into(), clients: Clients::One(client) });
         let (tracked, is_new) = self.by_key.find_or_insert_with(hash(key), key, make);
@@ -89,7 +89,7 @@ impl Readers {
             self.items -= clients.len();
             prune(clients);
             self.items += clients.len();
-            // With this room, the list is pruned once for as many additions as it has clients.
+            // Reserve as much again, so that pruning takes amortized constant time per addition.
             clients.reserve(clients.len());
         }
         clients.insert(clients.partition_point(|&other| other < client), client);

@@ -1,7 +1,7 @@
 //! `PackBytes`: the bytes of a small collection.
 //!
-//! A small collection is stored in its entry, without memory of its own (`entry.rs`). Commands use a copy of it, with
-//! the same types as a larger one.
+//! A small collection is stored inline in its entry (see `entry.rs`). Commands operate on a temporary copy, using the
+//! same Rust types as for larger collections.
 
 use super::{grow_for, smaller_block, usable};
 use crate::mover::Mover;
@@ -12,7 +12,7 @@ use std::ops::Deref;
 /// a snapshot can share without copying.
 pub const INLINE_MAX: usize = 1023;
 
-/// An empty collection borrows a constant, so that it needs no memory.
+/// The encoded bytes of a small collection. An empty collection borrows a constant, so it does not allocate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PackBytes(Cow<'static, [u8]>);
 
@@ -21,7 +21,7 @@ impl PackBytes {
         PackBytes(Cow::Borrowed(bytes))
     }
 
-    /// Returns the bytes for a change, with memory for `extra_bytes` more. Copies borrowed ones.
+    /// Returns the buffer for writing, with spare capacity for `extra_bytes`. Borrowed bytes are copied first.
     #[inline]
     pub(crate) fn edit(&mut self, extra_bytes: usize) -> &mut Vec<u8> {
         if let Cow::Borrowed(bytes) = self.0 {
@@ -44,7 +44,7 @@ impl PackBytes {
         }
     }
 
-    /// Returns the size of the memory, which is 0 for borrowed bytes.
+    /// Returns the allocated capacity, which is 0 for borrowed bytes.
     pub(crate) fn capacity(&self) -> usize {
         match &self.0 {
             Cow::Borrowed(_) => 0,

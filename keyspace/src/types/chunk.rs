@@ -31,7 +31,7 @@ pub(super) struct Chunk {
     headers: Range<u32>,
 }
 
-/// The bytes that some elements need.
+/// The encoded size of a run of elements, split into data bytes and header bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Size {
     data: u32,
@@ -206,7 +206,7 @@ impl Chunk {
         write_data(data, element);
     }
 
-    /// Writes a header, and returns the place for its data.
+    /// Writes an element's header, and returns the slice for its data.
     #[inline(always)]
     fn write_header(&mut self, data_start: u32, header_end: u32, header: u64) -> &mut [u8] {
         let mut at = header_end as usize;
@@ -293,7 +293,8 @@ impl Chunk {
         }
     }
 
-    /// Moves the elements, so that `front` is free before the first one, and the rest of `capacity` after the last one.
+    /// Rearranges the chunk to have `front` free before the first element, and the rest of `capacity` free after the
+    /// last.
     #[cold]
     fn arrange(&mut self, capacity: usize, front: Size) {
         let (Pos(used), old_data, old_headers) = (self.end(), indices(&self.data), indices(&self.headers));
@@ -314,7 +315,7 @@ impl Chunk {
             self.bytes.copy_within(old_data, data.start);
             self.bytes.copy_within(old_headers, headers.start);
         } else {
-            // The data could overwrite the old headers.
+            // Move the headers first, because the data could overwrite their old position.
             self.bytes.copy_within(old_headers, headers.start);
             self.bytes.copy_within(old_data, data.start);
         }

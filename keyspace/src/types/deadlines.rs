@@ -1,7 +1,7 @@
 //! `Deadlines`: the items of a hash table in the order of their expiry.
 //!
-//! It orders the fields of a large hash, and the hashes of a slot. It stores no names: a deadline has the low bits of its name's
-//! hash, which lead to the bucket that contains the item.
+//! Used for the fields of a large hash, and for the hashes in a slot. Names are not stored: a deadline holds the low
+//! bits of the name's hash, which identify the bucket that contains the item.
 
 use super::ordered::Ordered;
 use crate::hash::hash;
@@ -9,8 +9,8 @@ use crate::mover::Mover;
 
 /// When an item expires, and where it is. Several items can have the same deadline, though this is rare.
 ///
-/// Those of one millisecond are ordered by the *highest* of their bits. So as they are removed, the rest stays evenly spread
-/// over the buckets.
+/// Deadlines in the same millisecond are ordered by their *high* hash bits, whereas the low bits select the bucket. As
+/// items expire, the remaining ones therefore stay evenly spread over the buckets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(C, packed(4))]
 pub(crate) struct Deadline {
@@ -32,7 +32,7 @@ impl Deadline {
         u64::from(self.hash)
     }
 
-    /// Whether this is the deadline of an item.
+    /// Returns whether this deadline matches an item's expiry and name.
     pub(crate) fn is_of(self, at_ms: i64, name: &[u8]) -> bool {
         at_ms == self.at_ms() && self == Deadline::new(at_ms, name)
     }
@@ -61,7 +61,7 @@ impl Deadlines {
         self.0.rank(Deadline { at_ms: ms, hash: 0 })
     }
 
-    /// Returns the different deadlines in order, without the first `skipped`.
+    /// Returns the distinct deadlines in order, starting at rank `skipped`.
     pub(crate) fn distinct_from(&self, skipped: usize) -> impl Iterator<Item = Deadline> {
         let mut previous = None;
         let all = self.0.iter_from_rank(skipped).map(|(deadline, ())| deadline);
@@ -74,7 +74,7 @@ impl Deadlines {
         Some((deadline, rank - self.0.rank(deadline)))
     }
 
-    /// Records that the expiry of an item has changed. `None` stands for an item that does not expire, or does not exist.
+    /// Updates an item's expiry. `None` means that the item has no expiry or does not exist.
     pub(crate) fn change(&mut self, name: &[u8], old_ms: Option<i64>, new_ms: Option<i64>) {
         if old_ms == new_ms {
             return;

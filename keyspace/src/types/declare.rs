@@ -28,7 +28,8 @@ macro_rules! value_types {
         $($($(const _: () = assert!(matches!($number, 1..=Packing::MAX));)+)?)+
 
         impl Packing {
-            /// The greatest number for which an entry has room. 0 stands for a plain string, and 7 for a compressed one.
+            /// The largest packing number that fits an entry's tag. 0 is reserved for plain strings, and 7 for
+            /// compressed strings.
             pub(crate) const MAX: u8 = 6;
 
             #[inline]

@@ -1,12 +1,13 @@
-//! The records of a small set or hash, one after the other in one block of memory, in the order of insertion.
+//! The records of a small set or hash, stored contiguously in insertion order.
 //!
 //! ```text
 //!  │ count │ record │ record │ …                       the count is a varint
 //!  record  │ header of each part │ data of each part │  set: member · hash: name, value
 //! ```
 //!
-//! Headers and data are those of a [`chunk`](super::chunk). Users see this encoding as `listpack`, and it is a listpack
-//! in RDB files. But sets and hashes are never read backwards, so they do without the second length of each element.
+//! Headers and data are encoded as in a [`chunk`](super::chunk). This encoding is reported as `listpack`, and is
+//! converted to a listpack in RDB files. Sets and hashes are never read backward, so it omits each element's trailing
+//! length.
 //!
 //! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
 
@@ -18,7 +19,7 @@ use crate::mover::Mover;
 use std::array;
 use std::ops::Range;
 
-/// In a listpack, an element needs at most this many bytes more.
+/// The maximum number of extra bytes that an element needs in a listpack.
 const LISTPACK_EXTRA_BYTES: usize = 6;
 
 /// Records with `PARTS` parts. The first part is the key.
@@ -27,7 +28,7 @@ pub struct Flat<const PARTS: usize> {
     bytes: PackBytes,
 }
 
-/// Where a record is. It is valid until the next change.
+/// The position of a record. Any modification invalidates it.
 pub(super) struct Place {
     /// The number of records before it.
     pub index: usize,
@@ -55,7 +56,7 @@ impl<const PARTS: usize> Flat<PARTS> {
     /// Requires: the listpack consists of whole records with unique keys.
     pub(super) fn from_listpack(pack: &Listpack) -> Self {
         let count = pack.len() / PARTS;
-        // No element is longer than in a listpack.
+        // The flat encoding of an element is never longer than its listpack encoding.
         let mut bytes = vec![0; pack.byte_len()];
         let mut len = write_varint(&mut bytes, count as u64);
         let mut elements = pack.iter();
@@ -126,7 +127,7 @@ impl<const PARTS: usize> Flat<PARTS> {
         Iter(&self.bytes[self.place_of(Element::of(key))?.bytes]).next()
     }
 
-    /// Like [`Flat::find`], for a change that follows.
+    /// Like [`Flat::find`], but also returns the record's position, for a subsequent change.
     pub(super) fn locate(&self, key: &[u8]) -> Option<(Place, [Element<'_>; PARTS])> {
         let place = self.place_of(Element::of(key))?;
         Iter(&self.bytes[place.bytes.clone()]).next().map(|record| (place, record))

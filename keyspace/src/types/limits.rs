@@ -1,6 +1,6 @@
 //! The thresholds at which collections change their encoding.
 
-/// The limits are passed to every operation that can enlarge a collection. The defaults are those of Redis.
+/// Encoding thresholds, passed to every operation that can grow a collection. The defaults match Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Positive: the maximum number of elements per list node. Negative: the maximum size of a node, from -1
@@ -21,7 +21,7 @@ pub struct Limits {
     pub stream_node_max_bytes: usize,
     /// 0 means no limit.
     pub stream_node_max_entries: usize,
-    /// The limits of IDMP that a new stream gets.
+    /// The default IDMP (idempotency) limits for new streams.
     pub stream_idmp_duration_seconds: u64,
     pub stream_idmp_max_size: u64,
     /// The maximum size of a sparse HyperLogLog. Larger ones are dense.

@@ -88,7 +88,7 @@ impl<'a> Element<'a> {
     pub fn is(&self, text: &[u8]) -> bool {
         match *self {
             Element::Int(value) => parse_i64(text) == Some(value),
-            // Similar texts mostly differ at the end, and this comparison needs no call.
+            // Similar strings usually differ at the end, so comparing the last byte first avoids most `memcmp` calls.
             Element::Bytes(bytes) => bytes.last() == text.last() && bytes == text,
         }
     }
@@ -397,7 +397,7 @@ impl Listpack {
         self.splice(HEADER_LEN, 0, Element::of(text));
     }
 
-    /// Inserts an element before `pos`. `pos` is the position of the new element then.
+    /// Inserts an element before `pos`, which then refers to the new element.
     pub fn insert_before(&mut self, pos: Pos, element: Element<'_>) {
         self.splice(pos.offset(), 0, element);
     }
@@ -506,7 +506,7 @@ pub struct Builder {
 impl Builder {
     /// Requires: the finished listpack has at most `bytes`.
     pub fn with_capacity(bytes: usize) -> Builder {
-        // The encoding of an integer is written with all of its unused bytes.
+        // Leave slack, because `write_int` may write past the end of a short integer.
         Builder { bytes: vec![0; bytes + MAX_HEAD_LEN], len: HEADER_LEN, count: 0 }
     }
 
@@ -687,7 +687,8 @@ fn backlen_len(encoded_len: usize) -> usize {
 /// The length of the shortest [ambiguous](is_ambiguous) element.
 pub const AMBIGUOUS_LEN_MIN: usize = 16_378;
 
-/// Whether servers disagree about the backlen of an element. With its head, such a one has 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
+/// Returns whether server versions encode this element's backlen differently. They do if its encoding and data total
+/// 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes.
 pub fn is_ambiguous(element: Element<'_>) -> bool {
     matches!(element, Element::Bytes(text) if is_ambiguous_len(Encoded::of_bytes(text).encoded_len()))
 }
@@ -696,17 +697,17 @@ fn is_ambiguous_len(encoded_len: usize) -> bool {
     matches!(encoded_len, 16_383 | 2_097_151 | 268_435_455)
 }
 
-/// The form of the backlens of [ambiguous](is_ambiguous) elements.
+/// How the backlen of an [ambiguous](is_ambiguous) element is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backlens {
     /// With a leading zero, as in a [`Listpack`].
     Long,
-    /// Since Redis 8.8 and Valkey 9.1.
+    /// Without the leading zero, as written since Redis 8.8 and Valkey 9.1.
     Short,
 }
 
 impl Backlens {
-    /// Returns the form in the untrusted bytes of a listpack, if it has an ambiguous element.
+    /// Detects the backlen format of an untrusted listpack. Returns `None` if it has no ambiguous element.
     pub fn of(bytes: &[u8]) -> Option<Backlens> {
         let mut rest = bytes.get(HEADER_LEN..)?;
         while rest.len() > 1 {
@@ -725,7 +726,7 @@ impl Listpack {
         self.byte_len() > AMBIGUOUS_LEN_MIN && self.iter().any(is_ambiguous)
     }
 
-    /// Like [`Listpack::as_bytes`], in either form.
+    /// Like [`Listpack::as_bytes`], but with the given backlen format.
     pub fn to_bytes_with(&self, backlens: Backlens) -> Cow<'_, [u8]> {
         if backlens == Backlens::Long || !self.has_ambiguous_element() {
             return Cow::Borrowed(&self.bytes);

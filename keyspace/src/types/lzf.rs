@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A copy can be longer than its distance, and then repeats bytes that it has just written. The compressed bytes can
-//! differ from those of Redis, but every LZF decompressor can read them.
+//! differ from Redis' output, but every LZF decompressor can read them.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ const MAX_RATIO: usize = MAX_COPY / 3;
 /// Most runs and copies are not longer than this.
 const SHORT: usize = 16;
 
-/// The compressed bytes are invalid, or have another length when decompressed.
+/// The compressed bytes are invalid, or do not decompress to the expected length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Corrupt;
 
@@ -48,7 +48,7 @@ pub fn compress(input: &[u8], most_bytes: usize, out: &mut Vec<u8>) -> bool {
     }
 }
 
-/// Like [`compress`], for bytes that stay in memory. It takes longer, and the result is shorter.
+/// Like [`compress`], but slower and with smaller output. Used for data that stays in memory.
 pub(crate) fn compress_tightly(input: &[u8], most_bytes: usize, out: &mut Vec<u8>) -> bool {
     const NOTED: usize = 8;
     match input.len() {
@@ -83,7 +83,7 @@ macro_rules! optional_index {
 optional_index!(u8 u16 u32);
 
 /// Implements [`compress`]. `seen` is a hash table: for the hash of three bytes, the index where they were last found.
-/// It also gets the last `noted` places of each copy.
+/// The last `noted` positions of each match are also added to it.
 ///
 /// Requires: the length of `seen` is a power of two.
 #[inline(always)]
@@ -98,7 +98,7 @@ fn compress_with<I: OptionalIndex, const N: usize>(
     let place_of = |bytes: u32| (bytes.wrapping_mul(0x9E37_79B1) >> shift) as usize;
     let start = out.len();
     let (mut at, mut literals_from) = (0, 0);
-    // The more searches find nothing, the more bytes are skipped before the next search.
+    // Skip ahead faster as consecutive misses accumulate.
     let mut misses = 0;
     while at + MIN_COPY < input.len() && at < u32::MAX as usize {
         let next = three_bytes(input, at);
@@ -133,7 +133,7 @@ fn compress_with<I: OptionalIndex, const N: usize>(
     fits
 }
 
-/// Requires: there is a fourth byte.
+/// Reads the three bytes at `at` as an integer. Requires: at least four bytes remain.
 #[inline(always)]
 fn three_bytes(input: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(input[at..at + 4].try_into().expect("4 bytes")) & 0xFF_FFFF
@@ -231,7 +231,7 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
     if out.len() == len { Ok(out) } else { Err(Corrupt) }
 }
 
-/// Like [`decompress`], but passes the bytes to `take` in pieces. After an error, they are of no use.
+/// Like [`decompress`], but streams the output to `take`. On error, the caller must discard the output so far.
 pub fn decompress_in_pieces(mut input: &[u8], len: u64, mut take: impl FnMut(&[u8])) -> Result<(), Corrupt> {
     const PIECE_BYTES: usize = 64 << 10;
     let (mut out, mut passed) = (Vec::new(), 0);

@@ -1,4 +1,4 @@
-//! The types of values, each in its folder, and the structures that they share. [`object`] has the list of the types.
+//! The value types, each in its own directory, and the data structures that they share. [`object`] lists all types.
 //!
 //! Each type hides its encodings: commands use its operations, and never a listpack.
 
@@ -65,8 +65,8 @@ pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
     }
 }
 
-/// Returns the size of a smaller block for `len` bytes that have one of `capacity`, if it is worth a copy. It has room for
-/// one more of the `elements`, so that a value which shrinks and grows in turns is not copied each time.
+/// Returns a smaller capacity for a buffer holding `len` bytes, if shrinking is worth a copy. Leaves room for about one
+/// more element, so that alternating removals and insertions do not reallocate every time.
 #[inline]
 fn smaller_block(len: usize, elements: usize, capacity: usize) -> Option<usize> {
     const WORTH_BYTES: usize = 256;
@@ -94,7 +94,7 @@ fn part_with_rank(
     }
 }
 
-/// Like `copy_from_slice`, but copies short texts without a call.
+/// Like `copy_from_slice`, but avoids calling `memcpy` for short strings.
 #[inline(always)]
 fn copy_text(to: &mut [u8], text: &[u8]) {
     /// Copies the first and the last `N` bytes, which can overlap.

@@ -10,8 +10,8 @@ use crate::mover::Mover;
 use protocol::Module;
 use std::borrow::Cow;
 
-// A line has the variant of `Type` and `Object`, and the folder and name of the value. `packed as` numbers the encodings in
-// which an entry can contain a small value.
+// Each line gives the variant name for `Type` and `Object`, then the value's module and type. `packed as` assigns tag
+// numbers to the encodings that can be stored inline in an entry.
 value_types! {
     String: string::StringValue;
     List: list::ListValue, packed as List = 1;
@@ -42,9 +42,9 @@ impl Type {
     }
 }
 
-/// The methods of [`ValueType`].
+/// Dispatches the [`ValueType`] methods to the contained value.
 impl Object {
-    /// Short strings are no objects, so their encoding is in the entry.
+    /// Returns the name for OBJECT ENCODING. Short strings are not objects, so the entry reports their encoding.
     pub fn encoding_name(&self) -> &'static str {
         with_value!(self, value => value.encoding_name())
     }

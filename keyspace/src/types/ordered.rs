@@ -1,13 +1,13 @@
-//! `Ordered`: a sorted map of small items that shares its nodes with its clones until they change.
+//! `Ordered`: a copy-on-write sorted map for small items.
 //!
 //! ```text
 //!  branch   │ last key · number of items · Arc │ …      up to `WIDTH` children
 //!  leaf     │ key · value │ key · value │ …             up to `WIDTH` items
 //! ```
 //!
-//! It is a B+ tree. Unlike with a `BTreeMap`, a write during a snapshot copies only the nodes on its path, defragmentation can
-//! move one node at a time, and the rank of a key is found without visiting the items before it. The memory of a node follows
-//! the number of its items, so a node that is half full wastes little.
+//! This is a B+ tree. Unlike with a `BTreeMap`, a write during a snapshot copies only the nodes on its path,
+//! defragmentation can move one node at a time, and a key's rank is found without visiting the items before it. Nodes
+//! are sized to fit their items, so a half-full node wastes little memory.
 
 use crate::mover::Mover;
 use crate::types::counted;
@@ -17,7 +17,7 @@ use triomphe::Arc;
 
 /// The maximum number of items in a leaf, and of children in a branch.
 const WIDTH: usize = 64;
-/// A node with items grows by at least this many places.
+/// Minimum number of items by which a non-empty node's capacity grows.
 const MIN_GROWTH: usize = 2;
 
 /// **Invariant:** all leaves have the same depth, and only the root can be empty.
@@ -190,7 +190,7 @@ fn child_for<K: Ord, V>(children: &[Child<K, V>], key: K) -> usize {
     children.partition_point(|child| child.last < key)
 }
 
-/// Returns the index of the child that contains a rank, which becomes the rank within this child.
+/// Returns the index of the child that contains `rank`, and makes `rank` relative to that child.
 fn child_with_rank<K, V>(children: &[Child<K, V>], rank: &mut usize) -> Option<usize> {
     for (index, child) in children.iter().enumerate() {
         if *rank < child.len {
@@ -224,7 +224,7 @@ impl<'a, K: Ord + Copy, V: Copy> Iterator for Iter<'a, K, V> {
 // ---- Changes ---------------------------------------------------------------------------------------------
 
 impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
-    /// Requires: the keys ascend.
+    /// Builds a map from items that are already sorted by key.
     pub(super) fn from_sorted(items: &[(K, V)]) -> Self {
         let mut level: Vec<_> = items.chunks(WIDTH).map(|items| Node::Leaf(items.to_vec())).collect();
         while level.len() > 1 {
@@ -249,7 +249,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
             Inserted::Replaced(old) => return Some(old),
             Inserted::Added => {}
             Inserted::Split(mut right) => {
-                // In a small map, the spare places of one leaf would be much of the memory.
+                // In a small map, one leaf's spare capacity would be a large share of the total memory.
                 if let Node::Leaf(items) = &mut right {
                     items.shrink_to_fit();
                 }
@@ -365,7 +365,7 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
     }
 }
 
-/// Inserts into a node. If it is full, returns the right part of the result.
+/// Inserts into a node. If the node is full, splits it and returns the new right sibling.
 fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>> {
     if node.len() < WIDTH {
         if node.len() == node.capacity() {
@@ -375,7 +375,8 @@ fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>>
         return None;
     }
     if place == WIDTH {
-        // IDs and times mostly ascend. Then the left node stays full, and the right one will be full soon.
+        // IDs and timestamps usually arrive in ascending order, so keep the left node full and preallocate the right
+        // one.
         let mut right = Vec::with_capacity(WIDTH);
         right.push(new);
         return Some(right);
@@ -435,7 +436,7 @@ impl<K: Ord + Copy, V: Copy> Ordered<K, V> {
 }
 
 impl<K, V> Node<K, V> {
-    /// Returns the number of items from `rank` on that are done.
+    /// Defragments the leaf that contains `rank`. Returns how many items to advance by.
     fn defragment(&mut self, mover: &mut Mover, mut rank: usize) -> Option<usize> {
         match self {
             Node::Leaf(items) => {

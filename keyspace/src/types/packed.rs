@@ -1,15 +1,15 @@
 //! A hash table for many small records: the members of a large set, or the fields of a large hash.
 //!
-//! A block of memory per record would need a pointer and unused space for rounding, which is more than most
-//! members need themselves. So a bucket is one block that contains all of its records, about a dozen:
+//! Allocating each record separately would cost a pointer plus allocator rounding, which is more than most members' own
+//! size. Each bucket is therefore a single block that contains all its records, about a dozen:
 //!
 //! ```text
 //!  bucket ──▶ │ count │ tag tag tag … │ record │ record │ record │ …      lengths are LEB128
 //!  record     │ length of each part │ parts │           set: member · hash: name, value
 //! ```
 //!
-//! A tag is a byte of a record's hash. A lookup compares the tags first, and rarely reads another record than
-//! the right one. A change writes the whole bucket again.
+//! A tag is one byte of a record's hash. A lookup compares tags first, so it rarely reads a non-matching record. A
+//! change rewrites the whole bucket.
 //!
 //! The table uses linear hashing, like [`crate::table`], with the same cursors for scans: it grows by one
 //! bucket at a time, so an insertion is never slow. It grows if there are too many records, or too many
@@ -32,11 +32,11 @@ use crate::types::{allocated, counted, varint};
 const MAX_RECORDS: usize = 16;
 /// The mean number of bytes per bucket above which one is split.
 const MAX_BYTES: usize = 320;
-/// Buckets are merged if both numbers are below the maximum divided by this.
+/// Buckets are merged when the mean record count and the mean size both fall below `1 / MIN_SHARE` of their maximums.
 const MIN_SHARE: usize = 2;
 /// The maximum number of splits per change. Several may be necessary after changes of large records.
 const STEPS: usize = 4;
-/// The number of pointers to buckets that a change copies if a snapshot shares them.
+/// Number of bucket pointers per segment, the unit of copy-on-write during a snapshot.
 const SEGMENT: usize = 256;
 /// The number of bits of a hash that determine its position in a scan.
 const POSITION_BITS: u32 = 48;
@@ -75,7 +75,8 @@ fn tag_of(hash: u64) -> u8 {
     (hash >> 56) as u8
 }
 
-/// Returns false only if `tag` is missing. Compares up to 24 tags without a loop, whose end the processor would mispredict.
+/// Returns false only if `tag` is definitely absent. Compares up to 24 tags without a loop, to avoid a mispredicted
+/// loop exit.
 #[inline]
 fn may_contain(tags: &[u8], tag: u8) -> bool {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
@@ -124,7 +125,7 @@ impl<'a> Block<'a> {
         if !may_contain(self.tags, tag) {
             return None;
         }
-        // The records are read one after the other, so each of their cache lines would be another wait.
+        // Records are decoded sequentially, so without prefetching each cache line would stall separately.
         (1..4).for_each(|line| prefetch(self.tags.as_ptr().wrapping_add(line * CACHE_LINE)));
         for (index, _) in self.tags.iter().enumerate().filter(|&(_, &held)| held == tag) {
             while walked < index {
@@ -317,7 +318,7 @@ impl<const PARTS: usize> Packed<PARTS> {
         if let Some((found, held)) = found
             && (0..PARTS).all(|part| held[part].len() == parts[part].len())
         {
-            // The key is the same, so a member of a set does not change.
+            // A set's record is only its key, so there is nothing to overwrite.
             if PARTS > 1 {
                 self.overwrite(index, block.before_records() + found.end, parts);
             }
@@ -328,7 +329,7 @@ impl<const PARTS: usize> Packed<PARTS> {
             Some(found) => block.with_replaced(found, parts),
             None => block.with(tag_of(hash), parts),
         };
-        // More buckets would not make the next change of a record faster that has its own.
+        // If the updated record is alone in its bucket, splitting would not make its next update any faster.
         let is_alone = found.is_some() && block.tags.len() == 1;
         self.put(index, Some(changed));
         self.len += usize::from(found.is_none());
@@ -355,7 +356,7 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// Overwrites the last bytes of a record, if it exists.
     ///
-    /// Requires: they belong to its last part, which is not the key.
+    /// Requires: the bytes lie within the record's last part, and that part is not the key.
     pub(super) fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
         if self.is_empty() {
             return;
@@ -388,7 +389,8 @@ impl<const PARTS: usize> Packed<PARTS> {
         true
     }
 
-    /// Merges buckets while the table is sparse. Their number follows the bytes that the last change has freed.
+    /// Merges buckets while the table is sparse. The number of merges is proportional to the bytes that the last change
+    /// freed.
     fn shrink(&mut self) {
         while let buckets @ 2.. = self.bucket_count()
             && self.len < buckets * MAX_RECORDS / MIN_SHARE
@@ -421,7 +423,7 @@ impl<const PARTS: usize> Packed<PARTS> {
 
     /// Visits the records in a span.
     ///
-    /// Requires: it does not reach beyond [`Packed::span`].
+    /// Requires: the span does not extend beyond the one that [`Packed::span`] returns for its start.
     pub(super) fn scan_span(&self, Span { start, end }: Span, mut visit: impl FnMut([&[u8]; PARTS])) {
         if self.is_empty() {
             return;
@@ -455,8 +457,8 @@ impl<const PARTS: usize> Packed<PARTS> {
         if buckets == 0 {
             return None;
         }
-        // Each bucket is treated as if it had this many places, which hardly any exceeds. If a free place is selected, the
-        // selection is repeated.
+        // Rejection sampling: treat each bucket as having this capacity, which few exceed, and retry if the chosen
+        // position is empty.
         let usual_places = (4 + 4 * self.len / buckets).min(2 * MAX_RECORDS);
         for _ in 0..TRIES {
             let block = Block::of(self.bucket(rng.usize(..buckets)));
@@ -472,7 +474,7 @@ impl<const PARTS: usize> Packed<PARTS> {
     }
 }
 
-/// The positions that one step of a scan visits. Of two spans with the same start, the shorter one is less.
+/// The range of positions that one scan step visits. Spans with the same start are ordered by length.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {
     start: u64,
@@ -506,7 +508,7 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
             }
             self.records = Block::of(&self.buckets[self.next]).records;
             self.next += 1;
-            // The blocks are all over the memory, so load the next one in time.
+            // Blocks are scattered in memory, so prefetch the next one.
             if self.next < self.buckets.len()
                 && let Some(next) = &self.buckets[self.next]
             {
@@ -575,7 +577,7 @@ impl<const PARTS: usize> Packed<PARTS> {
             return;
         }
         let (staying, moving) = match staying.is_empty() {
-            // The block can be large, and shared with a snapshot.
+            // Reuse the block instead of copying it, because it can be large and shared with a snapshot.
             true => (None, self.bucket(count - half).clone()),
             false => (Block::build(&staying), Block::build(&moving)),
         };

@@ -60,7 +60,7 @@ pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt
 
 /// Compares only the hashes of the keys. If this returns `false`, the keys may still be unique.
 fn has_distinct_hashes(pack: &Listpack, stride: usize) -> bool {
-    // A table with open addressing, in which 0 is a free place.
+    // An open-addressing table, in which 0 marks an empty bucket.
     let mut places = vec![0u32; (4 * pack.len() / stride).next_power_of_two()];
     let mut elements = pack.iter();
     while let Some(key) = elements.next() {

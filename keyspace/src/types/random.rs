@@ -6,7 +6,7 @@ pub(super) fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng
     if count >= len {
         return (0..len).collect();
     }
-    // For a few of many indices, select them. For many of few, decide for each index.
+    // For a small sample, draw the indices directly. For a large one, make a random decision for each index.
     if count < len / 16 {
         let mut chosen = std::collections::BTreeSet::new();
         for top in len - count..len {
@@ -30,7 +30,7 @@ pub(super) fn at_indices<T>(
     indices.into_iter().map_while(move |index| elements.nth(index - std::mem::replace(&mut next, index + 1)))
 }
 
-/// Selects `count` of `len` elements in sequence.
+/// Selection sampling: picks `count` of `len` elements at random in a single pass.
 pub(super) struct Selection {
     left: usize,
     wanted: usize,

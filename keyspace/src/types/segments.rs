@@ -1,4 +1,4 @@
-//! `Segments`: an array that shares its parts with its clones until they change.
+//! `Segments`: a growable array made of copy-on-write segments.
 //!
 //! ```text
 //!  first   │ item │ item │ item │ …                      up to `SIZE` items, copied with the array
@@ -7,11 +7,11 @@
 //!
 //! A running snapshot refers to the same value as the keyspace. The first command that changes the value clones
 //! it (`SharedObject::make_mut`). With this array, a clone copies the first segment and the references to the
-//! others, and a change copies the segment to which it belongs. So a large value is neither copied at once nor
-//! as a whole.
+//! others, and a change copies only the affected segment. A large value is therefore copied gradually, and only where
+//! it changes.
 //!
-//! The segments are full, except for the last, so an item never moves. Without clones, a change only compares
-//! a reference count that is next to the pointer to the items.
+//! All segments except the last are full, so items never move between segments. Without clones, the only overhead of a
+//! write is checking a reference count stored next to the segment's data pointer.
 
 use crate::mover::Mover;
 use std::ops::Index;
@@ -26,7 +26,7 @@ pub(super) struct Segments<T, const SIZE: usize> {
     len: usize,
 }
 
-/// A segment after the first, whose memory is allocated as a whole.
+/// Any segment after the first. It is allocated at full capacity.
 #[derive(Debug)]
 struct Segment<T, const SIZE: usize>(Vec<T>);
 
@@ -78,7 +78,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
         self.first.iter().chain(self.rest.iter().flat_map(|segment| &segment.0))
     }
 
-    /// Returns the memory of the array, without that of its items.
+    /// Returns the array's own memory, excluding allocations owned by its items.
     pub(super) fn memory_bytes(&self) -> usize {
         const HEAD: usize = size_of::<usize>() + size_of::<Vec<u8>>();
         (self.first.capacity() + self.rest.len() * SIZE) * size_of::<T>()
@@ -96,7 +96,7 @@ impl<T, const SIZE: usize> Segments<T, SIZE> {
 }
 
 impl<T: Clone, const SIZE: usize> Segments<T, SIZE> {
-    /// Returns an item for a change. Copies its segment first if a clone of the array shares it.
+    /// Returns mutable access to an item. Copies its segment first if it is shared.
     #[inline]
     pub(super) fn get_mut(&mut self, index: usize) -> &mut T {
         match index.checked_sub(SIZE) {

@@ -1,11 +1,11 @@
-//! `Timed`: the collections whose elements can expire. Both store them as the fields of a hash, so "field" stands for the
-//! member of a set, too, wherever expiry is concerned.
+//! `Timed`: hashes and sets, whose elements can expire. Both store such elements as hash fields, so in the expiry code
+//! "field" also means a set member.
 
 use super::Limits;
 use super::hash::HashValue;
 use super::object::TypedValue;
 
-/// These methods treat a field that has expired like any other.
+/// A collection with per-field expiry. These methods treat expired fields like any others.
 pub trait Timed: TypedValue {
     /// Returns the fields, if one of them has an expiry.
     fn timed_fields(&self) -> Option<&HashValue>;

@@ -1,4 +1,4 @@
-//! `ValueType`: what the keyspace needs of each type of value.
+//! `ValueType`: the interface that every value type implements.
 
 use super::bytes::PackBytes;
 use super::object::{Object, Packing, Type};
@@ -13,7 +13,7 @@ use std::fmt::Debug;
 pub trait ValueType: Clone + Debug + Default {
     /// The name in the reply to TYPE.
     const NAME: &'static str;
-    /// The module that stock servers need for this type. A peer that lacks it gets no such key.
+    /// The module that Redis or Valkey needs for this type. Keys of this type are not sent to peers that lack it.
     const MODULE: Option<Module> = None;
 
     /// Returns the name in the reply to OBJECT ENCODING.
@@ -29,7 +29,8 @@ pub trait ValueType: Clone + Debug + Default {
     /// Returns the approximate memory of the value. For large values, it may be estimated from a sample.
     fn memory_bytes(&self) -> usize;
 
-    /// Returns the memory that the value shares with no clone, so that dropping it would free this much. Visits all parts.
+    /// Returns the memory that dropping the value would free, which excludes parts shared with clones. Visits all
+    /// parts.
     fn unshared_bytes(&self) -> usize;
 
     /// Returns the approximate number of allocations. If there are many, the value is freed in the background.
@@ -38,8 +39,8 @@ pub trait ValueType: Clone + Debug + Default {
     /// Moves the blocks of the value out of sparse pages.
     fn defragment(&mut self, mover: &mut Mover);
 
-    /// Returns the encoding and the bytes of a small value, so that its entry can contain it.
-    /// A type that returns some also implements [`FromPack`].
+    /// Returns the encoding and bytes of a small value, for inline storage in its entry. A type that can return `Some`
+    /// must also implement [`FromPack`].
     #[inline]
     fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         None
@@ -52,8 +53,8 @@ pub(super) trait FromPack {
     fn from_pack(packing: Packing, bytes: PackBytes) -> Self;
 }
 
-/// Converts between a value and its [`Object`], for generic code such as `typed::<SetValue>(key)`. The list of the types
-/// implements it.
+/// Converts between a value and its [`Object`], for generic code such as `typed::<SetValue>(key)`. Implemented by the
+/// `value_types!` macro.
 pub trait TypedValue: ValueType {
     const TYPE: Type;
 

@@ -1,7 +1,7 @@
 //! Finds the keys with an expiry, for the expire cycle and the volatile policies.
 //!
-//! Where many keys have one, any bucket will do. Where they are rare, the search remembers the parts of the table in which it has
-//! found none. So it reads the other buckets once, and needs no second table.
+//! If many keys have an expiry, scanning any bucket finds some. If such keys are rare, a bitmap records the regions of
+//! the table that contain none. Those regions are then read only once, and no separate expiry table is needed.
 
 use std::ops::Range;
 
@@ -10,14 +10,15 @@ use crate::entry::Entry;
 use crate::hash::hash;
 use crate::table::{END, Item, POSITION_BITS, position};
 
-/// Keys with an expiry are rare if they are at most one in so many,
+/// Expiring keys are considered rare if at most one key in `RARE` has an expiry.
 const RARE: usize = 16;
-/// in a table with at least this number of keys.
+/// Minimum table size for using the bitmap.
 const MIN_KEYS: usize = 256;
-/// The marks are dropped when one of the numbers for which they were made has changed by this factor.
+/// The bitmap is dropped when the key count, or the proportion of expiring keys, drifts by this factor.
 const TOLERANCE: usize = 4;
 
-/// A bit for each of some equal ranges of positions in a [scan](crate::table::Table::scan). At first, a range has 4 to 8 keys.
+/// A bitmap of the table regions that may contain expiring keys. Each bit covers an equal range of
+/// [scan](crate::table::Table::scan) positions, initially 4 to 8 keys.
 ///
 /// **Invariant:** the range of each key with an expiry is marked.
 pub(super) struct Marks {
@@ -58,7 +59,7 @@ impl Marks {
         while cursor >> self.range_bits == first {
             cursor = scan(cursor);
         }
-        // A bucket can have several ranges.
+        // A bucket can span several ranges.
         for range in first..cursor >> self.range_bits {
             self.words[range as usize / 64] &= !(1 << (range % 64));
         }
@@ -80,7 +81,7 @@ impl SlotData {
         self.len() >= MIN_KEYS.max(self.expires() * RARE)
     }
 
-    /// Like [`SlotData::scan`], but passes about `keys` keys, and visits those with an expiry.
+    /// Like [`SlotData::scan`], but examines about `keys` keys, and visits only those with an expiry.
     pub(crate) fn scan_expiring(&mut self, cursor: u64, keys: usize, visit: impl FnMut(&Entry)) -> u64 {
         self.scan_expiring_in(cursor % END..END, keys, visit)
     }

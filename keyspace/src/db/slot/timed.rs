@@ -94,7 +94,7 @@ impl SlotData {
         self.first_timed_of(Type::Hash)
     }
 
-    /// Visits no key if the slot has none of this type with expiring fields.
+    /// Returns the key of type `of` whose field expires first. Visits no keys if the slot has no such key.
     fn first_timed_of(&self, of: Type) -> Option<&Entry> {
         let Extras { timed, timed_sets, .. } = self.extras.as_deref()?;
         let sets = *timed_sets as usize;
@@ -108,7 +108,7 @@ impl SlotData {
     }
 
     fn with_deadline(&self, deadline: Deadline) -> impl Iterator<Item = &Entry> {
-        // The key comes first, because the values of the other entries are rarely in the CPU's cache.
+        // Check the key first, because the values of non-matching entries are unlikely to be in the CPU cache.
         self.table.bucket_items(deadline.bucket_hash()).filter(move |entry| {
             deadline.is_of(deadline.at_ms(), entry.key())
                 && entry.first_field_expiry_ms() == Some(deadline.at_ms())
@@ -127,7 +127,7 @@ impl SlotData {
 }
 
 impl<'a> EntryMut<'a> {
-    /// Returns the value for a change, if it is a `T`. `key` is that of the entry.
+    /// Returns mutable access to the value, if it is a `T`. `key` must be the entry's key.
     #[inline]
     pub fn into_timed_mut<T: Timed>(self, key: &'a [u8]) -> Option<TimedMut<'a, T>> {
         let value = self.entry.collection_mut::<T>()?;
@@ -140,7 +140,7 @@ impl<'a> EntryMut<'a> {
     }
 }
 
-/// Mutable access to a hash or set. When it ends, the key gets its new place among those with expiring fields.
+/// Mutable access to a hash or set. On drop, updates the key's position in the slot's index of field expiries.
 pub struct TimedMut<'a, T: Timed> {
     value: RefMut<'a, T>,
     key: &'a [u8],

@@ -1,8 +1,8 @@
-//! `Bitmap`: the bits of a layer.
+//! `Bitmap`: the bit array of one Bloom filter layer.
 //!
-//! An item sets bits all over a bitmap, so after a few items a snapshot would have copied all pages of it. Instead, a segment
-//! that a clone still refers to keeps the changed bytes beside it. They move into the segment when the clone is gone, or
-//! into a copy of it when they are many.
+//! Each item sets bits all over the bitmap, so plain copy-on-write would copy every page after a few inserts during a
+//! snapshot. Instead, a shared segment records its changed bytes in an overlay. The overlay is applied to the segment
+//! once it is no longer shared, or to a copy if the overlay grows too large.
 
 use crate::mover::Mover;
 use crate::prefetch::prefetch;
@@ -14,7 +14,7 @@ use triomphe::Arc;
 /// Bitmaps up to this size are copied as a whole.
 const SMALL_BYTES_MAX: usize = 8 << 10;
 const SEGMENT_BYTES: usize = 1 << 20;
-/// A shared segment is copied when one of so many bytes has changed.
+/// A shared segment is copied once `1 / BYTES_PER_CHANGE` of its bytes have changed.
 const BYTES_PER_CHANGE: usize = 128;
 
 #[derive(Clone, Debug)]
@@ -116,7 +116,7 @@ impl Bitmap {
         }
     }
 
-    /// Loads these bits into the cache, so that their misses overlap.
+    /// Prefetches these bits, so that their cache misses overlap.
     #[inline]
     pub(super) fn prefetch(&self, bits: impl Iterator<Item = u64>) {
         let Repr::Large(segments) = &self.0 else { return };
@@ -135,7 +135,7 @@ impl Bitmap {
         byte & 1 << (bit % 8) != 0
     }
 
-    /// Sets a bit. Returns whether it was not set.
+    /// Sets a bit. Returns true if it was previously clear.
     #[inline]
     pub(super) fn set(&mut self, bit: u64) -> bool {
         let (at, mask) = ((bit / 8) as usize, 1 << (bit % 8));
@@ -161,7 +161,7 @@ impl Bitmap {
         })
     }
 
-    /// Requires: the bitmap has all of these positions.
+    /// Overwrites bytes starting at offset `at`. Requires: the range is within the bitmap.
     pub(super) fn write(&mut self, mut at: usize, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let part = match &mut self.0 {
@@ -183,7 +183,7 @@ impl Bitmap {
         counted(self.len()) + self.segments().iter().map(beside).sum::<usize>()
     }
 
-    /// Returns the memory that clones use, too.
+    /// Returns the number of bytes shared with clones.
     pub(super) fn shared_bytes(&self) -> usize {
         let shared = self.segments().iter().filter(|segment| !segment.bytes.is_unique());
         shared.map(|segment| segment.bytes.len()).sum()
@@ -192,14 +192,14 @@ impl Bitmap {
     pub(super) fn defragment(&mut self, mover: &mut Mover) {
         let bytes = match &mut self.0 {
             Repr::Small(bytes) => Some(bytes),
-            // The other segments have pages of their own.
+            // Only the last segment can be small enough to share a page with other blocks.
             Repr::Large(segments) => segments.last_mut().and_then(|last| mover.shared(&mut last.bytes)),
         };
         bytes.into_iter().for_each(|bytes| mover.bytes(bytes));
     }
 }
 
-/// Builds a bitmap while its bytes arrive, so that a wrong length allocates nothing.
+/// Builds a bitmap as its bytes arrive, so that a corrupt length cannot cause a huge allocation.
 #[derive(Default)]
 pub struct BitmapBuilder {
     full: Vec<Segment>,

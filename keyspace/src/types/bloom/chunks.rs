@@ -5,16 +5,16 @@
 //!  each layer   bytes (8) │ bits (8) │ count (8) │ error rate (8) │ bits per item (8) │ hashes (4) │ capacity (8) │ 0
 //! ```
 //!
-//! The cursor of the header is 1. That of another chunk is 1 more than the position of its end in all bitmaps.
+//! The header's cursor is 1. Any other chunk's cursor is 1 plus its end offset in the concatenated bitmaps.
 
 use super::{BloomValue, Growth, Layer, Shape, are_consistent};
 
 pub const HEADER_CURSOR: u64 = 1;
 
-/// A valid header.
+/// A parsed and validated header chunk.
 pub struct Header {
     growth: Growth,
-    /// The shapes, and the numbers of items.
+    /// The dimensions and item count of each layer.
     layers: Vec<(Shape, u64)>,
 }
 
@@ -55,14 +55,14 @@ impl Header {
     }
 }
 
-/// Why a chunk does not belong to a filter.
+/// The reason that BF.LOADCHUNK rejects a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BadChunk {
-    /// Its cursor is less than its length.
+    /// The cursor is smaller than the chunk's length.
     Cursor,
-    /// It begins in no layer.
+    /// The chunk does not start inside any layer.
     Position,
-    /// It ends after its layer.
+    /// The chunk extends past the end of its layer.
     Length,
 }
 

@@ -4,15 +4,15 @@ use super::bitmap::Bitmap;
 use crate::types::murmur::murmur64a;
 use std::f64::consts::LN_2;
 
-/// The square of ln 2 as stock has it. The exact value would give other sizes.
+/// (ln 2)², rounded as in Redis. The exact value would produce different sizes.
 const LN_2_SQUARED: f64 = 0.480453013918201;
 const SEED: u64 = 0xc6a4_a793_5bd1_e995;
-/// More than the smallest error rate needs.
+/// Maximum number of hash functions, which exceeds what the smallest possible error rate needs.
 const HASHES_MAX: u32 = 1100;
-/// More than any machine has. Sums of such sizes do not overflow.
+/// Maximum bitmap size: larger than any machine's memory, but small enough that sums cannot overflow.
 const BYTES_MAX: u64 = 1 << 46;
 
-/// The two hashes of an item, from which its positions in all layers follow.
+/// The two hashes of an item, from which its bit positions in all layers are derived.
 #[derive(Clone, Copy)]
 pub(super) struct ItemHash(u64, u64);
 
@@ -56,9 +56,9 @@ impl Divisor {
 /// The dimensions of a layer.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Shape {
-    /// The number of items with which the layer is full.
+    /// The number of items that the layer can hold.
     pub capacity: u64,
-    /// The share of false positives in a full layer.
+    /// The false positive rate when the layer is full.
     pub error_rate: f64,
     pub bits_per_item: f64,
     /// The number of bits that an item sets.
@@ -98,7 +98,7 @@ pub struct Layer {
 }
 
 impl Layer {
-    /// Returns `None` if the parts do not belong together.
+    /// Returns `None` if `shape` is invalid or does not match the bitmap's size.
     pub fn from_parts(shape: Shape, count: u64, bitmap: Bitmap) -> Option<Layer> {
         (shape.is_valid() && bitmap.len() as u64 == shape.bytes()).then_some(Layer { shape, count, bitmap })
     }

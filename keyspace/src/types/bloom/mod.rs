@@ -1,4 +1,4 @@
-//! Bloom filters, with the sizes and bits of those in Redis 8.
+//! Bloom filters, bit-for-bit compatible with Redis 8.
 //!
 //! A filter is a list of layers. Items are added to the last one. When it is full, a larger one with half its error rate
 //! follows, so that the sum of all rates stays below the one that was requested.
@@ -22,9 +22,9 @@ use protocol::Module;
 /// The greatest capacity of a new filter.
 pub const CAPACITY_MAX: i64 = 1 << 30;
 pub const EXPANSION_MAX: i64 = 1 << 15;
-/// A new filter gets this error rate instead of a greater one.
+/// A new filter's error rate is capped at this value.
 pub const ERROR_RATE_MAX: f64 = 0.25;
-/// The error rate is halved for each layer, and is 0 after so many.
+/// Maximum number of layers. Each layer halves the error rate, which underflows to 0 before this limit.
 const LAYERS_MAX: usize = 1100;
 /// Giving this much memory back to the system takes about as long as freeing a small block.
 const BYTES_PER_EFFORT: u64 = 64 << 10;
@@ -32,18 +32,19 @@ const BYTES_PER_EFFORT: u64 = 64 << 10;
 /// What happens when a filter is full.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Growth {
-    /// The capacity of a new layer, divided by that of the one before it.
+    /// The ratio of a new layer's capacity to the previous layer's.
     pub expansion: u32,
     /// Whether layers are added.
     pub is_scaling: bool,
 }
 
 impl Growth {
-    /// The options in files for hashes of 64 bits, and sizes that are no powers of two. Only RedisBloom 1 has others.
+    /// The serialized option flags for 64-bit hashes and sizes that are not rounded to a power of two. Only RedisBloom
+    /// 1 uses other flags.
     const OPTIONS: u32 = 5;
     const NON_SCALING: u32 = 8;
 
-    /// Returns the options in files and headers.
+    /// Returns the option flags, as serialized in RDB files and BF.SCANDUMP headers.
     pub fn options(self) -> u32 {
         if self.is_scaling { Growth::OPTIONS } else { Growth::OPTIONS | Growth::NON_SCALING }
     }
@@ -64,12 +65,14 @@ impl Growth {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Full {
     NonScaling,
-    /// It can be added after [`BloomValue::grow`] with this shape.
+    /// The item can be added after calling [`BloomValue::grow`] with this shape.
     NeedsLayer(Shape),
     /// The next layer would be too large, or have the error rate 0.
     Exhausted,
 }
 
+/// A scalable Bloom filter.
+///
 /// **Invariant:** a filter in the keyspace has at least one layer.
 #[derive(Clone, Default, Debug)]
 pub struct BloomValue {
@@ -77,7 +80,7 @@ pub struct BloomValue {
     growth: Growth,
 }
 
-/// Whether the numbers of items in the layers are those of a filter with `count` items.
+/// Returns whether the number of layers is valid, and their item counts add up to `count`.
 fn are_consistent(count: u64, mut layers: impl ExactSizeIterator<Item = u64>) -> bool {
     (1..=LAYERS_MAX).contains(&layers.len())
         && count <= i64::MAX as u64

@@ -2,7 +2,7 @@
 //!
 //! A search covers the box that contains the center, and its eight neighbors. Their size is chosen so that
 //! these nine boxes contain the shape. Boxes outside the shape are left out. The selection and order of the
-//! boxes are those of Redis, because they determine the order of unsorted results, and the results near the
+//! boxes match Redis, because they determine the order of unsorted results, and the results near the
 //! poles.
 
 use super::{Cell, EARTH_RADIUS_METERS, Edges, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS};
@@ -104,8 +104,8 @@ impl CircleFilter {
         CircleFilter { center_radians, center_cos: center_radians.latitude.cos(), radius_meters, haversine }
     }
 
-    /// Returns the distance like [`Point::distance`], or `None` if it is greater than the radius. If `wanted`
-    /// is false, the result can be 0.
+    /// Returns the distance like [`Point::distance`], or `None` if it exceeds the radius. If `wanted` is false, the
+    /// caller only needs a containment test, and 0 may be returned instead of the distance.
     fn distance(&self, center: &Point, point: Point, wanted: bool) -> Option<f64> {
         let to = point.radians();
         let latitude_delta = to.latitude - self.center_radians.latitude;
@@ -156,8 +156,9 @@ impl<'s> Area<'s> {
         })
     }
 
-    /// Returns the distance of a score's position from the center in the unit of the shape. `None` if it is
-    /// outside. If `wanted` is false, the result can be 0.
+    /// Returns the distance from the center to a score's position, in the shape's unit, or `None` if it is outside the
+    /// shape. If `wanted` is false, the caller only needs a containment test, and 0 may be returned instead of the
+    /// distance.
     pub fn distance(&self, score: f64, wanted: bool) -> Option<f64> {
         let point = Point::from_score(score);
         let meters = match *self.shape {
@@ -180,7 +181,7 @@ impl<'s> Area<'s> {
     }
 }
 
-/// Returns the number of steps for which nine boxes cover the given distance around a latitude.
+/// Returns the geohash precision, in bits per coordinate, at which nine boxes cover `reach_meters` at this latitude.
 fn steps(reach_meters: f64, latitude: f64) -> u32 {
     if reach_meters == 0.0 {
         return STEPS;
@@ -226,8 +227,7 @@ fn cells(center: Point, shape: &Shape) -> [Option<Cell>; 9] {
 }
 
 impl Cell {
-    /// Returns a neighbor: -1, 0 or 1 boxes to the east, and to the north. The first box follows the last
-    /// one.
+    /// Returns the neighbor at an offset of -1, 0 or 1 boxes east and north, wrapping around at the map's edges.
     fn moved(&self, east: i32, north: i32) -> Cell {
         const LONGITUDES: u64 = 0xaaaa_aaaa_aaaa_aaaa;
         const LATITUDES: u64 = 0x5555_5555_5555_5555;

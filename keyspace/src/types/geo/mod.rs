@@ -1,11 +1,11 @@
 //! Positions on earth, stored as scores of sorted sets.
 //!
-//! A score is a geohash of 52 bits: the range of longitudes and that of latitudes are halved 26 times each,
+//! A score is a 52-bit geohash: the longitude and latitude ranges are halved 26 times each,
 //! and each bit selects one half. The bits alternate, beginning with the longitude. Scores with the same
 //! first bits are in the same box of the map.
 //!
 //! Distances are calculated for a sphere (haversine). Replies contain four decimals of distances and all
-//! digits of coordinates, so the order of floating-point operations must be that of Redis.
+//! digits of coordinates, so floating-point operations must run in the same order as in Redis.
 
 mod area;
 mod polygon;

@@ -8,7 +8,8 @@ use crate::types::listpack::Element;
 use crate::types::random::Selection;
 use std::collections::BTreeMap;
 
-/// The fields of a hash that have not expired at a time. No operation on a table takes longer because of the others.
+/// A view of a hash's unexpired fields at a given time. With the table encoding, expired fields do not slow down any
+/// operation.
 #[derive(Clone, Copy)]
 pub struct LiveFields<'a> {
     pub(super) hash: &'a HashValue,
@@ -41,7 +42,8 @@ impl<'a> LiveFields<'a> {
         }
     }
 
-    /// Returns a value that outlives the lock of its slot. A table shares its memory, and a listpack is copied from.
+    /// Returns a field's value in a form that outlives the slot lock. It shares memory with a table, and is copied from
+    /// a listpack.
     pub fn share(self, name: &[u8]) -> Option<SharedBytes> {
         let value = self.get(name)?;
         match &self.hash.repr {

@@ -68,7 +68,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Like a key, a field still exists in the millisecond of its expiry.
+    /// Returns whether the field has expired. Like a key, it still exists during the millisecond of its expiry.
     #[inline]
     pub fn is_overdue(&self, now_ms: i64) -> bool {
         self.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
@@ -213,7 +213,7 @@ impl FromPack for HashValue {
 // ---- Reading ---------------------------------------------------------------------------------------------
 
 impl HashValue {
-    /// Returns the fields that have not expired at a time.
+    /// Returns the fields that have not expired at `now_ms`.
     #[inline]
     pub fn live(&self, now_ms: i64) -> LiveFields<'_> {
         LiveFields { hash: self, now_ms }
@@ -352,7 +352,7 @@ impl HashValue {
         names.retain(|name| self.remove(name));
     }
 
-    /// Makes a change that can add the first expiry, or remove the last one.
+    /// Applies a change that may add the first expiry or remove the last, and converts the representation accordingly.
     #[inline(never)]
     fn change_timed<R>(&mut self, change: impl FnOnce(&mut TimedHash) -> R) -> R {
         let mut timed = match std::mem::take(self).repr {

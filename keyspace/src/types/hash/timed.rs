@@ -8,7 +8,8 @@ use crate::mover::Mover;
 use crate::types::Limits;
 use crate::types::packed::Packed;
 
-/// Whether a `hashtable` is stored flat, because the tables would take about as much memory as its fields.
+/// Returns whether a hash that reports `hashtable` is small enough to store flat, because table overhead would rival
+/// its data.
 fn is_tiny(len: usize, bytes: usize) -> bool {
     len <= 8 && bytes <= 1024
 }
@@ -159,7 +160,7 @@ impl TimedHash {
 // ---- Changes ---------------------------------------------------------------------------------------------
 
 impl TimedHash {
-    /// `extra_bytes` are about to be added.
+    /// Converts to a table if necessary, before `extra_bytes` are added.
     fn convert_if(&mut self, extra_bytes: usize, is_too_large: impl FnOnce(&TimedFlat) -> bool) {
         let TimedHash::Flat(flat) = self else { return };
         flat.is_named_table |= is_too_large(flat);
@@ -191,7 +192,7 @@ impl TimedHash {
         is_new
     }
 
-    /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
+    /// Sets a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         match self {
             TimedHash::Flat(flat) => flat.set_expiry(name, at_ms),

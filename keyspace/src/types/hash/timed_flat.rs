@@ -1,10 +1,11 @@
-//! A small hash with expiring fields: the flat records of a plain hash, and the expiries beside them. So the records need
-//! no conversion for the first expiry or after the last one, and no search for the earliest one.
+//! A small hash with expiring fields: the flat records of a plain hash, plus a separate list of expiries. Adding the
+//! first expiry or removing the last needs no conversion of the records, and finding the earliest expiry does not scan
+//! them.
 //!
 //! In an entry, it is packed like this:
 //!
 //! ```text
-//!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │ is named a table (1) │
+//!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │ reported as hashtable (1) │
 //! ```
 
 use super::Field;
@@ -17,11 +18,11 @@ use crate::types::usable;
 #[derive(Clone, Default, Debug)]
 pub(super) struct TimedFlat {
     records: Flat<2>,
-    /// In the order of their records.
+    /// Sorted by record index.
     expiries: Vec<Expiry>,
-    /// The earliest of them, if there are any.
+    /// The earliest expiry. Meaningful only if `expiries` is not empty.
     first_ms: i64,
-    /// Whether it has exceeded the limits of a listpack, so that users see it as `hashtable`.
+    /// Whether the hash has exceeded the listpack limits, so that OBJECT ENCODING reports `hashtable`.
     pub is_named_table: bool,
 }
 
@@ -51,7 +52,7 @@ pub(crate) fn first_packed_ms(bytes: &[u8]) -> Option<i64> {
 }
 
 impl TimedFlat {
-    /// Returns the bytes for an entry, if they fit into one.
+    /// Encodes the hash for inline storage in an entry. Returns `None` if it is too large.
     pub(super) fn pack(&self) -> Option<Vec<u8>> {
         let len = self.record_bytes() + self.expiries.len() * PACKED_EXPIRY_BYTES + 2;
         let mut bytes = (len <= INLINE_MAX).then(|| Vec::with_capacity(len))?;
@@ -103,7 +104,7 @@ impl TimedFlat {
         (!self.expiries.is_empty()).then_some(self.first_ms)
     }
 
-    /// Returns where the expiry of a record is, or would be.
+    /// Returns the index of a record's expiry in `expiries`, or the index at which to insert it.
     fn search(&self, record: usize) -> Result<usize, usize> {
         self.expiries.binary_search_by_key(&record, |expiry| expiry.record as usize)
     }
@@ -134,7 +135,7 @@ impl TimedFlat {
         is_new
     }
 
-    /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
+    /// Sets a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         let (place, _) = self.records.locate(name)?;
         Some(self.replace_expiry(place.index, at_ms))

@@ -6,8 +6,8 @@
 //!  deadlines   expiry and hash of each field in `expiring`, in order
 //! ```
 //!
-//! Each field is in one of the two tables. So an expiry costs the same whatever the length of its field is, and the fields
-//! that have not expired are counted, listed and drawn without visiting the others.
+//! Each field is in exactly one of the two tables. The cost of an expiry is therefore independent of the field's
+//! length, and unexpired fields can be counted, listed and sampled without visiting expired ones.
 
 use super::Field;
 use crate::mover::Mover;
@@ -104,7 +104,7 @@ impl TimedTable {
         }
     }
 
-    /// Changes the expiry of a field, and returns the one before. Returns `None` if the field does not exist.
+    /// Sets a field's expiry, and returns the previous one. Returns `None` if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>) -> Option<Option<i64>> {
         let old = self.expiring.find(name);
         let old_ms = old.map(expiry_of);
@@ -167,7 +167,7 @@ impl TimedTable {
         Box::new(lasting.chain(expiring.filter(move |field| !field.is_overdue(now_ms))))
     }
 
-    /// Returns a random field, but none of the `overdue` ones that expire first.
+    /// Returns a random unexpired field. `overdue` is the number of expired fields.
     pub(super) fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<Field<'_>> {
         let Some(rank) = rng.choice(0..self.len() - overdue)?.checked_sub(self.lasting.len()) else {
             return self.lasting.random(rng).map(lasting_field);

@@ -18,10 +18,11 @@ const MASK: u16 = (1 << BITS) - 1;
 pub(super) const REGISTER_BYTES: usize = REGISTERS * BITS / 8;
 const GROUPS: usize = REGISTERS / 4;
 
-/// One byte for each register, at its [`place_of`].
+/// The registers unpacked to one byte each, indexed by [`place_of`].
 pub(super) type Expanded = [u8; REGISTERS];
 
-/// Returns the place of a register in [`Expanded`]: the first registers of all groups come first, and so on.
+/// Returns a register's index in [`Expanded`], which holds the first register of every group, then the second, and so
+/// on.
 #[inline]
 pub(super) fn place_of(index: usize) -> usize {
     index % 4 * GROUPS + index / 4

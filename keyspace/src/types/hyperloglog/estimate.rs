@@ -2,12 +2,12 @@
 //!
 //! This is the improved estimator of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog
 //! sketches", arXiv:1702.01284. Its only input is the number of registers with each value. The order of
-//! floating-point operations is that of Redis, because the last digit of the result can depend on it.
+//! floating-point operations matches Redis, because the last digit of the result can depend on it.
 
 use super::{RANK_MAX, REGISTERS};
 use multiversion::multiversion;
 
-/// The number of registers with each value. Six bits can contain values that no element creates.
+/// The number of registers with each value. Covers all 6-bit values, including those that no element can produce.
 pub(super) struct Histogram([u32; 64]);
 
 impl Default for Histogram {

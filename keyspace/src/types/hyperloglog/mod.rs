@@ -1,6 +1,6 @@
-//! HyperLogLogs: strings that estimate the number of different elements that were added.
+//! HyperLogLogs: strings that estimate the number of distinct elements added.
 //!
-//! The format is that of Redis, because clients can read and write the string (GET, SET, RESTORE):
+//! The format matches Redis, because clients can read and write the string (GET, SET, RESTORE):
 //!
 //! ```text
 //!  ┌────────┬──────────┬────────┬───────────────┬───────────┐
@@ -47,7 +47,7 @@ pub enum Encoding {
     Sparse,
 }
 
-/// Returns the encoding, according to the header and length. `None` if the string is no HyperLogLog.
+/// Returns the encoding according to the header and length, or `None` if the string is not a HyperLogLog.
 pub fn encoding(hll: &[u8]) -> Option<Encoding> {
     if hll.len() < HEADER_BYTES || !hll.starts_with(MAGIC) {
         return None;
@@ -92,7 +92,7 @@ fn raise_sparse(
     match sparse::raise(hll, cursor, index, rank, max_bytes)? {
         sparse::Raised::No => Ok(false),
         sparse::Raised::Yes => {
-            // Immediately, because an error may occur with the next element.
+            // Invalidate the cached cardinality now, because the next element may fail.
             outdate(hll);
             Ok(true)
         }
@@ -141,13 +141,12 @@ pub fn cardinality(hll: &[u8]) -> Result<u64, Corrupt> {
     Ok(histogram.cardinality())
 }
 
-/// Returns the runs of equal registers of a sparse HyperLogLog. `None` if it is dense. The number of
-/// registers may be wrong.
+/// Returns the runs of a sparse HyperLogLog, or `None` if it is dense. Does not validate the total number of registers.
 pub fn runs(hll: &[u8]) -> Option<impl Iterator<Item = Run> + '_> {
     (encoding(hll) == Some(Encoding::Sparse)).then(|| sparse::runs(hll))
 }
 
-/// Returns the register of an element, and the value for it.
+/// Returns an element's register index and rank.
 fn place(element: &[u8]) -> (usize, u8) {
     let hash = murmur64a(element, SEED);
     let index = hash as usize & (REGISTERS - 1);

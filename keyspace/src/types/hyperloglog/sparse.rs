@@ -6,9 +6,8 @@
 //! | `01xxxxxx` `yyyyyyyy` | `xy` + 1 zeros |
 //! | `1vvvvvxx` | `x` + 1 registers of `v` + 1 |
 //!
-//! The same registers can be encoded in several ways, and clients can see the difference. So the algorithm is
-//! that of Redis: a change splits a run, and then merges runs if possible, in the next five runs from the one
-//! before.
+//! The same registers can be encoded in several ways, and clients can see the difference. This module therefore follows
+//! Redis: a change splits a run, then tries to merge up to five runs, starting with the preceding one.
 //!
 //! **Invariant:** whatever the string contains, no byte after its end is read, and no register after the last
 //! one is written (see CVE-2025-32023).
@@ -18,7 +17,7 @@ use crate::types::grow_for;
 
 /// The maximum value in a run.
 const RANK_MAX: u8 = 32;
-/// The maximum length of a run with a value.
+/// The maximum length of a nonzero run.
 const RANK_RUN_MAX: usize = 4;
 const SHORT_ZEROS_MAX: usize = 64;
 /// The number of runs that are checked for merging after a change.
@@ -123,8 +122,8 @@ pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<
     if first == REGISTERS { Ok(()) } else { Err(Corrupt { offset: at }) }
 }
 
-/// The position of a run: its first byte, and its first register. A search can begin at [`Cursor::START`],
-/// or, for a higher register than in the last call, at the resulting cursor.
+/// The position of a run: its byte offset and first register. A search starts at [`Cursor::START`], or can resume from
+/// the previous call's cursor if it looks for a higher register.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor {
     at: usize,
@@ -160,7 +159,7 @@ pub(super) fn raise(
         if index < first + run.len {
             break run;
         }
-        // The run before the one where merging begins. It does not change.
+        // Keep the cursor one run before the point where merging starts, so that the merge cannot invalidate it.
         *cursor = before;
         before = Cursor { at, first };
         at += run.bytes();

@@ -1,11 +1,11 @@
-//! JSON documents. The crate `json` has their values and paths.
+//! The JSON value type, a wrapper around a document from the `json` crate.
 
 use super::value_type::ValueType;
 use crate::mover::Mover;
 use json::{BlockMover, Value, View};
 use protocol::Module;
 
-/// The size of a typical block, for estimating their number.
+/// The size of a typical block, used to estimate the number of allocations.
 const BYTES_PER_EFFORT: usize = 256;
 
 #[derive(Clone, Default, Debug)]
@@ -22,7 +22,7 @@ impl JsonValue {
         &mut self.0
     }
 
-    /// Returns the compact text, from which the same document is parsed.
+    /// Serializes the document as compact JSON that parses back to the same document.
     pub fn to_text(&self) -> Vec<u8> {
         let mut text = Vec::new();
         self.0.write(&mut text);
@@ -44,7 +44,7 @@ impl ValueType for JsonValue {
         "raw"
     }
 
-    /// Returns the number of children of the root, or 1 if it is no container.
+    /// Returns the number of children of the root, or 1 if the root is a scalar.
     fn len(&self) -> usize {
         match self.0.view() {
             View::Array(array) => array.len(),

@@ -71,7 +71,7 @@ impl ListValue {
         }
     }
 
-    /// Returns the `list-compress-depth` that the list keeps, or 0 for a listpack.
+    /// Returns the `list-compress-depth` stored with this list, or 0 for a listpack.
     pub fn compress_depth(&self) -> usize {
         match &self.repr {
             Repr::Listpack(_) => 0,
@@ -153,7 +153,7 @@ impl FromPack for ListValue {
 // ---- Loading ---------------------------------------------------------------------------------------------
 
 impl ListValue {
-    /// Creates a list from the only node that it has in an RDB file.
+    /// Creates a list that was saved as a single node in an RDB file.
     pub fn from_listpack(pack: Listpack, limits: &Limits) -> Self {
         if NodeLimit::of(limits).admits(pack.byte_len(), pack.len()) {
             return ListValue { repr: Repr::Listpack(pack) };
@@ -214,8 +214,7 @@ impl ListValue {
 // ---- Operations ------------------------------------------------------------------------------------------
 
 impl ListValue {
-    /// Adds several elements, one after the other. So with the head, the last one becomes the first of the
-    /// list.
+    /// Pushes elements one at a time, so pushing to the head reverses their order.
     pub fn push_all<T: AsRef<[u8]>>(
         &mut self,
         end: End,
@@ -356,7 +355,8 @@ impl ListValue {
         });
     }
 
-    /// Like [`ListValue::visit`], until `visit` returns `Break`. An iterator could not lend the elements of compressed nodes.
+    /// Like [`ListValue::visit`], but stops when `visit` returns `Break`. This takes a callback because an iterator
+    /// could not borrow from temporarily decompressed nodes.
     #[inline]
     pub fn visit_while(
         &self,

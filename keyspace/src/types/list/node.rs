@@ -1,6 +1,6 @@
 //! The nodes of a quicklist. In memory, a node is a [`Chunk`]. In RDB files, it is a listpack.
 //!
-//! A compressed node has the bytes of RDB files, so saving it is a copy. A reader decompresses it to memory of its own.
+//! Compressed nodes use the RDB format, so they can be saved as is. Readers decompress them into a temporary buffer.
 
 use super::End;
 use crate::mover::Mover;
@@ -12,11 +12,10 @@ use std::num::NonZeroU32;
 use std::ops::{ControlFlow, Range};
 use triomphe::Arc;
 
-/// A node is compressed only if this saves so many bytes.
+/// A node is compressed only if that saves at least this many bytes.
 const MIN_SAVED_BYTES: usize = 8;
 
-/// A clone shares the contents until one of them changes. So a list is copied node by node while a snapshot needs
-/// its old contents.
+/// A quicklist node. Clones are copy-on-write, so writes during a snapshot copy only the nodes that they change.
 #[derive(Clone, Debug)]
 pub struct Node(Repr);
 
@@ -113,7 +112,7 @@ impl Node {
         let mut bytes = Vec::with_capacity(present_bytes);
         if lzf::compress_tightly(&self.to_bytes(), present_bytes.saturating_sub(MIN_SAVED_BYTES), &mut bytes)
         {
-            // A shrunk vector could keep a larger block than a copy gets.
+            // Copy instead of shrinking the vector, which could keep an oversized allocation.
             self.0 =
                 Repr::Blob(Arc::new(Blob { bytes: bytes.as_slice().into(), listpack_len, original_bytes }));
         }
@@ -136,7 +135,7 @@ impl Node {
         }
     }
 
-    /// Returns the node for a change, and decompresses it if necessary. Returns `None` for a plain node.
+    /// Returns mutable access to the node, decompressing it if necessary. Returns `None` for a plain node.
     #[inline]
     pub(super) fn packed_mut(&mut self) -> Option<&mut PackedNode> {
         if self.as_packed().is_none() && !self.is_plain() {
@@ -148,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Calls `read` with some of the elements.
+    /// Calls `read` with an iterator over the elements at `indices`.
     ///
     /// Requires: `indices` is not empty, and within the node.
     #[inline]
@@ -170,7 +169,7 @@ impl Node {
     /// Returns the indices of up to `most` elements that equal `text`. See [`matches()`].
     pub(super) fn matches(&self, from: End, most: usize, text: &[u8]) -> Vec<usize> {
         match &self.0 {
-            // This loop is faster than one over any kind of node.
+            // Iterating the chunk directly is faster than going through `NodeIter`.
             Repr::Packed(packed) => matches(packed.iter(), self.len(), from, most, text),
             Repr::Blob(_) => self.read(0..self.len(), |all| matches(all, self.len(), from, most, text)),
         }
@@ -195,7 +194,8 @@ impl Node {
     }
 }
 
-/// Returns the ascending indices of up to `most` of the `len` elements that equal `text`: those nearest to one end.
+/// Finds up to `most` elements equal to `text`, searching from the end `from`. Returns their indices in ascending
+/// order.
 pub(super) fn matches<'a>(
     elements: impl DoubleEndedIterator<Item = Element<'a>>,
     len: usize,
@@ -291,7 +291,7 @@ impl PackedNode {
         self.listpack_bytes += listpack::element_len(element) as u32;
     }
 
-    /// Removes elements, after it has passed each of them to `visit`.
+    /// Passes each element at `indices` to `visit`, then removes them.
     pub fn drain(&mut self, indices: Range<usize>, mut visit: impl FnMut(Element<'_>)) {
         let positions = self.positions(indices);
         let chunk = Arc::make_mut(&mut self.chunk);
@@ -310,7 +310,7 @@ impl PackedNode {
         self.drain(indices, |_| ());
     }
 
-    /// Requires: the indices ascend.
+    /// Removes the elements at `indices`, which must be in ascending order.
     pub fn remove_each(&mut self, indices: &[usize]) {
         if let &[index] = indices {
             return self.remove(index..index + 1);

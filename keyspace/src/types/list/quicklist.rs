@@ -1,7 +1,7 @@
 //! The quicklist: a deque of [`Node`]s.
 //!
 //! Clients can see how the elements are distributed (DUMP, and the change of the encoding back to
-//! `listpack`). So the rules for filling, splitting and merging nodes are those of Redis, except for
+//! `listpack`). The rules for filling, splitting and merging nodes therefore match Redis, except for
 //! [`NodeLimit::memory_bytes`].
 
 use super::node::{Node, PackedNode, matches};
@@ -68,10 +68,10 @@ impl NodeLimit {
     }
 }
 
-/// From this number of nodes on, a new node is allocated with the size of the previous one. If each node grew
-/// step by step, it would leave free blocks of all sizes.
+/// Once a list has this many nodes, each new node is preallocated with the size of the previous one. Growing every node
+/// gradually would leave free blocks of all sizes behind.
 const LONG_NODES: usize = 8;
-/// The maximum of this size.
+/// The maximum size to preallocate for a new node.
 const MOST_ROOM_BYTES: usize = 16 * 1024;
 
 /// Creates a node with one element, and memory for `room_bytes`.
@@ -84,8 +84,8 @@ fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
     packed.into()
 }
 
-/// Inserts an element into a node. Returns `false` if the node has no room for it. A list that `compresses` fills its
-/// nodes completely, because their blocks get other sizes anyway.
+/// Inserts an element into a node. Returns `false` if it does not fit. With `compresses`, [`NodeLimit::memory_bytes`]
+/// is ignored, because compression changes the allocation size anyway.
 fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits, compresses: bool) -> bool {
     let Some(packed) = node.packed_mut().filter(|_| !is_plain(text, limits)) else { return false };
     let (limit, element) = (NodeLimit::of(limits), Element::of(text));
@@ -104,7 +104,8 @@ fn is_plain(element: &[u8], limits: &Limits) -> bool {
 
 /// **Invariant:** no node is empty, and `len` is the sum of the nodes' lengths.
 ///
-/// **Invariant:** exactly the inner nodes are compressed, as far as this saves memory. See [`Quicklist::settle`].
+/// **Invariant:** a node is compressed if and only if it is an inner node and compression saves memory. See
+/// [`Quicklist::settle`].
 #[derive(Clone, Default, Debug)]
 pub struct Quicklist {
     nodes: VecDeque<Node>,
@@ -190,8 +191,8 @@ impl Quicklist {
 // ---- Compression -----------------------------------------------------------------------------------------
 
 impl Quicklist {
-    /// Ends a change before which the list had `old_count` nodes. Settles the nodes that may have `changed`, and those
-    /// that have come to the other side of the compression depth.
+    /// Restores the compression invariant after a change, for the nodes in `changed` and any that crossed the
+    /// compression depth. `old_count` is the number of nodes before the change.
     fn finish_change(&mut self, changed: Range<usize>, old_count: usize) {
         let (depth, count) = (self.compress_depth, self.nodes.len());
         if self.nodes.capacity() > 4 * count + LONG_NODES {
@@ -208,7 +209,7 @@ impl Quicklist {
         }
     }
 
-    /// Compresses a node if it is an inner one: at least `compress_depth` nodes are on each side. Decompresses another.
+    /// Compresses the node if it has at least `compress_depth` nodes on each side, and decompresses it otherwise.
     fn settle(&mut self, index: usize) {
         if (1..=index.min(self.nodes.len() - 1 - index)).contains(&self.compress_depth) {
             self.nodes[index].compress();
@@ -218,7 +219,7 @@ impl Quicklist {
     }
 }
 
-/// Returns the nodes that can have changed after one was split, and its parts were merged with their neighbors.
+/// Returns the range of nodes that splitting `node` and merging its neighbors may have changed.
 fn around(node: usize) -> Range<usize> {
     node.saturating_sub(2)..node + 4
 }
@@ -253,7 +254,8 @@ impl Quicklist {
         };
     }
 
-    /// Frees the memory of elements that were removed at one end. In a long list, it is too small a part for the copies.
+    /// Shrinks the node at one end after a removal. Skipped for long lists, where the saving is too small to justify
+    /// the copy.
     #[inline]
     fn fit_outermost(&mut self, end: End) {
         if self.nodes.len() < LONG_NODES
@@ -280,7 +282,7 @@ impl Quicklist {
         self.push_node(end, node_of(element, limits, room_bytes));
     }
 
-    /// Removes the element at one end, after it has passed it to `visit`.
+    /// Passes the element at one end to `visit`, then removes it.
     pub fn pop(&mut self, end: End, visit: impl FnMut(Element<'_>)) {
         let Some(node) = self.outermost(end) else { return };
         if let Some(packed) = node.packed_mut().filter(|packed| packed.len() > 1) {
@@ -380,7 +382,7 @@ impl Quicklist {
         true
     }
 
-    /// Returns the nodes that may have changed.
+    /// Inserts an element next to `at`. Returns the range of nodes that may have changed.
     fn insert_at(&mut self, at: Cursor, place: Place, element: &[u8], limits: &Limits) -> Range<usize> {
         self.len += 1;
         let compresses = self.compress_depth > 0;
@@ -406,7 +408,7 @@ impl Quicklist {
         around(at.node)
     }
 
-    /// Splits a full node at `offset`, and adds the element to the same part as Redis.
+    /// Splits a full node at `offset`, and adds the element to the same half that Redis would.
     fn split_and_insert(
         &mut self,
         node: usize,
@@ -463,7 +465,7 @@ impl Quicklist {
     pub fn remove(&mut self, from: End, most: usize, text: &[u8]) -> usize {
         let count = self.nodes.len();
         let index_of = |step| if from == End::Head { step } else { count - 1 - step };
-        // The nodes that stay move towards the end `from`. So those that go are next to each other, and go at once.
+        // Move the surviving nodes toward `from`, so that the emptied ones are contiguous and can be drained together.
         let (mut visited, mut kept, mut removed) = (0, 0, 0);
         while visited < count && removed < most {
             let index = index_of(visited);

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// An unsigned integer. The least significant word is the first one, and the last one is not zero.
+/// An arbitrary-precision unsigned integer. Words are stored least significant first, with no zero words at the end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Big {
     words: Vec<u32>,
@@ -88,7 +88,7 @@ impl Big {
         self.trim();
     }
 
-    /// Subtracts a number that is not greater.
+    /// Subtracts `other`, which must not exceed `self`.
     fn subtract(&mut self, other: &Big) {
         let mut borrow = 0;
         for (index, word) in self.words.iter_mut().enumerate() {

@@ -25,7 +25,8 @@ pub fn append_double(out: &mut Vec<u8>, value: f64) {
     }
 }
 
-/// As [`double_text`], but an integer with many zeros has the scientific format, too: `1.7e+9`. DEBUG DIGEST uses this.
+/// Like [`double_text`], but also uses scientific notation for integers with many zeros: `1.7e+9`. Used by DEBUG
+/// DIGEST.
 pub fn shortest_double_text(value: f64) -> Vec<u8> {
     let mut out = Vec::new();
     append_shortest(&mut out, value);
@@ -190,8 +191,8 @@ impl Scaled {
         Scaled { mantissa: mantissa << shift, exponent: exponent - shift as i32 }
     }
 
-    /// Returns the middle between this double and the next smaller one, with the given exponent. Below a
-    /// power of two, the distance between doubles is only half.
+    /// Returns the midpoint between this double and the next smaller one, scaled to `at_exponent`. Just below a power
+    /// of two, doubles are half as far apart.
     fn lower_neighbour(fraction: u64, exponent: i32, at_exponent: i32) -> Self {
         let shift = if fraction == HIDDEN_BIT { 2 } else { 1 };
         let mantissa = (fraction << shift) - 1;

@@ -1,4 +1,4 @@
-//! The 80-bit floats with which INCRBYFLOAT and HINCRBYFLOAT calculate: the type `long double` on x86, with a
+//! The 80-bit floats used by INCRBYFLOAT and HINCRBYFLOAT: C's `long double` on x86, with a
 //! mantissa of 64 bits and an exponent of 15 bits.
 //!
 //! Parsing, addition and printing round exactly like the x87 unit and glibc (to nearest, ties to even). So a
@@ -11,7 +11,7 @@ use super::{HexNumber, hex_mantissa, special, split_digits, split_exponent, spli
 const MIN_EXPONENT: i32 = -16_445;
 /// The exponent of the lowest bit of the greatest numbers.
 const MAX_EXPONENT: i32 = 16_383 - 63;
-/// Longer texts are errors, as in Redis.
+/// Longer inputs are rejected, as in Redis.
 const MAX_TEXT_LEN: usize = 5 * 1024 - 1;
 /// The maximum number of printed digits after the point.
 const FRACTION_DIGITS: u32 = 17;
@@ -135,7 +135,7 @@ fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
     }
     out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
     if fraction > 0 {
-        // The point takes the place of an additional first digit, which keeps the zeros after it.
+        // Print an extra leading 1 to preserve the fraction's leading zeros, then overwrite it with the decimal point.
         let point_at = out.len();
         out.extend_from_slice(itoa::Buffer::new().format(FRACTION_SCALE + fraction).as_bytes());
         out[point_at] = b'.';
@@ -182,7 +182,7 @@ fn add_finite(left: (bool, u64, i32), right: (bool, u64, i32)) -> LongDouble {
         (negative, mantissa << shift, exponent - shift as i32)
     };
     let (left, right) = (normalize(left), normalize(right));
-    // The exponent of a zero is meaningless, so that of the other operand is used.
+    // A zero's exponent is meaningless, so use the other operand's.
     let larger_first = right.1 == 0 || (left.1 != 0 && left.2 >= right.2);
     let (large, small) = if larger_first { (left, right) } else { (right, left) };
 
@@ -221,7 +221,7 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     if dividend.is_zero() {
         return Some(Magnitude::Finite { mantissa: 0, exponent: 0 });
     }
-    // The number is far out of range. Close to the limits, the rounding decides.
+    // Reject numbers that are far out of range. Borderline cases are checked after rounding.
     let magnitude = dividend.bit_len() as i32 * 30 / 100 + exponent;
     if !(-6000..6000).contains(&magnitude) {
         return None;

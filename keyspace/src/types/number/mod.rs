@@ -1,4 +1,4 @@
-//! Conversion between numbers and text. The accepted and printed texts are those of Redis.
+//! Conversion between numbers and text, with the same input and output formats as Redis.
 
 mod big;
 mod double_text;
@@ -7,8 +7,7 @@ mod powers_of_ten;
 
 pub use double_text::{append_double, double_text, shortest_double_text};
 pub use long_double::LongDouble;
-/// This function accepts only texts that are printed in the same way, so a collection can store the integer
-/// instead.
+/// Accepts only the canonical form of an integer, so a collection can store the integer instead of the text.
 pub use protocol::number::parse_i64;
 
 /// The maximum length of the text of an `i64`, including the sign.
@@ -39,9 +38,9 @@ struct Strtod {
     out_of_range: bool,
 }
 
-/// Formats a number like C's `%g`, with so many significant digits.
+/// Formats a number like C's `%g`, with `digits` significant digits.
 ///
-/// Requires: it is not NaN.
+/// Requires: `value` is not NaN.
 pub fn general_text(value: f64, digits: i32) -> String {
     if value.is_infinite() || value == 0.0 {
         return value.to_string();
@@ -156,7 +155,7 @@ fn strip_hex_prefix(text: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// Parses infinity and NaN, with the names in C.
+/// Parses C's spellings of infinity and NaN.
 fn special(text: &[u8]) -> Option<f64> {
     if text.eq_ignore_ascii_case(b"inf") || text.eq_ignore_ascii_case(b"infinity") {
         Some(f64::INFINITY)
@@ -196,7 +195,7 @@ fn split_digits(text: &[u8], is_digit: impl Fn(u8) -> bool) -> Option<Digits<'_>
     (!integer.is_empty() || !fraction.is_empty()).then_some(Digits { integer, fraction, rest })
 }
 
-/// Parses an exponent (`e+12`) that begins with one of `marks`. The maximum is a million.
+/// Parses an exponent (`e+12`) that begins with one of `marks`. Its magnitude saturates at one million.
 fn split_exponent(text: &[u8], marks: [u8; 2]) -> Option<i32> {
     let [mark, rest @ ..] = text else { return Some(0) };
     let (negative, digits) = split_sign(rest);

@@ -1,11 +1,10 @@
-//! Builds a table of many records at once. If they were inserted one after the other, the block of a bucket
-//! would be written again for each of them.
+//! Builds a packed table in bulk. Inserting records one at a time would rewrite a bucket's block for each record.
 
 use super::{Block, Lens, MAX_BYTES, MAX_RECORDS, Packed, STEPS, split_record, tag_of};
 use crate::hash::hash;
 use crate::linear::bucket_of;
 
-/// The maximum size of a block besides the records and their tags.
+/// The maximum overhead of a block, excluding records and tags.
 const BLOCK_HEADER_BYTES: usize = 4;
 
 /// The records of a table that is not built yet.
@@ -23,7 +22,7 @@ struct Place {
 }
 
 impl<const PARTS: usize> Builder<PARTS> {
-    /// Adds a record. Of several records with the same key, the table will have the first.
+    /// Adds a record. If a key is repeated, the first record wins.
     pub(crate) fn push(&mut self, parts: [&[u8]; PARTS]) {
         self.places.push(Place { hash: hash(parts[0]), start: self.bytes.len() });
         self.bytes.extend_from_slice(Lens::of(parts).as_slice());
@@ -84,7 +83,7 @@ impl<const PARTS: usize> Builder<PARTS> {
         ends
     }
 
-    /// Removes records with the same key as one before. Requires: the records are sorted by bucket.
+    /// Keeps only the first record for each key. Requires: the records are sorted by bucket.
     fn remove_duplicates(&mut self, ends: &[usize]) {
         let mut kept: Vec<Place> = Vec::with_capacity(self.places.len());
         let mut start = 0;

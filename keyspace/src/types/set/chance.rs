@@ -8,8 +8,7 @@ use crate::types::random::{Selection, distinct_indices};
 use crate::types::{Limits, Timed};
 use std::collections::BTreeSet;
 
-/// If the number of removed members is at least this many times that of the others, a new set is built from
-/// the others.
+/// If SPOP removes at least this many times as many members as it keeps, the set is rebuilt from the kept members.
 const REBUILD_FACTOR: usize = 5;
 
 impl SetValue {

@@ -5,7 +5,7 @@
 //! | `intset` | sorted integers | for integers, up to set-max-intset-entries |
 //! | `listpack` | member, member … ([`Flat`]) | within the set-max-listpack limits |
 //! | `hashtable` | a table of members | otherwise |
-//! | those of a hash | a [hash with empty values](timed) | since the first expiry of a member |
+//! | as for a hash | a [hash with empty values](timed) | once any member has been given an expiry |
 //!
 //! The first member determines the encoding of an empty set.
 
@@ -38,7 +38,8 @@ enum Repr {
     Intset(Intset),
     Flat(Flat<1>),
     Table(Box<Packed<1>>),
-    /// It stays after the last expiry is gone, so that a large set is converted only once.
+    /// A hash with empty values, for members with expiries. Kept after the last expiry is removed, so a large set is
+    /// converted only once.
     Fields(Box<HashValue>),
 }
 

@@ -1,11 +1,11 @@
-//! Sets with members that expire. They are the fields of a hash whose values are empty.
+//! Sets with expiring members, stored as the fields of a hash with empty values.
 
 use super::{Members, MembersRepr, Repr, SetValue};
 use crate::types::hash::{HashValue, LiveFields, Pair};
 use crate::types::listpack::Element;
 use crate::types::{Limits, Timed};
 
-/// Returns the limits for the hash in a set.
+/// Returns the encoding limits for the hash that backs a set.
 pub(super) fn of_fields(limits: &Limits) -> Limits {
     Limits {
         hash_max_listpack_entries: limits.set_max_listpack_entries,
@@ -15,7 +15,7 @@ pub(super) fn of_fields(limits: &Limits) -> Limits {
 }
 
 impl SetValue {
-    /// Returns the members that have not expired at a time.
+    /// Returns the members that have not expired at `now_ms`.
     #[inline]
     pub fn live(&self, now_ms: i64) -> LiveMembers<'_> {
         LiveMembers { set: self, now_ms }
@@ -71,8 +71,7 @@ impl Timed for SetValue {
     }
 }
 
-/// A set as commands see it, without the members that have expired and are still stored. The methods are those of
-/// [`SetValue`].
+/// A view of a set that hides expired members which have not been removed yet. Its methods mirror [`SetValue`]'s.
 #[derive(Clone, Copy)]
 pub struct LiveMembers<'a> {
     pub set: &'a SetValue,

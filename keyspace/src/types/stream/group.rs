@@ -12,11 +12,14 @@ use std::ops::RangeInclusive;
 /// The index of a consumer in its group.
 pub type ConsumerId = u32;
 
-/// The owner of a released entry.
+/// The placeholder owner of a pending entry that XNACK has released.
 const NOBODY: ConsumerId = ConsumerId::MAX;
 const UNKNOWN: i64 = -1;
 
-/// **Invariant:** each pending entry is released, or belongs to exactly one consumer and is also in its own list.
+/// A consumer group.
+///
+/// **Invariant:** each pending entry is either released, or owned by exactly one consumer and listed in that consumer's
+/// `pending`.
 #[derive(Clone, Default, Debug)]
 pub struct Group {
     pub(super) last_id: StreamId,
@@ -134,7 +137,7 @@ impl Group {
         let id = match self.free_ids.pop() {
             Some(free) => free as usize,
             None => {
-                // Many groups have only one.
+                // Many groups have only one consumer, so do not overallocate for the first.
                 self.consumers.reserve_exact(usize::from(self.consumers.is_empty()));
                 self.consumers.push(None);
                 self.consumers.len() - 1
@@ -275,7 +278,8 @@ impl Group {
         queue
     }
 
-    /// Returns the delivery time of the entry that XREADGROUP CLAIM takes next, if it was used before.
+    /// Returns the delivery time of the entry that XREADGROUP CLAIM would take next. Requires: CLAIM has been used on
+    /// this group.
     pub fn next_claim_delivery_time_ms(&self) -> Option<i64> {
         Some(self.queue.as_ref()?.waiting().next()?.delivery_time_ms)
     }
@@ -381,14 +385,14 @@ impl GroupLoader {
 }
 
 impl Group {
-    /// Moves one leaf of one of the group's indexes. The position is the number of the index and a rank in it, and (0, 0) at
-    /// first. Returns the next position, if there is one.
+    /// Defragments one leaf of one of the group's trees. The position is a tree number and a rank in that tree,
+    /// starting at (0, 0). Returns the next position, or `None` when done.
     pub(super) fn defragment_leaf(
         &mut self,
         mover: &mut Mover,
         (index, rank): (usize, usize),
     ) -> Option<(usize, usize)> {
-        /// The indexes of the consumers follow that of the group and the two of its queue.
+        /// Tree 0 is the group's pending list, and 1 and 2 belong to the claim queue. The consumers' trees follow.
         const FIRST_CONSUMER: usize = 3;
         if (index, rank) == (0, 0) {
             self.names.defragment(mover);

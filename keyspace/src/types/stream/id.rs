@@ -3,7 +3,7 @@
 use crate::types::number::parse_i64;
 use std::fmt;
 
-/// The maximum length of the text of an ID.
+/// The longest input accepted when parsing an ID.
 const MAX_TEXT_LEN: usize = 127;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -59,7 +59,7 @@ impl StreamId {
         &buffer[..len]
     }
 
-    /// Calls `use_texts` with the IDs as arguments of a command.
+    /// Formats the IDs as command arguments, and passes them to `use_texts`.
     pub fn with_texts(ids: &[StreamId], use_texts: impl FnOnce(&[&[u8]])) {
         let mut buffers = vec![[0; StreamId::TEXT_LEN]; ids.len()];
         use_texts(&ids.iter().zip(&mut buffers).map(|(id, buffer)| id.text(buffer)).collect::<Vec<_>>());

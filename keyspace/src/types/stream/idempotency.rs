@@ -1,9 +1,9 @@
-//! What a stream remembers for XADD IDMP: the latest messages of each producer, and the entries that they became.
+//! Deduplication state for XADD IDMP: each producer's recent messages, and the entry IDs assigned to them.
 //!
-//! A producer names each message with an *idempotent ID*. The record of a message is kept until the producer has
-//! [`IdmpLimits::max_size`] newer ones, or until [`Idempotency::expire`] finds that it is older than
-//! [`IdmpLimits::duration_seconds`]. Its age is that of its entry's ID. If this ID is ahead of the clock, the age counts from
-//! when this node made or loaded the record. Each node expires records by its own clock.
+//! A producer identifies each message by an *idempotent ID*. A message's record is kept until the producer has
+//! [`IdmpLimits::max_size`] newer ones, or until [`Idempotency::expire`] finds it older than
+//! [`IdmpLimits::duration_seconds`]. Age is measured from the timestamp in the entry's ID or, if that is in the future,
+//! from when this node created or loaded the record. Each node expires records by its own clock.
 
 use super::{MAX_COUNT, StreamId};
 use foldhash::HashMap;
@@ -13,7 +13,8 @@ use std::ops::RangeInclusive;
 use triomphe::Arc;
 use twox_hash::XxHash3_128;
 
-/// The age of a producer whose records were loaded without a clock, so their times can be in the future.
+/// The `by_age` time of a freshly loaded producer. The loader has no clock, so its records' times may still be in the
+/// future.
 const JUST_LOADED: u64 = 0;
 
 /// The options of XCFGSET.
@@ -39,7 +40,7 @@ pub struct IdmpCounters {
     pub duplicates: u64,
 }
 
-/// The name of a message.
+/// Identifies a message for deduplication.
 #[derive(Clone, Copy, Debug)]
 pub struct Message<'a> {
     pub producer: &'a [u8],
@@ -52,19 +53,20 @@ pub struct Idempotency {
     counters: IdmpCounters,
     /// A clone of the stream shares the producers until they change. Each has at least one record.
     producers: BTreeMap<Arc<[u8]>, Arc<Producer>>,
-    /// Each producer once, with the time of its oldest record or an earlier one, such as [`JUST_LOADED`].
+    /// A min-heap with one entry per producer, keyed by the time of its oldest record or an earlier time, such as
+    /// [`JUST_LOADED`].
     by_age: BinaryHeap<Reverse<(u64, Arc<[u8]>)>>,
     records: usize,
     /// The total length of the names of producers and of the idempotent IDs.
     text_bytes: usize,
-    /// False as long as there is nothing but the limits that the directives had when the stream was created.
+    /// False while this only holds the limits inherited from the configuration when the stream was created.
     pub(super) is_used: bool,
 }
 
 #[derive(Clone, Default, Debug)]
 pub struct Producer {
     entries: HashMap<Arc<[u8]>, StreamId>,
-    /// The keys of `entries` with the times from which their ages count, the oldest first.
+    /// The keys of `entries`, oldest first, each with the time from which its age is measured.
     order: VecDeque<(Arc<[u8]>, u64)>,
 }
 
@@ -133,18 +135,19 @@ impl Idempotency {
         self.records
     }
 
-    /// Returns the entry that a message has become.
+    /// Returns the entry ID recorded for a message.
     pub fn find(&self, message: Message<'_>) -> Option<StreamId> {
         self.producers.get(message.producer)?.entries.get(message.idempotent_id).copied()
     }
 
-    /// Records that a message has become an entry. Replaces an earlier record of the message.
+    /// Records the entry ID assigned to a message, replacing any earlier record of that message.
     pub fn record(&mut self, message: Message<'_>, entry: StreamId, now_ms: i64) {
         let since_ms = entry.ms.min(now_ms.max(0) as u64);
         self.insert(message, entry, since_ms, since_ms);
     }
 
-    /// Like [`Idempotency::record`], for a record from a file. The next [`Idempotency::expire`] settles its age.
+    /// Like [`Idempotency::record`], for a record loaded from a file. The next [`Idempotency::expire`] caps its time at
+    /// the current time.
     pub fn load(&mut self, message: Message<'_>, entry: StreamId) {
         self.insert(message, entry, entry.ms, JUST_LOADED);
     }

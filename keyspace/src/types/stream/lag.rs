@@ -27,7 +27,8 @@ impl StreamValue {
     /// Sets the last delivered ID of a group to a later one, for LASTID of XCLAIM. Returns `false` if it is not
     /// later, or if the group does not exist.
     ///
-    /// If it is the ID of the next entry, this counts as a read: Redis 7.2 tells replicas nothing else of one.
+    /// If `id` is the next entry's ID, this counts as a read, because that is all that Redis 7.2 sends to replicas for
+    /// a read.
     pub fn advance_group(&mut self, group: &[u8], id: StreamId) -> bool {
         let Inner { nodes, groups, marks, .. } = &mut *self.inner;
         let Some(group) = groups.get_mut(group).filter(|group| id > group.last_id) else { return false };
@@ -72,7 +73,7 @@ impl StreamMarks {
         (self.added() - self.len as i64).max(0)
     }
 
-    /// Returns the position of an ID at an end of the stream.
+    /// Returns the position of `id`, which is known only at either end of the stream.
     fn position_of(&self, id: StreamId) -> Option<i64> {
         if self.entries_added == 0 {
             return Some(0);

@@ -1,9 +1,9 @@
 //! Streams.
 //!
-//! Entries are stored in [`node`]s with up to stream-node-max-entries entries. A tree contains
-//! these nodes by the ID of the first entry that was added to each. Consumer groups ([`Group`]) contain only
-//! IDs. Reading and claiming for a group is in [`read`], and its lag in [`lag`]. Deleting with regard to
-//! groups is in [`references`], and the recognition of messages that are sent twice in [`idempotency`].
+//! Entries are stored in [`node`]s of up to `stream-node-max-entries` entries. A tree indexes the nodes by their
+//! *master ID*, the ID of the first entry added to each. Consumer groups ([`Group`]) hold only IDs. See [`read`] for
+//! reading and claiming, [`lag`] for group lag, [`references`] for group-aware deletion, and [`idempotency`] for
+//! deduplicating messages.
 //!
 //! A stream without entries is not removed.
 
@@ -39,7 +39,7 @@ use triomphe::Arc;
 
 /// The maximum total length of the fields and values of an entry.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
-/// The maximum of counters. Replicas and the AOF get them as arguments, which are signed.
+/// Counters saturate at this value, because they are sent to replicas and the AOF as signed arguments.
 const MAX_COUNT: u64 = i64::MAX as u64;
 /// The maximum memory that is allocated for a node in advance.
 const MAX_RESERVED_BYTES: usize = 4096;
@@ -58,7 +58,7 @@ struct Inner {
     radix_nodes: u64,
     groups: Names<Box<Group>>,
     marks: StreamMarks,
-    /// `None` stands for the default limits and no records.
+    /// `None` means default limits and no records.
     idempotency: Option<Box<Idempotency>>,
 }
 
@@ -172,7 +172,7 @@ impl Inner {
     }
 }
 
-// ---- Figures ---------------------------------------------------------------------------------------------
+// ---- Size and metadata -----------------------------------------------------------------------------------
 
 impl StreamValue {
     pub fn new() -> Self {
@@ -235,7 +235,7 @@ impl ValueType for StreamValue {
         1 + self.inner.nodes.len() + pending.sum::<usize>() + records
     }
 
-    /// The records of IDMP stay. They expire after a short time.
+    /// IDMP records are not moved, because they are short-lived.
     fn defragment(&mut self, mover: &mut Mover) {
         let Inner { nodes, groups, .. } = mover.boxed(&mut self.inner);
         mover.once(|mover| nodes.defragment(mover));
@@ -247,7 +247,7 @@ impl ValueType for StreamValue {
             rest.next().map(|(id, _)| u128::from(id.ms) << 64 | u128::from(id.seq))
         });
         mover.once(|mover| groups.defragment(mover));
-        // The position consists of the number of a group, that of one of its indexes, and a rank in this index.
+        // The position packs a group number, the number of one of that group's trees, and a rank in that tree.
         mover.part(|mover, at| {
             let (number, position) = ((at >> 96) as usize, ((at >> 64) as u32 as usize, at as u64 as usize));
             mover.spend(number / 16);
@@ -304,7 +304,7 @@ impl StreamValue {
                 // The new node will probably be as large as the last one.
                 let mut capacity_bytes = 0;
                 if let Some((_, full)) = full {
-                    // A node that a snapshot shares is not worth a copy.
+                    // Do not copy a node that is shared with a snapshot just to shrink it.
                     if let Some(node) = Arc::get_mut(full) {
                         node.shrink_to_fit();
                     }
@@ -405,8 +405,8 @@ impl StreamValue {
         removed
     }
 
-    /// Sets the metadata, for XSETID. Returns whether the groups have forgotten how many entries they have
-    /// read, because these numbers may not fit the new metadata.
+    /// Sets the metadata, for XSETID. Returns whether the groups' `entries-read` counters were reset, which happens if
+    /// they might contradict the new metadata.
     pub fn set_id(
         &mut self,
         last_id: StreamId,
@@ -509,12 +509,13 @@ impl<'a> Iterator for ForwardNodes<'a> {
     }
 }
 
-/// Finds entries by ascending IDs. It reads each node only once, and not from the beginning for each entry.
+/// Looks up entries in ascending ID order. Each lookup resumes where the last one ended, so each node is scanned only
+/// once.
 pub struct Finder<'a> {
     nodes: &'a Nodes,
     /// The rest of the current node.
     entries: Option<Peekable<node::Entries<'a>>>,
-    /// The IDs that can be in this rest.
+    /// The range of IDs that `entries` can contain.
     ids: (Bound<StreamId>, Bound<StreamId>),
 }
 
@@ -620,7 +621,7 @@ impl StreamValue {
 // ---- Idempotency -----------------------------------------------------------------------------------------
 
 impl StreamValue {
-    /// Gives a new stream the limits of IDMP that the directives have now.
+    /// Applies the currently configured IDMP limits to a new stream.
     pub fn inherit_idmp_limits(&mut self, limits: &Limits) {
         let (duration_seconds, max_size) = (limits.stream_idmp_duration_seconds, limits.stream_idmp_max_size);
         let limits =
@@ -637,7 +638,7 @@ impl StreamValue {
         self.inner.idempotency.as_deref().filter(|idempotency| idempotency.is_used)
     }
 
-    /// Makes the stream [extended](StreamValue::is_extended).
+    /// Returns the IDMP state, creating it if necessary. This makes the stream [extended](StreamValue::is_extended).
     pub fn idempotency_mut(&mut self) -> &mut Idempotency {
         let new = || Box::new(Idempotency::new(IdmpLimits::DEFAULT));
         let idempotency = self.inner.idempotency.get_or_insert_with(new);
@@ -645,7 +646,8 @@ impl StreamValue {
         idempotency
     }
 
-    /// Whether the stream has state that Redis 7 and Valkey do not know: that of IDMP, or released entries.
+    /// Returns whether the stream is *extended*: it has IDMP state or released entries, which Redis 7 and Valkey do not
+    /// support.
     pub fn is_extended(&self) -> bool {
         self.idempotency().is_some() || self.inner.groups.values().any(|group| group.released_len() > 0)
     }
@@ -684,7 +686,7 @@ impl StreamValue {
     }
 
     /// Creates a stream from untrusted nodes. `marks` is `None` for the oldest format (RDB type 15), which
-    /// contains only the last ID. The number of entries is that in the nodes.
+    /// contains only the last ID. The length is computed from the nodes.
     ///
     /// The number of entries in each node must be right, and all IDs must be in order and not exceed the last
     /// ID.

@@ -1,4 +1,5 @@
-//! A sorted map for the names of groups and consumers. Most have few names, and a node of a B-tree has room for eleven.
+//! A sorted map keyed by group or consumer name. Small maps use a `Vec`, because a `BTreeMap` node always has room for
+//! eleven items.
 
 use crate::mover::{Mover, is_name_sparse};
 use Names::{Few, Many};

@@ -6,7 +6,7 @@
 //!                    │ flags │ Δms │ Δseq │ fields │ field value field value … │   other fields
 //! ```
 //!
-//! IDs are stored as differences from the node's ID, which is that of the first entry ever added to it. An
+//! IDs are stored as deltas from the node's master ID, the ID of the first entry ever added to it. An
 //! entry with the same fields as the master entry contains only its values. The numbers are [`varint`]s.
 //!
 //! In RDB files, a node is a listpack in which each of these parts is an element. It begins with the numbers of live and
@@ -29,11 +29,11 @@ pub struct Node {
     chunk: Chunk,
     live: u32,
     deleted: u32,
-    /// The size of the listpack, without the two numbers above.
+    /// The node's size as a listpack, excluding the `live` and `deleted` counts.
     listpack_bytes: usize,
 }
 
-/// An entry, which can be deleted.
+/// A stream entry, possibly marked as deleted.
 #[derive(Clone)]
 pub struct Entry<'a> {
     pub id: StreamId,
@@ -165,7 +165,8 @@ impl DoubleEndedIterator for Entries<'_> {
 /// Encodes an entry.
 struct EntryWriter<'a> {
     bytes: Vec<u8>,
-    /// Long strings, with their places in `bytes`. They are copied only once, directly to the node.
+    /// Long strings, with their insertion offsets in `bytes`. They are kept aside to be copied only once, directly into
+    /// the node.
     long: Vec<(usize, &'a [u8])>,
     /// The number of elements that the entry has in a listpack, and their size.
     elements: usize,
@@ -311,7 +312,7 @@ impl Node {
         deleted
     }
 
-    /// Returns `false` if the entry was deleted before.
+    /// Marks the entry at `pos` as deleted. Returns `false` if it already was.
     fn mark_deleted(&mut self, pos: Pos) -> bool {
         let flags = &mut self.chunk.data_from(pos)[0];
         if *flags & DELETED != 0 {
@@ -336,7 +337,7 @@ impl Node {
         self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
 
-    /// Deleted entries count too, because they are written.
+    /// Also checks deleted entries, because they are saved too.
     pub(super) fn has_ambiguous_element(&self) -> bool {
         self.listpack_len() > listpack::AMBIGUOUS_LEN_MIN && self.to_listpack().has_ambiguous_element()
     }
@@ -344,7 +345,7 @@ impl Node {
     /// Returns the node in the format of RDB files.
     pub fn to_listpack(&self) -> Listpack {
         let mut pack = listpack::Builder::with_capacity(self.listpack_len());
-        // With 0-0 as the node's ID, the IDs are the differences.
+        // Passing 0-0 as the master ID yields the raw deltas.
         let entries = self.entries(StreamId::MIN);
         let mut names = entries.master;
         pack.push_ints([self.live.into(), self.deleted.into(), take_count(&mut names) as i64]);

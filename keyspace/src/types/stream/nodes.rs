@@ -1,4 +1,5 @@
-//! The nodes of a stream by their master IDs. Many streams have only one, and a node of a B-tree has room for eleven.
+//! A stream's nodes, indexed by master ID. The last node is stored outside the `BTreeMap`, so that the many single-node
+//! streams do not allocate a tree node with room for eleven.
 
 use super::{Node, StreamId};
 use crate::mover::Mover;
@@ -67,7 +68,7 @@ impl Nodes {
             None => self.earlier.remove(id),
         };
         if self.earlier.is_empty() {
-            // An emptied map keeps its root.
+            // An emptied `BTreeMap` keeps its root node allocated, so replace it.
             self.earlier = BTreeMap::new();
         }
         removed

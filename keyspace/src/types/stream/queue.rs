@@ -7,7 +7,7 @@
 use super::{Pending, StreamId};
 use crate::types::ordered::Ordered;
 
-/// The place of a pending entry in the queue. The fields are in the order of their rank.
+/// The sort key of a pending entry in the queue. Field order determines the derived ordering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Place {
     is_owned: bool,
@@ -35,12 +35,12 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Adds the entries that belong to consumers, unless the queue has them.
+    /// Adds the entries owned by consumers, unless that has already been done.
     pub(super) fn add_owned(&mut self, all: &Ordered<StreamId, Pending>) {
         if !std::mem::replace(&mut self.has_owned, true) {
             let mut places = Vec::with_capacity(all.len());
             places.extend(all.iter().map(|(id, pending)| (Place::of(id, pending), ())));
-            // Most are in order already, which this sort makes use of.
+            // The stable sort is fast here, because most entries are already in order.
             places.sort();
             self.waiting = Ordered::from_sorted(&places);
         }
@@ -67,7 +67,7 @@ impl Queue {
         before
     }
 
-    /// Numbers the entries from 0 again, in their order.
+    /// Reassigns the tie-breaking sequence numbers from 0, preserving order, to avoid overflow.
     #[cold]
     fn renumber(&mut self, pending: &mut Ordered<StreamId, Pending>) {
         self.add_owned(pending);

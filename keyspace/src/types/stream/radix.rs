@@ -8,7 +8,7 @@ use super::{Nodes, StreamId};
 
 const KEY_BYTES: u32 = 16;
 
-/// Returns how many nodes the tree has for `id` in addition to those for `others`, which do not include `id`.
+/// Returns how many radix tree nodes inserting `id` would add to a tree of `others`, which must not contain `id`.
 pub(super) fn nodes_for(others: &Nodes, id: StreamId) -> u64 {
     let before = |id: StreamId| others.range(..id).next_back().map(|(&other, _)| shared_bytes(id, other));
     let after = |id: StreamId| {

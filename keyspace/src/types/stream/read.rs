@@ -74,9 +74,9 @@ pub struct AutoClaimed {
 pub enum Release {
     /// SILENT: the last delivery does not count.
     Silent,
-    /// FAIL: it stays.
+    /// FAIL: the count is unchanged.
     Fail,
-    /// FATAL: it becomes the maximum.
+    /// FATAL: the count is set to the maximum.
     Fatal,
     /// RETRYCOUNT.
     Set(u64),
@@ -106,8 +106,9 @@ impl StreamValue {
         Some(delivery_count)
     }
 
-    /// Delivers the pending entries that were idle for longest, for XREADGROUP CLAIM: at most `count` (0 means all), and
-    /// none that was delivered after `latest_ms`. Calls `visit` for each with its state before, while it returns true.
+    /// Delivers the longest-idle pending entries, for XREADGROUP CLAIM: at most `count` (0 means all), excluding any
+    /// delivered after `latest_ms`. Calls `visit` with each entry and its previous pending state, and stops if it
+    /// returns false.
     ///
     /// Returns their IDs; `None` if the group or consumer does not exist.
     pub fn deliver_idle(

@@ -1,4 +1,4 @@
-//! Deleting and trimming with regard to consumer groups: the options KEEPREF, DELREF and ACKED.
+//! Deletion and trimming that take consumer groups into account: the KEEPREF, DELREF and ACKED options.
 //!
 //! A group *refers* to an entry that is pending for it, or that it has not read yet.
 
@@ -18,7 +18,7 @@ pub enum References {
     Respect,
 }
 
-/// The names of groups, each with entries that are not pending for it any more.
+/// Group names, each with the IDs that were removed from that group's pending list.
 pub type Acknowledged = Vec<(Box<[u8]>, Vec<StreamId>)>;
 
 /// The result of a trim with DELREF or ACKED.
@@ -26,7 +26,7 @@ pub type Acknowledged = Vec<(Box<[u8]>, Vec<StreamId>)>;
 pub struct Trimmed {
     /// The number of entries that were removed from the beginning.
     pub from_front: u64,
-    /// The removed entries behind one that was kept.
+    /// The removed entries that came after a kept entry.
     pub from_middle: Vec<StreamId>,
     pub acknowledged: Acknowledged,
 }
@@ -44,8 +44,8 @@ impl Group {
 }
 
 impl StreamValue {
-    /// Whether a group refers to an ID. The search begins with the group `first`: if groups acknowledge an entry in the
-    /// order of their names, it ends at once for all but the last.
+    /// Returns whether any group refers to `id`. The search starts at the group `first`, so if groups acknowledge an
+    /// entry in name order, it ends almost immediately for all but the last.
     pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
         let groups = &self.inner.groups;
         let refer = |names| groups.values_in(names).any(|group| group.refers_to(id));

@@ -1,4 +1,4 @@
-//! Strings that are too long for their entry, and the memory of strings that commands change in place.
+//! Strings that are too long to store inline, and buffer helpers for in-place string commands.
 
 mod patched;
 mod view;
@@ -16,7 +16,7 @@ use std::borrow::Cow;
 pub enum StringValue {
     /// One block of memory.
     Whole(Vec<u8>),
-    /// A string that has changed while others refer to its old bytes.
+    /// A string that was modified while its old contents were shared.
     Patched(Box<PatchedString>),
     Compressed(CompressedString),
 }
@@ -33,7 +33,7 @@ impl StringValue {
         StringRef::from(self).to_bytes()
     }
 
-    /// Returns the bytes for a change. Copies a patched or compressed string to one block first.
+    /// Returns mutable access to the bytes. A patched or compressed string is first copied into a contiguous buffer.
     pub(crate) fn whole_mut(&mut self) -> &mut Vec<u8> {
         match self {
             StringValue::Whole(bytes) => bytes,
@@ -79,7 +79,7 @@ impl ValueType for StringValue {
     fn defragment(&mut self, mover: &mut Mover) {
         match self {
             StringValue::Whole(bytes) => mover.vec(bytes),
-            // It exists only until a snapshot or a reply is written.
+            // Not worth moving: a patched string lasts only until a snapshot or reply has been written.
             StringValue::Patched(_) => {}
             StringValue::Compressed(string) => string.defragment(mover),
         }
@@ -102,8 +102,8 @@ impl Object {
         }
     }
 
-    /// Whether this is a string that [`StringRef::to_bytes`] must copy until
-    /// [`Entry::settle_string`](crate::Entry::settle_string) has made it one block again.
+    /// Returns whether this is a [`PatchedString`]. [`StringRef::to_bytes`] must copy such a string until
+    /// [`Entry::settle_string`](crate::Entry::settle_string) makes it contiguous again.
     #[inline]
     pub fn is_unsettled(&self) -> bool {
         matches!(self, Object::String(StringValue::Patched(_)))
@@ -112,7 +112,7 @@ impl Object {
 
 /// Returns a string of zeros that is likely to grow.
 pub fn zeros(len: usize) -> Vec<u8> {
-    // New memory consists of zeros, which need not be written again.
+    // A zeroed allocation can use fresh pages without writing to them.
     let mut string = vec![0; growing(len)];
     string.truncate(len);
     string

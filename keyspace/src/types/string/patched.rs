@@ -1,14 +1,14 @@
-//! `PatchedString`: a long string that has changed while others refer to its old bytes.
+//! `PatchedString`: block-level copy-on-write for a long string that is modified while shared.
 //!
 //! ```text
 //!  base      │ the old string, which does not change any more       │
 //!  changed   │     │ ███ │     │     │ ███ │ ███ │                       copies of the changed blocks
 //! ```
 //!
-//! A snapshot, the write log or a connection can refer to the same string as the keyspace. Instead of copying it as a whole,
-//! the first command that changes it creates this value, and copies only the block that it changes. When nobody
-//! else refers to the old string any more, the changed blocks are moved back to it, a few at a time
-//! ([`PatchedString::settle`]), and the value is an ordinary string again.
+//! A snapshot, the write log or a connection can share a string with the keyspace. Instead of copying the whole string,
+//! the first write creates a `PatchedString` and copies only the blocks that it changes. Once the old string is no
+//! longer shared, the changed blocks are merged back into it a few at a time ([`PatchedString::settle`]), and the value
+//! becomes an ordinary string again.
 
 use super::{StringValue, extend_with_zeros};
 use crate::types::object::{Object, SharedObject};
@@ -19,7 +19,8 @@ use triomphe::Arc;
 
 /// Shorter strings are copied as a whole.
 const MIN_BYTES: usize = 8 << 10;
-/// Small, because the changes of a bitmap are all over it. With its reference count, a block takes 256 bytes.
+/// The block size, kept small because writes to a bitmap are scattered. With its reference count, a block takes 256
+/// bytes.
 const BLOCK: usize = 248;
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
@@ -35,7 +36,8 @@ pub struct PatchedString {
 }
 
 impl PatchedString {
-    /// Whether a change of this object would make a `PatchedString`, or has made one.
+    /// Returns whether `object` is a string long enough to be patched, instead of copied, when it is modified while
+    /// shared.
     pub fn applies_to(object: &Object) -> bool {
         matches!(object, Object::String(_)) && object.len() >= MIN_BYTES
     }
@@ -66,7 +68,7 @@ impl PatchedString {
 
     /// Returns the memory of the changed blocks, without those that have made the string longer.
     pub(crate) fn copied_bytes(&self) -> usize {
-        /// With the reference count, and the place in the map.
+        /// Memory per block, including its reference count and map entry.
         const BLOCK_MEMORY_BYTES: usize = BLOCK + 48;
         let added = self.len.div_ceil(BLOCK) - self.base_bytes().len().div_ceil(BLOCK);
         self.changed.len().saturating_sub(added) * BLOCK_MEMORY_BYTES
@@ -82,8 +84,8 @@ impl PatchedString {
         self.changed.len()
     }
 
-    /// Returns the old string while others refer to it. Each [piece](PatchedString::pieces) that is longer than a block is
-    /// the same range of it.
+    /// Returns the old string if it is still shared. Any [piece](PatchedString::pieces) longer than a block is a slice
+    /// of that string, at the same offset.
     pub fn shared_base(&self) -> Option<&SharedObject> {
         Some(&self.base).filter(|base| !base.is_unique())
     }
@@ -176,8 +178,8 @@ impl PatchedString {
         }
     }
 
-    /// Moves up to `count` changed blocks back to the base, if nobody else refers to it any more. Returns the
-    /// string if this was the last of them.
+    /// Merges up to `count` changed blocks back into the base, if it is no longer shared. Returns the complete string
+    /// once no changed blocks remain.
     pub fn settle(&mut self, count: usize) -> Option<Vec<u8>> {
         let Some(Object::String(StringValue::Whole(base))) = SharedObject::get_mut(&mut self.base) else {
             return None;

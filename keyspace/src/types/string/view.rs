@@ -1,4 +1,4 @@
-//! `StringRef`: the one way to read a string, however it is stored.
+//! `StringRef`: uniform read access to a string, whether it is plain, patched or compressed.
 
 use super::{PatchedString, StringValue};
 use crate::dictionary::Compressed;
@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 
-/// A reference to a string that is not stored as an integer. All methods return the bytes that a client has written.
+/// A reference to a string that is not stored as an integer. Reads return the original, uncompressed bytes.
 #[derive(Clone, Copy)]
 pub struct StringRef<'a>(Form<'a>);
 

@@ -21,7 +21,7 @@ const PLACES: usize = 7;
 const MAX_LOAD: usize = 5;
 /// The mean number of entries per bucket below which two are merged.
 const MIN_LOAD: usize = 3;
-/// The number of buckets that a change copies if a snapshot shares them. They fill a page.
+/// Number of buckets per segment, the unit of copy-on-write during a snapshot. A segment fills one page.
 const SEGMENT: usize = 64;
 /// The number of bits of a position in a scan.
 const POSITION_BITS: u32 = 32;
@@ -65,7 +65,7 @@ impl Bucket {
         self.chain().flat_map(|bucket| bucket.entries).filter(|&entry| entry != 0)
     }
 
-    /// Returns one bit for each place that has this hash. There are no branches that the processor could mispredict.
+    /// Returns a bitmask of the entries that have this hash. Branch-free, to avoid mispredictions.
     fn places_of(&self, hash: u32) -> u32 {
         let has_hash = |entry: u64| u32::from((hash_of(entry) == hash) & (entry != 0));
         self.entries.iter().rev().fold(0, |places, &entry| places << 1 | has_hash(entry))
@@ -222,7 +222,7 @@ impl Index {
         self.cursor_after(cursor)
     }
 
-    /// Prefetches the buckets for some calls of [`Index::scan`].
+    /// Prefetches the buckets for the next `calls` calls to [`Index::scan`].
     pub(super) fn prefetch_scan(&self, mut cursor: u64, calls: usize) {
         for _ in 0..calls.min(self.bucket_count()) {
             self.prefetch(cursor as u32);

@@ -9,9 +9,9 @@ use crate::types::{allocated, counted, grow_for};
 pub(super) const MAX_MEMBERS: usize = 64;
 /// A leaf with more bytes in short members is split.
 pub(super) const MAX_BYTES: usize = 16 * 1024;
-/// A longer member has a block of its own, which a copy of the leaf shares.
+/// Members longer than this are allocated separately, and shared between copies of the leaf.
 const MAX_SHORT_BYTES: usize = 4096;
-/// A leaf with more long members is split, so that moving or freeing it takes little time.
+/// Maximum number of long members per leaf, which keeps moving or freeing a leaf fast.
 const MAX_LONG: usize = 4;
 /// The number of members by which the arrays grow.
 const STEP: usize = 8;
@@ -122,14 +122,14 @@ impl Leaf {
     pub(super) fn prefetch_member(&self, index: usize) {
         prefetch(&self.ends[index]);
         prefetch(&self.scores[index]);
-        // Without `ends`, its place can only be estimated.
+        // Estimate the member's offset, because reading `ends` would wait for a cache miss.
         prefetch(self.bytes.as_ptr().wrapping_add(self.bytes.len() * index / self.hashes.len()));
     }
 
     /// Returns the indices of the members with a hash.
     #[inline]
     pub(super) fn with_hash(&self, hash: u32) -> impl Iterator<Item = usize> {
-        // This loop has no branches, so it compares several hashes at once. Nearly always, one of them matches.
+        // This loop is branch-free so that it vectorizes. Almost always, exactly one hash matches.
         let (mut count, mut sum) = (0, 0);
         for (index, &held) in (0u32..).zip(&self.hashes) {
             count += u32::from(held == hash);
@@ -242,7 +242,7 @@ impl Leaf {
         self.bytes_with(ThinBytes::memory_bytes)
     }
 
-    /// Like [`Leaf::memory_bytes`], without the long members that other leaves have too.
+    /// Like [`Leaf::memory_bytes`], excluding long members that are shared with other leaves.
     pub(super) fn unshared_bytes(&self) -> usize {
         self.bytes_with(ThinBytes::unshared_bytes)
     }

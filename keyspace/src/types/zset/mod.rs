@@ -5,7 +5,7 @@
 //! | `listpack` | member, score, member, score … in order | within the zset-max-listpack limits |
 //! | `skiplist` | a tree with counts, and an index of its members | otherwise |
 //!
-//! The name `skiplist` is that of Redis. Elements are sorted by score, and then by their bytes. Ranges are
+//! The tree reports `skiplist` for compatibility. Elements are sorted by score, then by their bytes. Ranges are
 //! converted to ranks by [`ZSetValue::ranks_by_score`] and [`ZSetValue::ranks_by_lex`]. Ranks can be counted,
 //! iterated in both directions, or removed.
 
@@ -468,7 +468,7 @@ impl ZSetValue {
     }
 }
 
-/// A score as it is stored: small sorted sets have its text.
+/// A score in its stored form: a listpack element in small sorted sets, and a double in large ones.
 pub enum StoredScore<'a> {
     Text(Element<'a>),
     Number(f64),

@@ -27,7 +27,7 @@ pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
 
 /// Inserts a new member at its position.
 pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
-    // Scores are often times, so the new member is the last one.
+    // Fast path: scores are often timestamps, so new members tend to go last.
     if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
         return push(pack, member, score);
     }

@@ -1,4 +1,4 @@
-//! Large sorted sets: members in the order of score and bytes, with counts for fast ranks.
+//! Large sorted sets: a tree ordered by score and then member, with subtree counts for fast rank queries.
 //!
 //! ```text
 //!  root      │ branch │ branch │ branch │ …                     no limit
@@ -20,10 +20,10 @@ use std::ops::Range;
 use triomphe::Arc;
 
 const MAX_LEAVES: usize = 256;
-/// The number of pointers to leaves that a change copies if a snapshot shares them.
+/// Number of leaf pointers per segment, the unit of copy-on-write during a snapshot.
 const SEGMENT: usize = 256;
 
-/// A position in the order. [`is_before`](Bound::is_before) returns true for the elements before it.
+/// A search bound in the sort order. [`is_before`](Bound::is_before) returns true for the elements that precede it.
 pub(super) trait Bound {
     /// Returns the score of this position. Elements with other scores need no further comparison. `None` if
     /// scores do not matter.
@@ -41,7 +41,7 @@ pub(super) trait Bound {
 
     /// Returns how many of the given sorted elements are before this position.
     fn partition<'a>(&self, scores: &[f64], member: impl Fn(usize) -> &'a [u8]) -> usize {
-        // Compares only scores first, without branches that the processor could predict wrongly.
+        // Search by score alone first, which needs no unpredictable branches.
         let (mut low, mut high) = match self.score() {
             None => (0, scores.len()),
             Some(own) => {
@@ -67,7 +67,7 @@ pub(super) trait Bound {
     }
 }
 
-/// The position of an element.
+/// The bound just before the element with this score and member.
 pub(super) struct At<'m>(pub f64, pub &'m [u8]);
 
 impl Bound for At<'_> {
@@ -101,7 +101,7 @@ pub(super) struct Tree {
     len: usize,
 }
 
-/// The location of a member. It is valid until the tree changes.
+/// A member's leaf and offset, as found through the hash index. Any change to the tree invalidates it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Spot {
     leaf: LeafId,
@@ -109,7 +109,7 @@ pub(super) struct Spot {
     hash: u32,
 }
 
-/// The position of an element in the order.
+/// The path from the root to an element: its branch, its leaf within that branch, and its offset within that leaf.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Place {
     branch: usize,
@@ -210,11 +210,11 @@ impl Tree {
         Some(Place { branch: branch_index, slot, offset: 0 })
     }
 
-    /// Returns the position of the member at `spot` in the order.
+    /// Returns the path from the root to the member at `spot`.
     fn place_of(&self, spot: Spot, member: &[u8]) -> Option<Place> {
         let holds = |place: &Place| self.branches[place.branch].leaves[place.slot] == spot.leaf;
         let place = self.locate_leaf(&At(self.score(spot), member))?;
-        // For the first member of a leaf, the previous leaf was found.
+        // If the member is the first in its leaf, the search returns the previous leaf.
         let place = if holds(&place) { Some(place) } else { self.next_leaf(place).filter(holds) };
         place.map(|place| Place { offset: spot.offset, ..place })
     }
@@ -259,9 +259,9 @@ impl Tree {
 
     /// Visits a part of the members. Returns the next cursor, or 0 at the end.
     ///
-    /// Each of them is in another leaf. So they are found in stages, and each stage prefetches for the next one.
+    /// The members are scattered across leaves, so they are looked up in stages, each of which prefetches for the next.
     pub(super) fn scan(&self, mut cursor: u64, mut visit: impl FnMut(&[u8], f64)) -> u64 {
-        /// These have about as many members as one bucket of a large set.
+        /// Index buckets per call. Together they hold about as many members as one bucket of a large set.
         const BUCKETS: usize = 4;
         let mut entries = Vec::with_capacity(8 * BUCKETS);
         for _ in 0..BUCKETS {
@@ -340,7 +340,7 @@ impl Tree {
         self.put_in(score, hash, Member::new(member), None);
     }
 
-    /// Inserts a member into its leaf. If the index already contains the member, `was_in` is its leaf there.
+    /// Inserts a member into its leaf. If the member is already indexed, `was_in` is the leaf that the index points to.
     fn put_in(&mut self, score: f64, hash: u32, member: Member<'_>, was_in: Option<LeafId>) {
         let place = self.locate(&At(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
         let id = self.branches[place.branch].leaves[place.slot];
