@@ -1,7 +1,8 @@
-//! The definitions of search indexes, their aliases and synonyms, and dictionaries, as files and other nodes get them.
+//! The search catalog: index definitions, aliases, synonyms and dictionaries, as saved to files and sent to other
+//! nodes.
 //!
-//! Each name has a record with a version. Of two records for a name, the greater one counts, so nodes can merge their catalogs
-//! in any order. A name that was dropped keeps an empty record.
+//! Each name has a versioned record. The greater of two records wins, so nodes can merge their catalogs in any order.
+//! Dropping a name leaves an empty record as a tombstone.
 //!
 //! ```text
 //! catalog: a RESP array of records
@@ -22,26 +23,27 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// The name of the AUX field of an RDB file that has the catalog.
+/// The RDB AUX field that holds the catalog.
 pub const AUX_FIELD: &[u8] = b"balas-indexes";
-/// The AUX field with a part of the graph of a VECTOR field.
+/// The RDB AUX field that holds part of a VECTOR field's graph.
 pub const GRAPH_FIELD: &[u8] = b"balas-graph";
 
-/// Whether the data of a module with this name in an RDB file has the indexes of Redis or Valkey.
+/// Returns whether `module` is the RDB name of Redis' or Valkey's search module.
 pub fn is_of_stock(module: &str) -> bool {
     ["ft_index0", "Vk-Search"].contains(&module)
 }
 
-/// So many dropped names are remembered. A node that has missed more drops can bring the oldest ones back.
+/// Maximum number of tombstones. A node that has missed more drops than this can resurrect the oldest dropped names.
 const DROPPED_MAX: usize = 1000;
 
 /// A node that has not joined a cluster yet uses lower versions, so its records lose against those of any cluster.
 pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
 
-/// The names of aliases are less than this, and so keep their place before the other kinds.
+/// The start of the reserved names. User aliases sort before it, and therefore before the other kinds encoded as
+/// aliases.
 pub const FIRST_RESERVED_ALIAS: &[u8] = b"\xff\xff";
 
-/// New words for a name. Without words, it is dropped.
+/// A change to one record: its kind, name and new contents. Empty contents drop the name.
 pub type Edit = (Kind, Vec<u8>, Vec<Vec<u8>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -73,7 +75,7 @@ impl Kind {
     }
 }
 
-/// The order of the fields is the order of records.
+/// A versioned catalog entry. Field order determines the derived ordering, which decides the winner of a merge.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Record {
     pub version: u64,
@@ -83,7 +85,7 @@ pub struct Record {
 
 type Name = (Kind, Vec<u8>);
 
-/// Clones share their memory, so the time of a change hardly depends on the number of records.
+/// All records, in persistent maps. Clones share memory, so a change is cheap however many records there are.
 #[derive(Clone, Default, Debug)]
 pub struct Catalog {
     records: RedBlackTreeMapSync<Name, Arc<Record>>,
@@ -122,7 +124,7 @@ impl Catalog {
         found.map(|((_, name), record)| (&name[..], &**record))
     }
 
-    /// Returns the names of one kind, also the dropped ones.
+    /// Returns the names of one kind, including dropped ones.
     pub fn names(&self, kind: Kind) -> impl Iterator<Item = &[u8]> {
         self.records_of(kind).map(|((_, name), _)| &name[..])
     }
@@ -145,14 +147,14 @@ impl Catalog {
         edits
     }
 
-    /// Returns the edit that goes with FT.ALTER SKIPINITIALSCAN of an index with so many fields. It drops a reserved alias, so
-    /// earlier releases pass it on and show nothing.
+    /// Returns the edit that records FT.ALTER SKIPINITIALSCAN for an index with `fields` fields. It is encoded as the
+    /// tombstone of a reserved alias, which earlier releases forward without displaying it.
     pub fn skipping_scan(index: &[u8], fields: usize) -> Edit {
         let name = [FIRST_RESERVED_ALIAS, format!("altered:{fields}:").as_bytes(), index].concat();
         (Kind::Alias, name, Vec::new())
     }
 
-    /// Whether the last change of an index has had [`Catalog::skipping_scan`].
+    /// Returns whether the index's last change included the [`Catalog::skipping_scan`] marker.
     pub fn skips_scan(&self, index: &[u8], fields: usize) -> bool {
         let (kind, name, _) = Catalog::skipping_scan(index, fields);
         let both = self.records.get(&(kind, name)).zip(self.get(Kind::Index, index));
@@ -164,7 +166,7 @@ impl Catalog {
         self.last_version
     }
 
-    /// Returns a hash of all records, without reading them.
+    /// Returns a hash of all records, in constant time.
     pub fn checksum(&self) -> u64 {
         self.checksum
     }
@@ -177,7 +179,7 @@ impl Catalog {
         catalog
     }
 
-    /// Returns the words that this catalog has for the names of `names`, with another version.
+    /// Returns this catalog's records for the names in `names`, with their version set to `version`.
     pub fn with_version(&self, names: &Catalog, version: u64) -> Catalog {
         let words = |key| self.records.get(key).map(|record| record.words.clone()).unwrap_or_default();
         Catalog::of_edits(names.records.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
@@ -238,7 +240,7 @@ impl Catalog {
         out
     }
 
-    /// Returns `None` if the bytes are no catalog.
+    /// Decodes a catalog. Returns `None` if the bytes are invalid.
     pub fn decode(mut bytes: &[u8]) -> Option<Catalog> {
         let limits = Limits { line_bytes: 32, bulk_bytes: bytes.len(), elements: bytes.len(), depth: 3 };
         let Value::Array(records) = Decoder::new(limits).decode(&mut bytes).ok()?? else { return None };

@@ -1,14 +1,16 @@
-//! Finds out which server has logged the JSON writes of an AOF that have no [mark](protocol::json_rules).
+//! Infers which server logged an AOF's [unmarked](protocol::json_rules) JSON writes, to replay them with the right
+//! semantics.
 //!
-//! Several servers may have appended to one file. A Balas node leaves *boundaries* in it: its seals, and a [`note`] when it continues
-//! after commands of another server. Commands before a boundary keep the rules with which that node has loaded them. For the
-//! *tail* after the last boundary, the evidence is:
+//! Several servers may have appended to one file. A Balas node leaves *boundaries* in it: its seals (checksum
+//! annotations), and a [`note`] when it appends after another server's commands. Commands before a boundary keep the
+//! semantics with which that node loaded them. The writer of the *tail*, after the last boundary, is inferred as
+//! follows:
 //!
 //! | the base is from | the tail is from |
 //! |---|---|
 //! | Redis or Valkey, and there is no boundary | probably that server |
 //! | a release of Balas without marks, or the last boundary is its shutdown | Balas |
-//! | Balas in a directory of Redis | Balas |
+//! | Balas, in a data directory that uses a Redis dialect | Balas |
 //! | anything else | an unknown server, because Balas marks its own writes there |
 //!
 //! Balas 0.3 has no marks, and its first base can look exactly like a stock server's. [`Hints`] decide between the two.
@@ -18,14 +20,15 @@ use crate::rdb::{Dialect, Event, Fork, Reader};
 use protocol::json_rules::{Rules, Writer};
 use std::io::Read;
 
-/// The AUX field of a base, and the last word of the seal of a shutdown, from a release that marks JSON writes.
+/// Identifies a release that marks its JSON writes. Appears as an AUX field in the base, and as the last word of a
+/// shutdown seal.
 pub const SIGN: &str = crate::rdb::JSON_FIELD;
 const NOTE: &str = "#balas-json:";
-/// The beginnings of the seals that name a replication ID.
+/// Prefixes of the seals that contain a replication ID.
 pub const RUNNING_SEAL: &str = "#balas-at:";
 pub const FINAL_SEAL: &str = "#balas-repl:";
 
-/// A position in an AOF: the number of a file in the order of loading, and an offset in it.
+/// A position in an AOF: a file's index in load order, and an offset in that file.
 pub type Place = (usize, u64);
 
 /// Evidence of who wrote a base, apart from its contents.
@@ -39,10 +42,10 @@ pub struct Hints {
     pub is_configured_as_valkey: bool,
 }
 
-/// What the base of an AOF tells.
+/// What an AOF's base reveals about the server that wrote the AOF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Base {
-    /// The server that has written a tail without a boundary before it.
+    /// The server that wrote the commands, if the AOF has no boundaries.
     pub writer: Writer,
     /// Balas must mark its own JSON writes in this AOF.
     pub needs_marks: bool,
@@ -74,7 +77,8 @@ impl Base {
             |dialect: Dialect| field(dialect.producer().0) == Some(dialect.producer().1.as_bytes());
         let (producer, has_sign) = (reader.producer(), field(SIGN).is_some());
         let is_valkey = producer.fork() == Some(Fork::Valkey);
-        // Valkey keeps the snapshot of a full sync as its base. That shows its master, and not who has logged the tail.
+        // Valkey reuses the snapshot from a full sync as its base. Such a base identifies the master, not the server
+        // that logged the tail.
         if field("aof-base") == Some(b"0") && !is_valkey {
             return Base::default();
         }
@@ -97,18 +101,19 @@ impl Base {
         Base { writer, needs_marks: is_valkey || !is_balas, may_be_balas }
     }
 
-    /// Takes the writer from a JSON.SET in a base that a rewrite has made of commands. Each server spells the root in one way.
+    /// Infers the writer from the root path of a JSON.SET in a command-format base. Valkey writes `.`, and Balas writes
+    /// `$`.
     pub fn of_commands(root: &[u8]) -> Base {
         Base { writer: if root == b"." { Writer::Valkey } else { Writer::Balas }, ..Base::default() }
     }
 }
 
-/// Returns the writer that a Redis server with this dialect is.
+/// Returns the `Writer` that corresponds to a Redis server with this dialect.
 pub fn writer_of_redis(dialect: Dialect) -> Writer {
     if dialect.reads(Dialect::Redis88) { Writer::Redis } else { Writer::EarlierRedis }
 }
 
-/// Returns the annotation which says that the commands since the last boundary have these rules.
+/// Returns the annotation that records the semantics of the commands since the last boundary.
 pub fn note(rules: Rules) -> String {
     format!("{NOTE}{}\r\n", name_of(rules))
 }
@@ -143,11 +148,11 @@ impl Attempt {
 /// The boundaries of an AOF.
 #[derive(Default)]
 pub struct Boundaries {
-    /// The rules of the commands before a place. Neighbors have different rules.
+    /// The end position of each run of commands, and the run's semantics. Adjacent runs have different semantics.
     ends: Vec<(Place, Rules)>,
-    /// The last boundary is the shutdown of a release without marks.
+    /// Whether the last boundary is a shutdown seal from a release that did not mark JSON writes.
     is_last_unsigned: bool,
-    /// A boundary is from a release with marks.
+    /// Whether any boundary comes from a release that marks JSON writes.
     is_any_signed: bool,
 }
 
@@ -170,7 +175,8 @@ impl Boundaries {
         self.ends.push((place, rules));
     }
 
-    /// Adds those of a file from `start` on, where `source` begins. Damage ends the search, and is left to the loader.
+    /// Adds the boundaries in `source`, which begins at offset `start` of `file`. Stops at corrupt data, which the
+    /// loader will report.
     pub fn search(&mut self, source: impl Read, (file, start): Place) {
         let mut reader = AofReader::new(source, start);
         loop {

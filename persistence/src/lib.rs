@@ -1,5 +1,22 @@
 //! The RDB and AOF formats, safe file operations, `redis-check-rdb` and `redis-check-aof`.
 //!
+//! Start with [`rdb`]: [`rdb::Encoder`] and [`rdb::Writer`] write a file, and [`rdb::Reader`] reads one. A [`Dialect`]
+//! selects the formats that a given Redis or Valkey version can read. [`aof::AofWriter`] and [`aof::AofReader`] handle
+//! the append-only file, on top of the [`storage::Storage`] trait.
+//!
+//! This example round-trips a value through the DUMP format:
+//!
+//! ```
+//! use balas_persistence::rdb::{self, Value};
+//! use keyspace::types::Limits;
+//! use keyspace::{Entry, NewValue};
+//!
+//! let entry = Entry::new(b"greeting", NewValue::Str(b"hello"), None);
+//! let payload = rdb::dump(entry.value(), true);
+//! let restored = rdb::restore(&payload, &Limits::default()).unwrap();
+//! assert!(matches!(restored, Value::Str(text) if text == b"hello"));
+//! ```
+//!
 //! **Invariant:** this crate opens no sockets, reads no clock and starts no threads.
 
 pub mod crc64;

@@ -1,4 +1,5 @@
-//! Encodes a key as the commands of an atomic slot migration, which Balas and Valkey 9 can apply. No command takes long.
+//! Encodes keys as commands for an atomic slot migration to Balas or Valkey 9. Large values are split, so each command
+//! runs quickly.
 
 use keyspace::table::Item;
 use keyspace::{Entry, ValueRef};
@@ -34,7 +35,7 @@ pub fn entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) 
 
 fn entry(out: &mut Vec<u8>, entry: &Entry) {
     let (key, value) = (entry.key(), entry.value());
-    // Both commands refuse earlier times.
+    // SET PXAT and RESTORE ABSTTL both need a positive timestamp.
     let at_ms = entry.expire_at_ms().map(|at_ms| at_ms.max(1).to_string());
     let mut set = |bytes: &[u8]| match &at_ms {
         Some(at_ms) => command(out, &[b"SET", key, bytes, b"PXAT", at_ms.as_bytes()]),

@@ -1,12 +1,12 @@
-//! `Pieces`: the buffer for an encoded value. That of a large one can be passed on in pieces, so that it is never in
-//! memory as a whole.
+//! `Pieces`: an output buffer that can be flushed while a value is being encoded, so that a large value's encoding is
+//! never fully in memory.
 
 use std::ops::{Deref, DerefMut};
 
 /// The minimum size of a piece.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Takes the bytes out of the buffer, and writes them. Can pause for a moment. There can be no bytes.
+/// A callback that drains the buffer and writes its contents. It may pause briefly, and must accept an empty buffer.
 pub type TakePiece<'a> = dyn FnMut(&mut Vec<u8>) + 'a;
 
 /// A buffer to which values are appended.
@@ -26,7 +26,7 @@ impl<'b, 't> Pieces<'b, 't> {
         Pieces { bytes, take: None }
     }
 
-    /// Must be called regularly, between two elements.
+    /// Flushes the buffer if it holds a full piece. Encoders must call this regularly, between elements.
     #[inline]
     pub fn pass_on(&mut self) {
         if self.bytes.len() >= PIECE_BYTES
@@ -43,7 +43,7 @@ impl<'b, 't> Pieces<'b, 't> {
         }
     }
 
-    /// Appends many bytes.
+    /// Appends a long slice, flushing after each piece.
     pub fn extend_in_pieces(&mut self, bytes: &[u8]) {
         for piece in bytes.chunks(PIECE_BYTES) {
             self.bytes.extend_from_slice(piece);

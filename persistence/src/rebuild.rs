@@ -18,8 +18,9 @@ pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     parts_in_pieces(&mut Pieces::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
 }
 
-/// Passes the commands that create a large collection or stream to `send`, a part at a time and with their number. `open`
-/// reads a range of its file. Returns the number of elements that have not expired by `at_ms`.
+/// Generates the commands that recreate a large collection or stream, and passes them to `send` in batches, each with
+/// its command count. `open` reads a byte range of the RDB file. Returns the number of elements that have not expired
+/// by `at_ms`.
 pub fn raw_parts<R: Read, E: From<RdbError>>(
     raw: &RawKey<'_>,
     open: impl Fn(Range<u64>) -> R,
@@ -41,7 +42,7 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
         _ => None,
     };
     let mut send = |mut out: Vec<u8>| {
-        // A partial key must expire, too.
+        // Set the expiry in every batch, so that a partially restored key also expires.
         if let Some(at_ms) = raw.expire_at_ms {
             command(&mut out, &[b"PEXPIREAT", &raw.key, at_ms.to_string().as_bytes()]);
         }

@@ -1,18 +1,18 @@
-//! The checksum of an AOF. It shows whether the files are still those that a server has written.
+//! The AOF checksum, which detects whether the files have changed since the server wrote them.
 //!
-//! It is made of CRC32Cs. The CRC64 of RDB files would not do: it is 0 for each whole RDB file.
+//! It is built from CRC32Cs. The RDB format's CRC64 is unsuitable, because it is 0 for every complete RDB file.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use std::io::{self, Write};
 
-/// Continues the CRC32C of some bytes with `bytes`. The CRC of no bytes is 0.
+/// Extends a running CRC32C with `bytes`. The initial value is 0.
 fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
     digest.update(bytes);
     digest.finalize() as u32
 }
 
-/// The checksum of all files of an AOF, in their order, up to some byte of the last one.
+/// A running checksum over all AOF files in order, up to a position in the last file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AofChecksum {
     earlier_files: u32,

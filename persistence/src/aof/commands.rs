@@ -1,11 +1,12 @@
-//! Encodes commands, for the base of an AOF with `aof-use-rdb-preamble no`. [`crate::rebuild`] has those for a key.
+//! Encodes commands for an AOF base written with `aof-use-rdb-preamble no`. [`crate::rebuild`] generates the per-key
+//! commands.
 
 use crate::pieces::Pieces;
 
 /// The maximum number of elements in one command, as in Redis.
 const ELEMENTS_MAX: usize = 64;
 
-/// A command gets no further element when it has this many bytes.
+/// A command is ended once its elements reach this total size.
 const BYTES_MAX: usize = 256 * 1024;
 
 type Text = Vec<u8>;

@@ -29,7 +29,7 @@ impl Default for AofNames {
 }
 
 impl AofNames {
-    /// Returns the path of a file of the AOF, relative to the data folder.
+    /// Returns the path of an AOF file, relative to the data directory.
     pub fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.folder)
     }
@@ -88,7 +88,7 @@ impl FileKind {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileInfo {
-    /// The file name, without its folder.
+    /// The file name, without its directory.
     pub name: String,
     pub seq: u64,
     /// The replication offset at the start of the file.
@@ -106,7 +106,7 @@ pub struct Manifest {
     incr_seq: u64,
 }
 
-/// The reason why a manifest is invalid. The texts are those of Redis.
+/// The reason why a manifest is invalid. The messages match Redis.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError {
     /// The number and the text of the invalid line, if the error is in one line.
@@ -277,8 +277,8 @@ fn quoted(name: &str) -> String {
     text
 }
 
-/// Words between blanks, or between quotes of either kind; `None` if a quote is not closed, or not followed by
-/// a blank.
+/// Splits a line into words, which may be single- or double-quoted. Returns `None` if a quote is unclosed, or a closing
+/// quote is followed by anything but whitespace.
 fn split_words(line: &str) -> Option<Vec<String>> {
     let mut rest = line.as_bytes();
     let mut words = Vec::new();

@@ -1,4 +1,4 @@
-//! The append-only file (AOF): a base, increments, and the manifest that lists them.
+//! The append-only file (AOF): a base, increments (Redis' INCR files), and the manifest that lists them.
 //!
 //! ```text
 //!  appendonlydir/appendonly.aof.manifest     file appendonly.aof.1.base.rdb seq 1 type b

@@ -13,17 +13,17 @@ pub struct Plan {
     pub manifest: Manifest,
     /// The files to load, in this order. Empty if there is no AOF.
     pub files: Vec<PlannedFile>,
-    /// Temporary files in the AOF's folder that a crashed server has left. History files are in the manifest.
+    /// Temporary files that a crash left in the AOF directory. History files are listed in the manifest instead.
     pub leftovers: Vec<String>,
-    /// Files of an AOF without a manifest. They are not loaded, and new files get other names.
+    /// AOF files found when there is no manifest. They are not loaded, and their names are not reused.
     pub unlisted: Vec<String>,
-    /// The file of an AOF of Redis 6 or older was moved into the AOF's folder, and a manifest was written.
+    /// Whether a single-file AOF from Redis 6 or older was moved into the AOF directory and given a manifest.
     pub was_upgraded: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlannedFile {
-    /// The file name, without the AOF's folder.
+    /// The file name, without the AOF directory.
     pub name: String,
     pub size_bytes: u64,
     pub is_base: bool,
@@ -106,8 +106,8 @@ fn read_manifest(storage: &impl Storage, names: &AofNames) -> Result<Option<Mani
     Manifest::parse(&text).map(Some).map_err(PlanError::Manifest)
 }
 
-/// Moves the file of an AOF of Redis 6 or older into the AOF's folder, where it becomes the base. Returns whether there
-/// was such a file.
+/// Moves a single-file AOF from Redis 6 or older into the AOF directory, where it becomes the base. Returns whether it
+/// did.
 ///
 /// The manifest is written first. If the server crashes before the file is moved, the next start finds a manifest whose
 /// base does not exist, and moves the file then.

@@ -136,7 +136,7 @@ impl<R: Read> AofReader<R> {
         self.valid_up_to
     }
 
-    /// Returns the bytes of the next records, as far as they have been read.
+    /// Returns the input that is buffered but not yet parsed.
     pub fn ahead(&self) -> &[u8] {
         self.input.buffer()
     }

@@ -1,22 +1,24 @@
-//! The commands that carry state which some servers do not have, for the write log and the AOF: that of streams in
-//! Redis 8.8, the expiry of fields, the definitions of search indexes, and the note of a restore.
+//! Write log and AOF commands for state that not all servers support: Redis 8.8 stream state, field expiries, search
+//! index definitions, and the marker of an unfinished restore.
 //!
-//! A server that does not know a command discards the whole transaction around it, and refuses an AOF that contains
-//! it. All servers know EVAL, so each of these commands is *wrapped*: a script of one line calls it and ignores an error.
-//! Balas recognizes these scripts as a [`Plan`], so it needs neither Lua nor the names that `rename-command` has left.
+//! A server that does not know a command discards the enclosing transaction, and refuses to load an AOF that contains
+//! it. All servers support EVAL, so these commands are *wrapped* in a one-line script that calls them and ignores
+//! errors. Balas decodes these scripts into a [`Plan`], so replaying them needs no Lua and is unaffected by
+//! `rename-command`.
 
 use protocol::number::parse_u64;
 use protocol::{ArgVec, Argv};
 
-/// The maximum number of IDs or fields in a command. Lua's `unpack` has a limit of some thousand.
+/// The maximum number of IDs or fields in a command. Lua's `unpack` is limited to a few thousand values.
 pub(crate) const IDS_MAX: usize = 1000;
 
-/// Runs the command in its arguments.
+/// A script that runs the command in ARGV and ignores errors.
 const TRY: &[u8] = b"redis.pcall(unpack(ARGV))";
-/// The arguments are the length of a command whose reply is a number, that command, and another one for its failure.
+/// A script that runs a command, and a fallback if that fails. ARGV holds the first command's word count, followed by
+/// both commands. The first must reply with a number on success.
 const EITHER: &[u8] =
     b"local n=ARGV[1]+1 if type(redis.pcall(unpack(ARGV,2,n)))=='table' then redis.pcall(unpack(ARGV,n+1)) end";
-/// Sends a message again. The record is made first, so that XADD cannot add an entry.
+/// A script that replays a duplicate IDMP message. It creates the IDMP record first, so that XADD cannot add an entry.
 const REPEAT: &[u8] = b"if redis.pcall('XIDMPRECORD',KEYS[1],unpack(ARGV)).ok then \
     redis.pcall('XADD',KEYS[1],'IDMP',ARGV[1],ARGV[2],'*','','') end";
 
@@ -36,19 +38,19 @@ const WRAPPED: &[&str] = &[
 
 const MERGE_CATALOG: &[u8] = b"FT._MERGE";
 
-/// Returns the command that merges an encoded [catalog](crate::index_catalog) into that of the server. It has no key.
-/// With an empty argument, the server forgets its catalog.
+/// Returns the keyless command that merges an encoded [catalog](crate::index_catalog) into the server's. An empty
+/// `catalog` clears the server's catalog.
 pub fn merge_catalog(catalog: &[u8]) -> [&[u8]; 5] {
     [b"EVAL", TRY, b"0", MERGE_CATALOG, catalog]
 }
 
-/// Returns the command that sets the note of an unfinished restore, or that ends the restore.
+/// Returns the command that marks a restore as unfinished with `note`, or as finished if `note` is `None`.
 pub fn restore_note(note: Option<&[u8]>) -> Vec<&[u8]> {
     let subcommand = if note.is_some() { b"SET" } else { b"END" };
     [&b"EVAL"[..], TRY, b"0", b"RESTORE-STATE", subcommand].into_iter().chain(note).collect()
 }
 
-/// What a wrapped command does. Its commands use no key but that of EVAL.
+/// The commands that a wrapper script would run. They access only the key passed to EVAL.
 pub struct Plan {
     pub first: ArgVec,
     pub on_success: Option<ArgVec>,
@@ -56,7 +58,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns `None` for a command that [`Wrapper`] does not make.
+    /// Decodes a wrapped command. Returns `None` if `argv` is not one of the forms that this module generates.
     pub fn of(argv: Argv<'_>) -> Option<Plan> {
         if argv.len() == 5 && argv.iter().eq(merge_catalog(argv.get(4)))
             || matches!(argv.len(), 5 | 6) && argv.iter().eq(restore_note(argv.iter().nth(5)))
@@ -91,14 +93,14 @@ impl Plan {
     }
 }
 
-/// Makes the commands for one key, and passes each to `emit`.
+/// Builds wrapped commands for one key, and passes each to `emit`.
 pub struct Wrapper<'k, F> {
     pub key: &'k [u8],
     pub emit: F,
 }
 
 impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
-    /// Runs HPEXPIREAT or HPERSIST, or the same for a set. `head` is the command before the number of fields.
+    /// Emits HPEXPIREAT, HPERSIST or their set equivalents. `head` holds the words before the field count.
     pub fn for_fields(&mut self, head: &[&[u8]], fields: &[&[u8]]) {
         for fields in fields.chunks(IDS_MAX) {
             self.attempt(&[head, &[fields.len().to_string().as_bytes()], fields].concat());

@@ -77,7 +77,7 @@ pub struct BaseSwitch<S> {
 }
 
 impl<S: Storage> BaseSwitch<S> {
-    /// Returns the names of the removed files.
+    /// Installs the new base and removes the files that it replaces. Returns their names.
     pub fn run(&mut self, start_offset: Option<u64>) -> io::Result<Vec<String>> {
         let BaseSwitch { storage, names, manifest, .. } = self;
         storage.rename(&names.path(&names.temporary_base()), &names.path(&manifest.add_base(names)))?;
@@ -103,8 +103,9 @@ impl<S: Storage> BaseSwitch<S> {
 }
 
 impl<S: Storage> AofWriter<S> {
-    /// Continues an AOF after it was loaded. `manifest` is that of the [`super::Plan`]. If it is empty, creates an
-    /// AOF whose base `write_base` writes. `start_offset` is the replication offset at the start of a new increment.
+    /// Opens a loaded AOF for appending. `manifest` comes from the [`super::Plan`]. If it is empty, creates a new AOF
+    /// and calls `write_base` to write its base. `start_offset` is the replication offset at the start of a new
+    /// increment.
     pub fn open(
         storage: S,
         names: AofNames,
@@ -204,8 +205,8 @@ impl<S: Storage> AofWriter<S> {
         self.append(bytes, self.checksum.after(bytes))
     }
 
-    /// Like [`AofWriter::write`], with an annotation after the commands. `annotate` appends it to the buffer, and gets
-    /// the checksum of everything before it. Afterwards, `commands` is as it was.
+    /// Like [`AofWriter::write`], but adds an annotation after the commands. `annotate` receives the checksum of
+    /// everything before the annotation, and appends it to the buffer. `commands` is restored before returning.
     pub fn write_with_annotation(
         &mut self,
         commands: &mut Vec<u8>,
@@ -260,7 +261,7 @@ impl<S: Storage> AofWriter<S> {
         outcome.result
     }
 
-    /// Begins a rewrite: further writes go to a new increment. The caller must write the dataset of this moment to
+    /// Begins a rewrite: later writes go to a new increment. The caller must write a snapshot taken now to
     /// the file from [`AofWriter::create_base`]. After an error, writes continue to go to the old increment.
     pub fn rotate(&mut self, start_offset: Option<u64>) -> io::Result<()> {
         // Without this, a crash could lose the end of this increment and keep the start of the next one.
@@ -341,14 +342,14 @@ impl<S: Storage> AofWriter<S> {
         })
     }
 
-    /// Takes over what a switch has done, also if it has failed.
+    /// Applies the outcome of a [`BaseSwitch`]. Must be called even if the switch failed.
     pub fn end_switch(&mut self, switch: BaseSwitch<S>) {
         if switch.is_saved {
             self.manifest = switch.manifest;
             self.checksum = self.checksum.with_base(self.new_base);
             self.is_waiting = false;
         }
-        // The increment has its final name, but no manifest has it.
+        // Poison the writer if the increment was renamed, but no manifest lists it.
         self.is_poisoned |= self.is_waiting && !switch.is_waiting;
     }
 
@@ -385,7 +386,7 @@ pub(super) fn save_manifest(storage: &impl Storage, names: &AofNames, manifest: 
     let mut file = storage.create(&temporary)?;
     file.write_all(manifest.format().as_bytes())?;
     file.sync()?;
-    // The files in the manifest must be safe before the manifest is.
+    // The listed files must be durable before the manifest is.
     storage.sync_folder(&names.folder)?;
     storage.rename(&temporary, &names.path(&names.manifest()))?;
     storage.sync_folder(&names.folder)

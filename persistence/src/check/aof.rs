@@ -56,8 +56,8 @@ pub fn check_aof_command(
     check_aof(path, mode, now_ms, input, out)
 }
 
-/// Checks a manifest with all its files, or an AOF of Redis 6 or older. Returns the exit code. `input` contains the
-/// user's answer to the question of [`AofMode::Fix`].
+/// Checks a manifest with all its files, or a single-file AOF from Redis 6 or older. Returns the exit code. With
+/// [`AofMode::Fix`], the user's confirmation is read from `input`.
 pub fn check_aof(
     path: &str,
     mode: AofMode,
@@ -343,7 +343,7 @@ fn error_text(error: &io::Error) -> String {
     text.split(" (os error").next().unwrap_or_default().to_owned()
 }
 
-/// Whether [`check_aof`] takes a file for a manifest.
+/// Returns whether [`check_aof`] would treat the file as a manifest.
 pub fn is_manifest_file(path: &Path) -> io::Result<bool> {
     is_manifest(&mut BufReader::new(File::open(path)?))
 }

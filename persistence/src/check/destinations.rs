@@ -1,4 +1,4 @@
-//! Tells to which servers a dump can move.
+//! Reports which servers can load an RDB file.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -8,25 +8,25 @@ use protocol::Module;
 use crate::index_catalog::{Catalog, Kind};
 use crate::rdb::{Backlens, Dialect, Feature, Fork, LoadedEntry, Unsupported, Value, library};
 
-/// The number of keys of one unsupported type that are listed.
+/// Maximum number of keys listed per unsupported type.
 const LISTED_KEYS: usize = 10;
 
 /// The contents of a dump that some servers cannot load.
 #[derive(Default)]
 pub(super) struct Obstacles {
-    /// For each type that Balas does not support: the number of its keys, and the first of them.
+    /// The key count and the first few keys of each type that Balas does not support.
     unsupported: BTreeMap<String, (u64, Vec<Vec<u8>>)>,
     has_unsupported_module: bool,
     pub(super) has_enterprise_opcode: bool,
     /// The modules that have data outside keys.
     modules: Vec<String>,
-    /// For each module whose type Balas has: the first key with it.
+    /// The first key of each module type that Balas supports.
     module_keys: Vec<(Module, Vec<u8>)>,
-    /// For each feature that only some dialects have: the first key with it.
+    /// The first key that uses each dialect-specific feature.
     features: Vec<(&'static Feature, Vec<u8>)>,
     /// The first function library that Redis cannot load.
     valkey_library: Option<Vec<u8>>,
-    /// The first stream that has no encoding for all servers.
+    /// The first stream with an ambiguous listpack element, which no single encoding makes readable by all servers.
     ambiguous_stream: Option<Vec<u8>>,
     /// The search indexes of Balas.
     indexes: Catalog,

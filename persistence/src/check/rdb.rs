@@ -86,7 +86,7 @@ pub fn check_rdb(path: &Path, mode: RdbMode, now_ms: i64, out: &mut dyn Write) -
     Ok(EXIT_FAILURE)
 }
 
-/// Tells what can be said about a file of an unknown version. `bytes` is all of it, if that is available.
+/// Reports an unknown RDB version, and whether the checksum is valid. `bytes` is the whole file, if available.
 fn explain_version(version: u32, bytes: Option<&[u8]>, out: &mut dyn Write) -> io::Result<()> {
     let has_checksum = |bytes: &[u8]| {
         bytes.split_last_chunk().is_some_and(|(data, sum)| *sum == crc64(0, data).to_le_bytes())

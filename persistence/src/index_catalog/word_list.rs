@@ -1,4 +1,5 @@
-//! Dictionaries and synonyms. Each is a set of pairs, divided into records by the first word, so that a change writes little.
+//! Search dictionaries and synonyms. Each is a set of pairs, split across catalog records by the hash of the first
+//! word, so that a change rewrites little data.
 //!
 //! ```text
 //! name:        the name of the list, and one byte for the number of the part
@@ -13,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const PARTS: u8 = 64;
-/// A list has at most 16 MB, because nodes send each other whole catalogs.
+/// Maximum size of one part. This limits a list to 16 MB, because nodes exchange whole catalogs.
 const PART_BYTES_MAX: usize = 256 << 10;
-/// About what the encoding adds to a word.
+/// Approximate encoding overhead per word.
 const WORD_OVERHEAD_BYTES: usize = 6;
 const TERM: &[u8] = b"t";
 const GROUP: &[u8] = b"g";
@@ -78,7 +79,7 @@ impl WordList {
         self.pairs().map(|[term, _]| &term[..])
     }
 
-    /// Returns the other terms of the groups that have this one.
+    /// Returns the other terms in every synonym group that contains `term`.
     pub fn synonyms_of(&self, term: &[u8]) -> Vec<Vec<u8>> {
         let groups = self.pairs_of(&[TERM, term].concat()).iter();
         let terms =
@@ -115,12 +116,14 @@ impl WordList {
         Some(self.changing(terms.iter().flat_map(both), true)?.0)
     }
 
-    /// Returns the edits that add or remove terms of a dictionary, and the number of those that change, or `None` if it is full.
+    /// Returns the edits that add or remove dictionary terms, and how many terms change. Returns `None` if the
+    /// dictionary is full.
     pub fn changing_terms(&self, terms: &[Vec<u8>], adds: bool) -> Option<(Vec<Edit>, usize)> {
         self.changing(terms.iter().map(|term| [term.clone(), Vec::new()]), adds)
     }
 
-    /// A part that needs no change is written too. It may come from a change that no majority has, and lose against another such one.
+    /// Returns the edits that add or remove `pairs`. A part is rewritten even if its contents stay the same: its
+    /// current version may not have reached a majority, and could lose to another such version.
     fn changing(&self, pairs: impl Iterator<Item = Pair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
         let (mut parts, mut count) = (BTreeMap::new(), 0);
         for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {

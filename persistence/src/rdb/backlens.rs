@@ -1,5 +1,6 @@
-//! Values with [ambiguous](keyspace::listpack::is_ambiguous) elements. A stock server crashes if it finds the other form of their
-//! backlens. All types but streams have an encoding without backlens, which is then written.
+//! Handles [ambiguous](keyspace::listpack::is_ambiguous) listpack elements, whose trailing length (backlen) is encoded
+//! differently by different server versions. Redis and Valkey crash on the wrong format. Every type except streams has
+//! an encoding without backlens, which is used for such values.
 
 use std::io::Read;
 
@@ -12,7 +13,7 @@ use super::format::{container, kind};
 use super::input::Input;
 use super::walk::{Field, Walk};
 
-/// Whether no encoding of a value suits all servers.
+/// Returns whether the value has no encoding that all servers can read.
 pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
     matches!(value.object(), Some(Object::Stream(stream)) if stream.has_ambiguous_element())
 }
@@ -26,13 +27,13 @@ impl Dialect {
         }
     }
 
-    /// Returns this dialect for the payload of a value, unless `reader` would crash on it. Then returns `reader`.
+    /// Returns the dialect for a value's payload: `self`, or `reader` if that server would crash on `self`'s backlens.
     pub fn safe_for(self, reader: Dialect, value: &ValueRef<'_>) -> Dialect {
         if self.backlens() != reader.backlens() && depends_on_reader(value) { reader } else { self }
     }
 }
 
-/// Returns the form of the ambiguous backlens in a payload, if it has any.
+/// Returns the backlen format of a DUMP payload, if it has ambiguous elements.
 pub fn backlens_in_payload(payload: &[u8]) -> Option<Backlens> {
     let (&kind, value) = payload.split_first()?;
     backlens_in(kind, || Input::with_buffer(value, value.len().min(AMBIGUOUS_LEN_MIN))).ok()?

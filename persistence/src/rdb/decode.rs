@@ -37,7 +37,7 @@ impl Value {
         }
     }
 
-    /// Removes the state that has expired since the value was saved, such as the records of IDMP.
+    /// Removes state that has expired since the value was saved, such as IDMP records.
     #[inline]
     pub fn drop_expired_state(&mut self, now_ms: i64) {
         if let Value::Object(object) = self {
@@ -50,17 +50,17 @@ impl Value {
     }
 }
 
-/// What a file tells about the type and the encoding of a value.
+/// Identifies a value's type and encoding in an RDB file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Form {
     /// The type byte.
     pub kind: u8,
-    /// The ID that begins the value of a module: the [name](module::name) of its type, and a version.
+    /// For a module value, the ID that encodes the type's [name](module::name) and version.
     pub module_id: Option<u64>,
 }
 
 impl Form {
-    /// Returns the type that decodes this form.
+    /// Returns the value type whose codec decodes this RDB type.
     #[inline]
     pub(super) fn value_type(self, dialect: Dialect) -> Option<Type> {
         if (self.kind, dialect) == (kind::PATH_HASH, Dialect::Valkey92) {
@@ -69,7 +69,7 @@ impl Form {
         Type::ALL.iter().copied().find(|of| with_type!(of, T => T::decodes(self)))
     }
 
-    /// Describes a form that no type decodes. Returns `None` if no server has it.
+    /// Describes an RDB type that Balas cannot decode. Returns `None` if no known server writes it.
     pub(super) fn unsupported(self) -> Option<Unsupported> {
         match (self.kind, self.module_id.map(module::name)) {
             (_, Some(name)) if name == module::VECTOR_SET => Some(Unsupported::VectorSet),

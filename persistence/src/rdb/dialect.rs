@@ -1,8 +1,9 @@
-//! The groups of stock servers that read the same formats. Each [codec](super::types) knows the forms of its type in them.
+//! Dialects: groups of Redis and Valkey versions that read the same formats. Each [codec](super::types) knows how to
+//! encode its type in each dialect.
 
 mod commands;
 
-/// The formats that a group of stock servers can read. Each reads those to its left, too:
+/// The formats that a group of Redis or Valkey versions can read. Each dialect also reads those to its left:
 ///
 /// ```text
 ///                     ┌─ Redis74 ── Redis88 ── Redis812
@@ -18,11 +19,11 @@ pub enum Dialect {
     /// Redis 8.8 and 8.10.
     Redis88,
     Redis812,
-    /// The formats of Redis 7.2. It differs in the dialect that follows when they are not sufficient.
+    /// The same formats as Redis 7.2, but upgrades to a Valkey dialect when data needs a newer format.
     Valkey8,
     /// Valkey 9.1.
     Valkey9,
-    /// It differs from Valkey 9.1 only in its [backlens](Dialect::backlens).
+    /// Valkey 9.0, which differs from 9.1 only in its [backlens](Dialect::backlens).
     Valkey90,
     Valkey92,
 }
@@ -37,7 +38,7 @@ pub enum Fork {
 /// The beginning of an RDB file: a magic word and a version.
 pub(super) type Header = [u8; 9];
 
-/// A row of the table.
+/// The properties of one dialect.
 struct Formats {
     /// The oldest server of the dialect.
     server: &'static str,
@@ -92,7 +93,7 @@ impl Dialect {
         self.server().to_ascii_lowercase().replace(' ', "-")
     }
 
-    /// Returns the fork, or `None` if the dialect is from before their separation.
+    /// Returns the fork, or `None` if the dialect predates the split between Redis and Valkey.
     pub const fn fork(self) -> Option<Fork> {
         self.formats().fork
     }
@@ -116,7 +117,7 @@ impl Dialect {
         other.version() <= self.version() && (is_common || other.fork() == self.fork())
     }
 
-    /// Whether this dialect is one of `oldest`, or follows one.
+    /// Returns whether this dialect reads at least one of the dialects in `oldest`.
     pub fn reads_any(self, oldest: &[Dialect]) -> bool {
         oldest.iter().any(|&other| self.reads(other))
     }
@@ -126,7 +127,7 @@ impl Dialect {
         let numbers = std::str::from_utf8(version).ok()?.split('.').map(|number| number.parse().ok());
         let [major, minor, _patch]: [u8; 3] = numbers.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
         Some(match (fork, (major, minor)) {
-            // Development versions do not tell what they can read.
+            // A development build's version number (255) does not indicate which formats it reads.
             (_, (u8::MAX, _)) => Dialect::Redis72,
             (Fork::Valkey, (10.., _) | (9, 2..)) => Dialect::Valkey92,
             (Fork::Valkey, (9, 1)) => Dialect::Valkey9,
@@ -136,7 +137,7 @@ impl Dialect {
             (Fork::Redis, (8, 8..)) => Dialect::Redis88,
             (Fork::Redis, (8, _) | (7, 4..)) => Dialect::Redis74,
             (Fork::Redis, (7, 0)) => Dialect::Redis70,
-            // Servers before 7.0 read none of the dialects, so nothing is gained by the oldest.
+            // Servers before 7.0 cannot read any dialect, so choosing the oldest would not help them.
             (Fork::Redis, _) => Dialect::Redis72,
         })
     }
@@ -150,7 +151,7 @@ impl Dialect {
         }
     }
 
-    /// Returns the dialect as which an unknown version is read with `rdb-version-check relaxed`.
+    /// Returns the fork's newest dialect, which `rdb-version-check relaxed` assumes for unknown versions.
     pub const fn newest_of(fork: Fork) -> Dialect {
         match fork {
             Fork::Redis => Dialect::Redis812,

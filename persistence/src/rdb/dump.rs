@@ -16,11 +16,11 @@ use super::types::string::BITMAP_BYTES_MAX;
 use super::walk::Walk;
 use crate::crc64::crc64;
 
-/// Enough for most small collections, which have no memory of their own.
+/// Minimum initial payload capacity, enough for most inline collections.
 const SMALL_BYTES: usize = 224;
 
-/// Serializes a value, in the oldest dialect that carries it, so that old servers can restore it. If the forks have
-/// different types for it, that of Redis is used.
+/// Serializes a value in the oldest dialect that can represent it, so that old servers can restore it. If Redis and
+/// Valkey encode it differently, Redis' encoding is used.
 pub fn dump(value: ValueRef<'_>, compress: bool) -> Vec<u8> {
     let dialect = Dialect::Redis70.or_newer(Features::of(&value), Fork::Redis);
     dump_as(value, dialect, compress)
@@ -48,7 +48,8 @@ pub fn dump_as(value: ValueRef<'_>, dialect: Dialect, compress: bool) -> Vec<u8>
     payload
 }
 
-/// For `rdb-version-check relaxed`: if an intact payload has an unknown version, returns it with the newest known one.
+/// For `rdb-version-check relaxed`: if a payload has a valid checksum but an unknown version, returns a copy labeled
+/// with the newest known version.
 pub fn with_known_version(payload: &[u8]) -> Option<Vec<u8>> {
     let (data, checksum) = payload.split_last_chunk::<8>().filter(|_| version_of(payload).is_none())?;
     let (body, version) = data.split_last_chunk().filter(|_| *checksum == crc64(0, data).to_le_bytes())?;
@@ -81,7 +82,7 @@ pub fn restore(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
     decode(body, dialect, limits).map_err(RestoreError::Value)
 }
 
-/// Returns the decoded size of a Roaring bitmap or a module's value, or 0 for another payload. Allocates nothing for it.
+/// Returns the decoded size of a Roaring bitmap or module value without decoding it, or 0 for any other payload.
 pub fn expanded_bytes(payload: &[u8]) -> u64 {
     let [kind @ (kind::MODULE_2 | kind::BITMAP), value @ ..] = payload else { return 0 };
     let (mut input, mut copy) = (Input::with_buffer(value, value.len()), Vec::new());
@@ -89,7 +90,7 @@ pub fn expanded_bytes(payload: &[u8]) -> u64 {
         return input.len().ok().filter(|&len| len <= BITMAP_BYTES_MAX).unwrap_or(0);
     }
     let mut walk = Walk::new(&mut input, &mut copy, 0);
-    // Decoding finds the same error, after the strings that were counted.
+    // Ignore errors: decoding will fail at the same point, after allocating only the strings counted so far.
     let _ = walk.value(kind::MODULE_2, Dialect::Redis70);
     walk.bytes
 }

@@ -1,4 +1,4 @@
-//! Encodes entries for an RDB file, and the strings and lengths of which the [codecs](super::types) build their values.
+//! Encodes entries for an RDB file, and provides the string and length primitives that the [codecs](super::types) use.
 
 use keyspace::access::{LfuKnobs, lfu_counter, lru_idle_ms};
 use keyspace::listpack::{Backlens, Element, Listpack};
@@ -17,14 +17,14 @@ const LZF_MAX_UNCOMPRESSED: usize = 20;
 const LZF_MIN_SAVED: usize = 4;
 /// Longer strings are compressed in blocks of this size, with pauses between them.
 const LZF_BLOCK_BYTES: usize = 32 * 1024;
-/// The compression of a long string ends early if it has made the string longer by this many bytes.
+/// Compression of a long string is abandoned once the output exceeds the input by this many bytes.
 const LZF_MAX_LOST: usize = 256 * 1024;
 const MAX_LEN_BYTES: usize = 9;
 /// The length of the longest decimal text of a 32-bit integer.
 const MAX_I32_TEXT: usize = 11;
 
-/// The access data that is saved with each entry. Which one depends on `maxmemory-policy`. `now_ms` is the moment of the
-/// snapshot, after which keys are still being read.
+/// Which access data to save with each entry, depending on `maxmemory-policy`. `now_ms` is the time of the snapshot, so
+/// keys can have later access times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
     None,
@@ -41,7 +41,7 @@ pub enum Access {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EncodeOptions {
-    /// Requires: it [can hold](super::Features::fit) all values.
+    /// Must be able to [represent](super::Features::fit) all encoded values.
     pub dialect: Dialect,
     /// `rdbcompression`.
     pub compress: bool,
@@ -58,7 +58,7 @@ impl Default for EncodeOptions {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Encoder {
     options: EncodeOptions,
-    /// `None` for those of the dialect.
+    /// Overrides the dialect's backlen format.
     backlens: Option<Backlens>,
 }
 
@@ -67,7 +67,7 @@ impl Encoder {
         Encoder { options, backlens: None }
     }
 
-    /// For a reader that is newer than the dialect.
+    /// Overrides the backlen format, for a reader that is newer than the dialect.
     pub fn with_backlens(self, backlens: Backlens) -> Self {
         Encoder { backlens: Some(backlens), ..self }
     }
@@ -180,7 +180,7 @@ impl Encoder {
         self.string_of_parts(out, bytes.len(), std::iter::once(bytes));
     }
 
-    /// Like [`Encoder::long_string`], for `len` bytes that are not in one place.
+    /// Like [`Encoder::long_string`], for a string of `len` bytes that is split across `parts`.
     pub(super) fn string_of_parts(
         &self,
         out: &mut Pieces<'_, '_>,
@@ -216,7 +216,7 @@ pub(super) fn put_lzf_header(out: &mut Vec<u8>, compressed_len: usize, len: usiz
 }
 
 /// Compresses a long string. Returns `None` if that saves no space. Calls [`Pieces::pause`] between blocks.
-/// The blocks stay apart, because one growing buffer would need twice their memory.
+/// The blocks are returned separately, because one growing buffer could need twice the memory.
 fn compress_in_blocks(
     out: &mut Pieces<'_, '_>,
     parts: impl Iterator<Item = impl AsRef<[u8]>>,

@@ -3,7 +3,7 @@
 use protocol::AbsentType;
 use std::{fmt, io};
 
-/// `offset` is the position of the error in the file.
+/// An error while reading RDB data. Each `offset` is a position in the file.
 #[derive(Debug)]
 pub enum RdbError {
     /// The file ends inside an item that begins at `offset`.
@@ -42,15 +42,15 @@ pub enum RdbError {
 /// Valid data that this server does not support.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unsupported {
-    /// An array of Redis 8.8.
+    /// A Redis 8.8 array.
     Array,
-    /// A vector set of Redis 8.
+    /// A Redis 8 vector set.
     VectorSet,
-    /// Another type that is part of a server.
+    /// Another built-in Redis or Valkey type.
     Type(&'static str),
     /// A Roaring bitmap that is longer than a string can be.
     LongBitmap,
-    /// A record that is no key, with what it is and how to avoid it.
+    /// A record other than a key. The text describes the record and how to avoid it.
     Record(&'static str),
     /// A value of the named module's type.
     Module(String),
@@ -82,7 +82,7 @@ impl fmt::Display for Unsupported {
 }
 
 impl Unsupported {
-    /// Returns the type that an unknown command uses, if it is one of Redis 8 or Valkey.
+    /// Returns the unsupported Redis 8 or Valkey type that an unknown command belongs to, if any.
     pub fn of_command(name: &[u8]) -> Option<Unsupported> {
         Some(match AbsentType::of_command(name)?.name {
             "array" => Unsupported::Array,
@@ -91,7 +91,7 @@ impl Unsupported {
         })
     }
 
-    /// Whether the data has a type of Redis 8 or Valkey.
+    /// Returns whether the data has a known Redis 8 or Valkey type.
     pub fn is_known_type(&self) -> bool {
         match self {
             Unsupported::Module(name) => AbsentType::named(name).is_some(),
@@ -113,7 +113,7 @@ impl Unsupported {
 }
 
 impl RdbError {
-    /// If the file has ended, sets the offset where the incomplete item begins.
+    /// For an `Eof` error, sets the offset to the start of the incomplete item.
     pub(super) fn with_eof_offset(self, offset: u64) -> Self {
         match self {
             RdbError::Eof { .. } => RdbError::Eof { offset },

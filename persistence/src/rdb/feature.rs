@@ -1,5 +1,5 @@
-//! The contents of values that only some dialects have. The [codecs](super::types) declare them, and all decisions about the
-//! dialect for a file or a peer follow from these declarations.
+//! Value features that only some dialects support. The [codecs](super::types) declare them, and these declarations
+//! determine the dialect used for each file and peer.
 
 use keyspace::{Keyspace, Object, Type, ValueRef, with_type, with_value};
 use std::fmt::Display;
@@ -7,15 +7,16 @@ use std::fmt::Display;
 use super::dialect::{Dialect, Fork};
 use super::types::Codec;
 
-/// Something in a value that only some dialects have.
+/// A value feature, such as field expiry, that only some dialects support.
 #[derive(Debug)]
 pub struct Feature {
     pub(crate) of: Type,
-    /// What such a value has, for messages: "fields that expire".
+    /// A description for messages, such as "fields that expire".
     pub(crate) what: &'static str,
-    /// The oldest dialect of each fork that has it.
+    /// The oldest dialect of each fork that supports the feature.
     pub(crate) dialects: &'static [Dialect],
-    /// Whether the other dialects cannot hold such a value. If not, their servers get the value without the feature.
+    /// If true, other dialects cannot represent the value at all. If false, their servers get the value without the
+    /// feature.
     pub(crate) is_essential: bool,
     /// Returns a key with this feature, if there is one. Must not walk through the dataset.
     pub(crate) first_key: fn(&Keyspace) -> Option<Box<[u8]>>,
@@ -44,7 +45,7 @@ impl Feature {
         !self.is_essential || self.is_in(dialect)
     }
 
-    /// Says that a key has this feature: "hash 'k' has fields that expire".
+    /// Formats a message such as "hash 'k' has fields that expire".
     pub fn describe(&self, key: impl Display) -> String {
         format!("{} '{key}' has {}", self.of.name(), self.what)
     }
@@ -62,7 +63,7 @@ pub struct UnfitKey {
     pub feature: &'static Feature,
 }
 
-/// The features of a value or a dataset, as sets of dialects. The default stands for no features.
+/// The features of a value or dataset, summarized by their effect on each dialect. The default means no features.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Features {
     /// A bit for each dialect that cannot hold the data.
@@ -76,7 +77,7 @@ impl Features {
         Feature::of(value).into_iter().collect()
     }
 
-    /// Requires: the caller holds no lock of a slot.
+    /// Returns the features used by any key. Requires: the caller holds no slot lock.
     pub fn of_dataset(keyspace: &Keyspace) -> Features {
         Feature::all().filter(|feature| (feature.first_key)(keyspace).is_some()).collect()
     }
@@ -107,14 +108,14 @@ impl<'f> FromIterator<&'f Feature> for Features {
 impl Dialect {
     /// Returns the first key that this dialect cannot hold.
     ///
-    /// Requires: the caller holds no lock of a slot.
+    /// Requires: the caller holds no slot lock.
     pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<UnfitKey> {
         let mut unfit = Feature::all().filter(|feature| !feature.fits(self));
         unfit.find_map(|feature| Some(UnfitKey { key: (feature.first_key)(keyspace)?, feature }))
     }
 
-    /// Returns this dialect if it can hold data with `features`, and otherwise the next one of its fork that can.
-    /// `fork` decides if this dialect belongs to neither. Data that only the other fork can hold gets its dialect.
+    /// Returns this dialect if it can represent `features`, or else the next dialect of its fork that can. `fork` is
+    /// used if this dialect predates the split. Falls back to the other fork if only that one can represent the data.
     pub fn or_newer(self, features: Features, fork: Fork) -> Dialect {
         let fork = self.fork().unwrap_or(fork);
         let newer = Dialect::ALL.into_iter().filter(|newer| newer.fork() == Some(fork) && newer.reads(self));
@@ -125,8 +126,8 @@ impl Dialect {
             .unwrap_or(self)
     }
 
-    /// Returns the oldest dialect in which a peer of this dialect gets all that it can use of data with `features`.
-    /// Returns `None` if it cannot read the data.
+    /// Returns the oldest dialect that preserves all `features` that a peer of this dialect supports. Returns `None` if
+    /// the peer cannot read the data.
     pub fn form_for(self, features: Features) -> Option<Dialect> {
         let oldest = if self == Dialect::Redis70 { self } else { Dialect::Redis72 };
         let mut forms = Dialect::ALL.into_iter().filter(|&form| form.reads(oldest) && self.reads(form));

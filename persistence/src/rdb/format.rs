@@ -1,9 +1,9 @@
 //! The constants of the RDB format. `docs/internals/formats.md` explains them.
 
-/// The words with which a file can begin. The digits of the version fill the rest of its header.
+/// The magic strings that start a file. The version's digits fill the rest of the header.
 pub const REDIS_MAGIC: &[u8] = b"REDIS";
 pub const VALKEY_MAGIC: &[u8] = b"VALKEY";
-/// Valkey 9.2: the beginning of a file that is compressed as a whole.
+/// Valkey 9.2: the magic string of a file with whole-file compression.
 pub const COMPRESSED_MAGIC: &[u8] = b"VCS";
 
 /// The first byte of a record that is not a key.
@@ -61,29 +61,30 @@ pub mod kind {
     pub const STREAM_LISTPACKS_2: u8 = 19;
     pub const SET_LISTPACK: u8 = 20;
     pub const STREAM_LISTPACKS_3: u8 = 21;
-    /// The format of the release candidates of Redis 7.4, like the next one.
+    /// This type and the next were used by Redis 7.4 release candidates.
     pub const HASH_METADATA_PRE_GA: u8 = 22;
     pub const HASH_LISTPACK_EX_PRE_GA: u8 = 23;
     pub const HASH_METADATA: u8 = 24;
     pub const HASH_LISTPACK_EX: u8 = 25;
-    /// Redis 8.6: a stream with the state of IDMP.
+    /// Redis 8.6: a stream with IDMP state.
     pub const STREAM_LISTPACKS_4: u8 = 26;
-    /// Redis 8.8: also with the entries that XNACK has released.
+    /// Redis 8.8: a stream with IDMP state and entries released by XNACK.
     pub const STREAM_LISTPACKS_5: u8 = 27;
     pub const ARRAY: u8 = 28;
-    /// Redis 8.10: the names of the fields of a hash, and then their values. `_REF` has the ID of a template for the names.
+    /// Redis 8.10: a hash's field names, followed by its values. The `_REF` types store a template ID instead of the
+    /// names.
     pub const HASH_TEMPLATE_LISTPACK: u8 = 29;
     pub const HASH_TEMPLATE_LISTPACK_REF: u8 = 30;
     pub const HASH_TEMPLATE_ARRAY: u8 = 31;
     pub const HASH_TEMPLATE_ARRAY_REF: u8 = 32;
     /// Redis 8.12: a Roaring bitmap.
     pub const BITMAP: u8 = 33;
-    /// Redis 8.12: a set with members that expire, like the next one.
+    /// Redis 8.12: this type and the next are sets with expiring members.
     pub const SET_LISTPACK_EX: u8 = 34;
     pub const SET_METADATA: u8 = 35;
     /// Redis 8.12: a rate limiter.
     pub const GCRA: u8 = 36;
-    /// Valkey 9: a hash with fields that expire. From here on, the types of Valkey have the numbers of others in Redis.
+    /// Valkey 9: a hash with expiring fields. From 22 on, Valkey and Redis assign the same numbers to different types.
     pub const HASH_2: u8 = 22;
     /// Valkey 9.2.
     pub const PATH_HASH: u8 = 23;
@@ -145,9 +146,9 @@ pub mod container {
 pub mod length {
     pub const BITS_6: u8 = 0;
     pub const BITS_14: u8 = 1;
-    /// The value of the whole byte.
+    /// Compared with the whole first byte, not just its top two bits.
     pub const BITS_32: u8 = 0x80;
-    /// The value of the whole byte.
+    /// Compared with the whole first byte, not just its top two bits.
     pub const BITS_64: u8 = 0x81;
     /// Not a length. The lowest six bits are the [`encoding`](super::encoding) of a string.
     pub const ENCODED: u8 = 3;
@@ -161,7 +162,7 @@ pub mod encoding {
     pub const LZF: u8 = 3;
 }
 
-/// The types of the parts of a module's value.
+/// The opcodes of the items in a module value.
 pub mod module {
     pub const EOF: u64 = 0;
     pub const SINT: u64 = 1;
@@ -173,7 +174,7 @@ pub mod module {
     /// The name of the type of a vector set, which Redis 8 implements as a module.
     pub const VECTOR_SET: &str = "vectorset";
 
-    /// An ID contains nine of these characters with six bits each, and then a version with ten.
+    /// The alphabet of module type names. An ID consists of nine 6-bit characters and a 10-bit version.
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     pub const VERSION_MAX: u64 = 1023;
 
@@ -203,5 +204,5 @@ pub const FOOTER_BYTES: usize = 10;
 /// The AUX field with the dictionary of `value-compression`.
 pub const DICTIONARY_FIELD: &[u8] = b"balas-dictionary";
 
-/// The AUX field with the note of an unfinished restore. Only `balas restore` reads its content.
+/// The AUX field that describes an unfinished restore. Only `balas restore` interprets its contents.
 pub const RESTORE_FIELD: &[u8] = b"balas-restore";

@@ -30,7 +30,7 @@ pub fn in_oldest_dialect(payload: &[u8]) -> Option<Vec<u8>> {
     Some(oldest)
 }
 
-/// The reason why a payload is invalid. The texts are those of Redis.
+/// The reason why a payload is invalid. The messages match Redis.
 #[derive(Debug)]
 pub enum FunctionsError {
     Footer,

@@ -44,7 +44,7 @@ impl<R: Read> Input<R> {
         self.crc
     }
 
-    /// Counts bytes of the file that the reader leaves out at this offset.
+    /// Advances the offset past `len` file bytes that the underlying reader skips.
     pub(crate) fn note_gap(&mut self, len: u64) {
         self.base += len;
     }
@@ -126,7 +126,7 @@ impl<R: Read> Input<R> {
 
     /// Reads `count` bytes directly into `bytes`.
     ///
-    /// Requires: all bytes of the buffer were returned.
+    /// Requires: the buffer has been fully consumed.
     fn read_unbuffered(&mut self, bytes: &mut Vec<u8>, count: usize) -> Result<(), RdbError> {
         self.clear_buffer();
         let start = bytes.len();
@@ -143,7 +143,7 @@ impl<R: Read> Input<R> {
 
     /// Adds the buffer to the checksum and removes its bytes.
     ///
-    /// Requires: all bytes of the buffer were returned.
+    /// Requires: the buffer has been fully consumed.
     fn clear_buffer(&mut self) {
         self.checksum();
         self.base += self.at as u64;

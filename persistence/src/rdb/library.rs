@@ -1,4 +1,4 @@
-//! Finds function libraries that only Valkey can load. It reads their words, and does not run them.
+//! Detects function libraries that only Valkey can load, by scanning their tokens without running them.
 
 /// Returns the name in the first line of a library.
 pub fn name(code: &[u8]) -> &[u8] {
@@ -7,7 +7,8 @@ pub fn name(code: &[u8]) -> &[u8] {
     line.split(u8::is_ascii_whitespace).find(is_name).map_or(&[], |word| &word[5..])
 }
 
-/// Whether a library uses the global `server`, which Redis lacks, outside its functions or to register one.
+/// Returns whether a library uses the global `server`, which Redis lacks, at the top level or to call
+/// `register_function`.
 pub fn needs_server_global(code: &[u8]) -> bool {
     let body = &code[code.iter().position(|&byte| byte == b'\n').unwrap_or(code.len())..];
     let tokens: Vec<&[u8]> = Tokens(body).collect();
@@ -15,7 +16,7 @@ pub fn needs_server_global(code: &[u8]) -> bool {
     // For each open block: whether it is a function.
     let mut blocks = Vec::new();
     let mut open_functions = 0_usize;
-    // The number of blocks around a variable that is called `server`.
+    // The block depth at which a local variable named `server` was declared, if one is in scope.
     let mut declared_in = None;
     let mut is_declaring = false;
     for (at, &word) in tokens.iter().enumerate() {
@@ -49,7 +50,7 @@ pub fn needs_server_global(code: &[u8]) -> bool {
     false
 }
 
-/// The words, strings and signs of Lua code, without comments.
+/// An iterator over Lua tokens, skipping comments.
 struct Tokens<'a>(&'a [u8]);
 
 impl<'a> Iterator for Tokens<'a> {

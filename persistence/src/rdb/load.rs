@@ -27,12 +27,12 @@ pub trait Sink {
         Ok(())
     }
 
-    /// Called for each atomic migration of Valkey that is importing slots.
+    /// Called for each slot import in progress (Valkey's atomic migration).
     fn slot_import(&mut self, _name: &[u8], _ranges: &[(u64, u64)]) -> Result<(), Self::Error> {
         Ok(())
     }
 
-    /// Called for data of a module that belongs to no key, which is not loaded.
+    /// Called for a module's auxiliary (non-key) data, which is skipped.
     fn module_data(&mut self, _name: &str) {}
 
     /// Called for a collection without elements, which is not loaded.

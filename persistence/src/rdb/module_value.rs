@@ -1,11 +1,11 @@
-//! The value of a module, RDB type 7: an ID, and then items, each after a code that tells its kind.
+//! Module values (RDB type 7): a type ID followed by items, each prefixed with an opcode.
 //!
 //! ```text
 //!  ID │ UINT length │ DOUBLE 8 bytes │ STRING string │ … │ EOF
 //! ```
 //!
-//! The codec of such a type has the kind `MODULE_2` and no [features](super::Feature), because all dialects have this form.
-//! Whether a server has the type depends on its [modules](keyspace::ValueType::MODULE) instead.
+//! Codecs for these types use `MODULE_2` and declare no [features](super::Feature), because all dialects share this
+//! encoding. Whether a server supports the type depends on its [modules](keyspace::ValueType::MODULE) instead.
 
 use std::io::Read;
 
@@ -17,7 +17,7 @@ use super::input::Input;
 use crate::pieces::Pieces;
 
 impl Form {
-    /// Returns the version of the value, if it has the type with this name of nine characters.
+    /// Returns the encoding version, if this is the module type with the nine-character `name`.
     pub(crate) fn module_version(self, name: &str) -> Option<u64> {
         let version = self.module_id? & module::VERSION_MAX;
         (self.module_id == Some(module::id(name, version))).then_some(version)
@@ -31,7 +31,7 @@ pub(super) struct ModuleWriter<'w, 'b, 't> {
 }
 
 impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
-    /// Appends the ID of the type with this name of nine characters.
+    /// Starts a value by writing the ID for the nine-character type `name` and `version`.
     pub(super) fn begin(encoder: &'w Encoder, out: &'w mut Pieces<'b, 't>, name: &str, version: u64) -> Self {
         put_len(out, module::id(name, version));
         ModuleWriter { encoder, out }
@@ -52,7 +52,7 @@ impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
         self.encoder.long_string(self.out, bytes);
     }
 
-    /// Appends a string of `len` bytes that are not in one place.
+    /// Appends a string of `len` bytes that is split across `parts`.
     pub(super) fn string_of_parts(
         &mut self,
         len: usize,
@@ -67,7 +67,7 @@ impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
     }
 }
 
-/// Reads the items of a value whose ID was read. An item of another kind is an error.
+/// Reads the items of a module value, after its ID. An unexpected item type is an error.
 impl<R: Read> Input<R> {
     pub(crate) fn module_unsigned(&mut self) -> Result<u64, RdbError> {
         self.module_code(module::UINT)?;

@@ -1,4 +1,4 @@
-//! Takes DUMP payloads apart, and decodes large values in parts, for tools that must not hold them in memory.
+//! Parses DUMP payloads, and decodes large values incrementally, for tools that must not hold them in memory.
 
 use std::io::{self, Read};
 
@@ -16,7 +16,7 @@ use super::walk::{Layout, Walk};
 use keyspace::Type;
 use keyspace::types::Limits;
 
-/// The type byte and the ID of a module.
+/// Maximum size of the type byte plus a module ID.
 const HEAD_BYTES: u64 = 10;
 const BAD_FOOTER: RdbError =
     RdbError::Corrupt { offset: 0, what: "The DUMP payload has an unknown version or a wrong checksum" };
@@ -28,11 +28,11 @@ pub enum Part<'p> {
     Whole(Value),
     /// The next elements of a collection, as a value of the same type.
     Elements(Value),
-    /// A stream without its entries, which have come before.
+    /// A stream's metadata and groups. Its entries were delivered in earlier parts.
     StreamState(Value),
 }
 
-/// An intact reply of DUMP.
+/// A DUMP payload with a verified footer.
 pub struct Payload<'p> {
     pub form: RawForm,
     pub value: &'p [u8],
@@ -53,7 +53,8 @@ impl<'p> Payload<'p> {
         Ok(Payload { form, value, supplement: supplement.strip_prefix(SUPPLEMENT).unwrap_or_default() })
     }
 
-    /// Passes the form and the value of a payload with `len` bytes to `take`. Does not verify the checksum.
+    /// Streams a payload of `len` bytes, passing its encoding and a reader for its value to `take`. Does not verify the
+    /// checksum.
     pub fn read(
         payload: &mut dyn Read,
         len: u64,
@@ -62,7 +63,8 @@ impl<'p> Payload<'p> {
         let failed = |source| RdbError::Io { offset: 0, source };
         let (mut body, mut head) = (payload.take(len.saturating_sub(FOOTER_BYTES as u64)), Vec::new());
         (&mut body).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
-        // The version comes last. The forks differ only in two types, which Redis has used for release candidates.
+        // The version is at the end, so guess the fork from the type byte. Only two type numbers conflict, and Redis
+        // used those only in release candidates.
         let is_of_valkey = matches!(head.first(), Some(&(kind::HASH_2 | kind::PATH_HASH)));
         let form = RawForm::of_head(
             &head,
@@ -98,7 +100,7 @@ impl<'p> Payload<'p> {
         put_string(out, key);
     }
 
-    /// Fails unless a reader of a file would find the end of the value.
+    /// Checks that the encoded value ends exactly where the payload says, so that it can be embedded in an RDB file.
     pub fn check_length(&self) -> Result<(), RdbError> {
         let (mut input, kind) = (Input::with_buffer(self.value, self.value.len()), self.form.form.kind);
         if super::types::hash::TEMPLATE_KINDS.contains(&kind) {
@@ -131,7 +133,7 @@ impl RawForm {
         Some(what.type_name().unwrap_or("module").to_owned())
     }
 
-    /// Returns the text of a string that is stored as it is.
+    /// Returns the bytes of a short string that is neither compressed nor integer-encoded.
     pub fn plain_string(self, value: &[u8]) -> Option<&[u8]> {
         let (len, text) = match value {
             _ if self.form.kind != kind::STRING => return None,
@@ -147,7 +149,8 @@ impl RawForm {
         Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
     }
 
-    /// Decodes a value in parts, as far as its form allows. A supplement is given, or follows the value as in a payload.
+    /// Decodes a value incrementally, as far as its encoding allows. The supplement is either passed in, or follows the
+    /// value as in a DUMP payload.
     ///
     /// Requires: the form [is supported](RawForm::is_supported).
     pub fn read_parts(
@@ -160,7 +163,7 @@ impl RawForm {
         if kind == kind::STRING {
             return input.string_in_pieces(|piece| take(Part::Text(piece)));
         }
-        // The groups of the oldest form of streams cannot be decoded without the entries.
+        // In the oldest stream encoding, groups cannot be decoded without the entries.
         if kind == kind::STREAM_LISTPACKS || Layout::of(kind, self.dialect).and_then(Layout::items).is_none()
         {
             self.decode_from(&mut input)?.into_iter().for_each(|value| take(Part::Whole(value)));

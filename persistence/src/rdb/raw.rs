@@ -1,5 +1,5 @@
-//! Checks the values of a [`Scanner`](super::Scanner), and turns them into what another server accepts: a payload for
-//! RESTORE, or the commands that build a large collection.
+//! Validates the encoded values that a [`Scanner`](super::Scanner) returns, and converts them for another server: into
+//! a RESTORE payload, or into commands that rebuild a large collection.
 
 use std::io::{self, Read, Write};
 
@@ -21,14 +21,14 @@ use super::types::set::MEMBER_EXPIRY;
 use super::walk::{Layout, Walk};
 use crate::crc64::crc64;
 
-/// A part of a large collection gets no further item when it has this size.
+/// Large collections are split into parts of about this size.
 pub(super) const PART_BYTES: u64 = 128 << 10;
 const COPY_BYTES: usize = 64 << 10;
 
 /// The server that gets a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recipient {
-    /// It reads all dialects.
+    /// A Balas node, which reads all dialects.
     Balas,
     Stock(Dialect),
 }
@@ -44,9 +44,9 @@ pub struct RawForm {
 /// The memory that a key needs.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Footprint {
-    /// In Balas.
+    /// The memory used in Balas.
     pub bytes: u64,
-    /// The elements that are not in a listpack or intset. Other servers need a block of memory for each.
+    /// The number of elements outside listpacks and intsets. Other servers allocate each of them separately.
     pub unpacked_elements: u64,
 }
 
@@ -68,7 +68,7 @@ impl Footprint {
 }
 
 impl RawForm {
-    /// Returns the oldest dialect that has this form.
+    /// Returns the oldest dialect that supports this encoding.
     pub fn oldest_dialect(self) -> Dialect {
         match self.form.kind {
             ..kind::SET_LISTPACK => Dialect::Redis70,
@@ -90,12 +90,12 @@ impl RawForm {
         self.value_type().is_some()
     }
 
-    /// Returns the module that a server needs for this form, if Balas has it.
+    /// Returns the module that a server needs for this value, if Balas supports the type.
     pub fn module(self) -> Option<protocol::Module> {
         self.value_type()?.module()
     }
 
-    /// Whether it is a hash or set with fields that expire. Such a key ends with its last field.
+    /// Returns whether this is a hash or set with expiring fields. Such a key is deleted when its last field expires.
     pub fn has_expiring_fields(self) -> bool {
         self.expiry().is_some()
     }
@@ -108,8 +108,8 @@ impl RawForm {
         }
     }
 
-    /// Tells what a key in this form has that a server cannot hold: "has fields that expire, which need …". Whether a stock
-    /// server has a module is unknown.
+    /// Returns the reason why `recipient` cannot store this value, such as "has fields that expire, which need …". Does
+    /// not check whether a Redis or Valkey server has the required modules.
     pub fn refusal(self, recipient: Recipient) -> Option<String> {
         let is_read = |dialect: Dialect| dialect.reads(self.oldest_dialect());
         match (recipient, self.expiry()) {
@@ -150,7 +150,8 @@ impl RawForm {
         Ok(self.decode(value, supplement)?.map(|value| Footprint::of(key, value)))
     }
 
-    /// Decodes `count` items of a large value as a value of their own. `head` is what precedes the count in the file.
+    /// Decodes `count` items of a large value as a standalone value. `head` holds the bytes that precede the count in
+    /// the file.
     pub(super) fn decode_part(
         self,
         head: &[u8],
@@ -163,12 +164,12 @@ impl RawForm {
         if self.value_type() != Some(Type::Stream) {
             return self.decode(&part, &[]);
         }
-        // The oldest form needs only a length, which is ignored, a last ID and the number of groups.
+        // Append the minimal trailer of the oldest stream encoding: a length (ignored), a last ID, and zero groups.
         [0, u64::MAX, u64::MAX, 0].into_iter().for_each(|number| put_len(&mut part, number));
         RawForm { form: Form { kind: kind::STREAM_LISTPACKS, ..self.form }, ..self }.decode(&part, &[])
     }
 
-    /// Decodes what follows the nodes of a stream. Returns its length, and the stream without its entries.
+    /// Decodes the metadata after a stream's nodes. Returns the stream's length, and the stream without its entries.
     pub(crate) fn decode_tail(
         self,
         tail: &[u8],

@@ -74,11 +74,11 @@ pub enum Event {
     },
     /// The code of a function library.
     Function(Vec<u8>),
-    /// Data of a module that belongs to no key. It is skipped.
+    /// A module's auxiliary (non-key) data, which is skipped.
     ModuleAux {
         name: String,
     },
-    /// An atomic migration of Valkey is importing these ranges of slots. The file contains some of their keys.
+    /// A Valkey atomic migration is importing these slot ranges. The file contains some of their keys.
     SlotImport {
         name: Vec<u8>,
         ranges: Vec<(u64, u64)>,
@@ -112,7 +112,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Returns the access bits of the key. It is a new one if the figure for this policy is missing.
+    /// Returns the key's access bits. If the file has no data for this policy, the key is treated as new.
     #[inline]
     pub fn access(self, policy: Policy, now_ms: i64) -> u32 {
         if policy.is_lfu() {
@@ -163,9 +163,9 @@ impl Doing {
     }
 }
 
-/// Reads one RDB file. It may read more bytes than that, which [`Reader::into_parts`] returns.
+/// Reads one RDB file. It may buffer bytes past the end of the RDB data, which [`Reader::into_parts`] returns.
 pub struct Reader<'r> {
-    /// The type of the file is erased, because all decoders would be compiled again for each type.
+    /// The source is boxed to avoid monomorphizing every decoder for each reader type.
     pub(super) input: Input<Source<Box<dyn Read + 'r>>>,
     templates: Templates,
     options: ReadOptions,
@@ -187,7 +187,7 @@ pub struct Reader<'r> {
 pub(super) struct Attributes {
     pub expire_at_ms: Option<i64>,
     pub usage: Usage,
-    /// The AUX field that completes the value.
+    /// The AUX field with extra state for the value.
     pub supplement: Option<Vec<u8>>,
 }
 
@@ -229,7 +229,7 @@ impl<'r> Reader<'r> {
         self.dialect
     }
 
-    /// Returns the dialect of the server that has written the file, as far as the events so far show it.
+    /// Returns the dialect of the server that wrote the file, based on the events read so far.
     pub fn producer(&self) -> Dialect {
         let is_named = |dialect: &Dialect| *dialect != Dialect::Redis70;
         self.producer.or(Some(self.dialect).filter(is_named)).unwrap_or(Dialect::Redis72)
@@ -240,7 +240,7 @@ impl<'r> Reader<'r> {
         self.input.inner().compressed_offset().unwrap_or(self.input.offset())
     }
 
-    /// Whether the file is compressed as a whole. The offsets in errors are then those of its contents.
+    /// Returns whether the file uses whole-file compression. If so, error offsets refer to the decompressed data.
     pub(super) fn is_compressed(&self) -> bool {
         self.input.inner().compressed_offset().is_some()
     }
@@ -446,7 +446,8 @@ impl<'r> Reader<'r> {
         }
         self.doing = Doing::CheckSum;
         if self.is_compressed() {
-            // The frame has its own checksum at its end. The eight bytes for that of the RDB file are unused.
+            // The frame has its own checksum, so the eight RDB checksum bytes are unused. Reading a ninth byte must hit
+            // the end of the frame.
             return match self.input.array::<9>() {
                 Err(RdbError::Eof { .. }) => Ok(Checksum::Unchecked),
                 Err(error) => Err(error),

@@ -1,4 +1,4 @@
-//! Reads the keys of an RDB file without decoding their values, with little memory whatever their size.
+//! Scans the keys of an RDB file without decoding their values, using little memory even for large values.
 
 use std::io::Read;
 use std::ops::Range;
@@ -16,18 +16,18 @@ use super::reader::{Attributes, Event, Head, ReadOptions, Reader, Usage};
 use super::types::hash::TEMPLATE_KINDS;
 use super::walk::{Field, Layout, Walk};
 
-/// A larger value is not kept in memory, if it can be read again from its place in the file.
+/// Values larger than this are not buffered, provided that they can be reread from the file.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
-/// A collection with a larger item is not read in parts.
+/// A collection that contains an item larger than this is not split into parts.
 const ITEM_BYTES_MAX: u64 = 4 << 20;
-/// A larger value of a module is not decoded. A JSON document can need several times the length of its text.
+/// Module values larger than this are not decoded. A JSON document can need several times the memory of its text.
 const MODULE_BYTES_MAX: u64 = 16 << 20;
 
 pub struct Scanner<'r> {
     reader: Reader<'r>,
     pass: Pass<'r>,
     value: Vec<u8>,
-    /// The result of [`Pass::Checking`] for the present value, if it is large and could be decoded in little memory.
+    /// The result of [`Pass::Checking`] for the current value, if it is large and could be decoded in little memory.
     checked: Option<Checked>,
 }
 
@@ -37,13 +37,13 @@ type Checked = Result<Option<Footprint>, RdbError>;
 #[derive(Clone, Copy)]
 pub enum Pass<'r> {
     Skipping,
-    /// It decodes them on the way, for [`RawKey::check`].
+    /// Decode them during the scan, for [`RawKey::check`].
     Checking,
-    /// An earlier pass has found these, in this order. The input leaves their bytes out.
+    /// Use these results from an earlier pass, in order. The input must omit the bytes of these values.
     Without(&'r [Large]),
 }
 
-/// What a later pass needs to know of a large value.
+/// The location and metadata of a large value, recorded for a later pass.
 pub struct Large {
     pub range: Range<u64>,
     form: RawForm,
@@ -53,7 +53,7 @@ pub struct Large {
 
 pub enum Scanned<'s> {
     Key(RawKey<'s>),
-    /// A record that is no key.
+    /// A record other than a key.
     Other(Event),
 }
 
@@ -73,8 +73,8 @@ pub struct RawKey<'s> {
 }
 
 impl RawKey<'_> {
-    /// Validates the value as far as Balas can, and returns its memory, or `None` for an empty collection, which no server
-    /// loads. `damaged` makes the error.
+    /// Validates the value as far as Balas can. Returns its memory footprint, or `None` for an empty collection, which
+    /// no server loads. `damaged` converts a decoding error.
     pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<Footprint>, E> {
         match (self.body, self.checked) {
             (Body::Small(value), _) if self.form.is_supported() => {
@@ -113,7 +113,7 @@ pub enum Body<'s> {
     Small(&'s [u8]),
     /// A large collection, which [`raw_parts`](crate::rebuild::raw_parts) can read.
     Parts,
-    /// A large stream, which it can read, too. Its nodes end at this offset of the file.
+    /// A large stream, which `raw_parts` can also read. Its nodes end at the file offset `tail_at`.
     Stream {
         tail_at: u64,
     },
@@ -155,7 +155,7 @@ impl<'r> Scanner<'r> {
             form.form.kind = self.copy_without_template(kind)?;
             (None, self.value.len() as u64)
         } else {
-            // The groups of the oldest form of streams cannot be decoded without the entries.
+            // In the oldest stream encoding, groups cannot be decoded without the entries.
             let has_parts = !self.reader.is_compressed() && kind != kind::STREAM_LISTPACKS;
             match Layout::of(kind, dialect).and_then(Layout::items).filter(|_| has_parts) {
                 Some((head, item)) => self.walk_items(form, head, item, &supplement)?,
@@ -167,7 +167,7 @@ impl<'r> Scanner<'r> {
         Ok(Scanned::Key(RawKey { key, expire_at_ms, usage, form, body, range, bytes, supplement, checked }))
     }
 
-    /// Returns the body unless the value is small, and its size.
+    /// Reads a value that cannot be split. Returns its body (`None` for a small value) and its size.
     fn walk_whole(
         &mut self,
         form: &mut RawForm,
@@ -186,7 +186,8 @@ impl<'r> Scanner<'r> {
         Ok((is_large.then_some(Body::Whole), bytes))
     }
 
-    /// Like [`Scanner::walk_whole`]. Of a large value, `value` keeps only the items that are not checked yet.
+    /// Like [`Scanner::walk_whole`], but item by item. For a large value, `self.value` buffers only the unchecked
+    /// items.
     fn walk_items(
         &mut self,
         form: RawForm,
@@ -232,7 +233,8 @@ impl<'r> Scanner<'r> {
         Ok((Some(if is_stream { Body::Stream { tail_at } } else { Body::Parts }), bytes))
     }
 
-    /// Adds a part to `checked`. An error is kept there, because it matters only if the key is wanted.
+    /// Decodes one part, and adds its footprint to `checked`. An error is stored instead of returned, because the
+    /// caller may skip this key.
     fn check(&mut self, decode: impl FnOnce(&[u8]) -> Result<Option<Value>, RdbError>) {
         if matches!(self.pass, Pass::Checking)
             && let Ok(sum) = self.checked.get_or_insert(Ok(None))

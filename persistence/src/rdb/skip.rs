@@ -1,4 +1,4 @@
-//! Skips the values that Balas does not support, so that `redis-check-rdb` can go on after them.
+//! Skips values that Balas does not support, so that `redis-check-rdb` can continue past them.
 
 use std::io::Read;
 
@@ -14,7 +14,7 @@ impl<R: Read> Input<R> {
         match kind {
             kind::MODULE_2 => self.skip_module_value().map(|()| true),
             kind::MODULE_PRE_GA => Ok(false),
-            // Its codec has read all of it.
+            // The codec has already consumed the whole value.
             kind::BITMAP => Ok(true),
             _ => Walk::new(self, &mut Vec::new(), 0).value(kind, dialect).map(|()| true),
         }

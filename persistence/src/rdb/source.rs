@@ -1,18 +1,18 @@
-//! `Source`: the bytes of an RDB file, which Valkey 9.2 can compress as a whole.
+//! `Source`: the bytes of an RDB file, with transparent support for Valkey 9.2's whole-file compression.
 //!
 //! ```text
 //! | "VCS" | version: 1 | codec: 1 LZ4, 2 Zstandard | 0 | contents: 1 RDB | one frame of the codec |
 //! ```
 //!
-//! The decoders refuse a block of LZ4 above 8 MB and a window of Zstandard above 128 MB before they allocate it.
+//! The decoders reject LZ4 blocks over 8 MB and Zstandard windows over 128 MB before allocating them.
 
 use std::io::{self, Chain, Cursor, Read, Take};
 
 use lz4_flex::frame::FrameDecoder as Lz4Decoder;
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
-/// The buffered start of the file, followed by its rest. `Take` only counts the bytes that are read: they are `u64::MAX`
-/// minus its limit.
+/// The already buffered start of the file, chained with the rest. `Take` serves only as a counter: the number of bytes
+/// read is `u64::MAX` minus its limit.
 type Compressed<R> = Take<Chain<Cursor<Vec<u8>>, R>>;
 
 pub(super) enum Source<R: Read> {
@@ -24,7 +24,7 @@ pub(super) enum Source<R: Read> {
 }
 
 impl<R: Read> Source<R> {
-    /// Continues with the contents of a compressed file. `start` is all that was read from it.
+    /// Switches to decompressing the file. `start` holds all bytes read from it so far.
     pub(super) fn decompress(&mut self, start: Vec<u8>) -> io::Result<()> {
         let unknown = || io::Error::other("unknown kind of compressed file (VCS)");
         let Source::Plain(rest) = std::mem::replace(self, Source::Invalid) else { return Err(unknown()) };
@@ -50,7 +50,8 @@ impl<R: Read> Source<R> {
         }
     }
 
-    /// Returns the rest of the file after the frame, and appends to `unread` what was read of it.
+    /// Returns a reader for the data after the compressed frame. Appends any of that data that is already buffered to
+    /// `unread`.
     pub(super) fn into_rest(self, unread: &mut Vec<u8>) -> Source<R> {
         let file = match self {
             Source::Lz4(frame) => frame.into_inner(),

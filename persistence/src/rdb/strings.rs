@@ -63,7 +63,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// Passes a string to `take` in pieces, so that it is not in memory as a whole.
+    /// Streams a string to `take` in pieces, without buffering the whole decoded string.
     pub(crate) fn string_in_pieces(&mut self, mut take: impl FnMut(&[u8])) -> Result<(), RdbError> {
         match self.len_or_encoding()? {
             LenOrEncoding::Len(len) => self.pass(len, take),
@@ -103,8 +103,8 @@ impl<R: Read> Input<R> {
         self.stored().map(Stored::into_bytes)
     }
 
-    /// Reads a score of the type `ZSET`: a length byte and decimal text. Three values of the length byte stand for
-    /// special scores.
+    /// Reads a score in the `ZSET` encoding: a length byte and decimal text. Lengths 253 to 255 encode NaN and the
+    /// infinities.
     pub(crate) fn text_double(&mut self) -> Result<f64, RdbError> {
         match self.u8()? {
             255 => Ok(f64::NEG_INFINITY),

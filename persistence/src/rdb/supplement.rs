@@ -1,4 +1,4 @@
-//! A *supplement* has the state of a value for which its form in a dialect has no place. Stock servers ignore it.
+//! A *supplement* holds value state that the dialect's encoding cannot represent. Redis and Valkey ignore it.
 //!
 //! ```text
 //! file, before the key: | AUX | "balas-stream" | key, supplement |
@@ -18,7 +18,7 @@ use super::input::Input;
 use super::types::Codec;
 use crate::pieces::Pieces;
 
-/// The name of the AUX field, and the mark in a payload.
+/// The name of the AUX field, also used as the marker in a DUMP payload.
 pub(super) const SUPPLEMENT: &[u8; 12] = b"balas-stream";
 
 impl Encoder {
@@ -42,7 +42,7 @@ impl Encoder {
     }
 }
 
-/// Completes a value with the supplement in `input`.
+/// Reads a supplement from `input`, and applies it to `value`.
 pub(super) fn apply(
     input: &mut Input<impl Read>,
     value: &mut Value,
@@ -52,8 +52,8 @@ pub(super) fn apply(
     with_value!(object, value => value.read_supplement(input, limits))
 }
 
-/// Completes the value of a key with the AUX field before it. Ignores a field that is for another key, which a tool that
-/// filters keys can have left behind. Returns false if the field is damaged.
+/// Applies the supplement in the AUX field that precedes a key. Ignores a field that names another key, which a
+/// key-filtering tool may have left behind. Returns false if the field is corrupt.
 pub(super) fn apply_field(field: &[u8], key: &[u8], value: &mut Value, limits: &Limits) -> bool {
     let mut input = Input::with_buffer(field, field.len().clamp(1, 4096));
     input.string().is_ok_and(|own| own != key || apply(&mut input, value, limits).is_ok())

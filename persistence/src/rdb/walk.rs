@@ -18,11 +18,11 @@ pub(super) enum Field {
     TextDouble,
 }
 
-/// The parts of a value.
+/// The structure of an encoded value.
 #[derive(Clone, Copy)]
 pub(super) enum Layout {
     Fields(&'static [Field]),
-    /// `head`, a count, and so many items. Any run of the items is a value of the same type.
+    /// `head`, a count, and that many items. Any consecutive run of items forms a valid value of the same type.
     Items {
         head: &'static [Field],
         item: &'static [Field],
@@ -38,7 +38,7 @@ const RAW_STREAM_ID: Field = Field::Bytes(16);
 const STREAM_NODE: &[Field] = &[Field::String; 2];
 
 impl Layout {
-    /// Returns the fields before the count and those of an item, if the value can be read in parts.
+    /// Returns the header fields and the per-item fields, if the value can be read in parts.
     pub(super) fn items(self) -> Option<(&'static [Field], &'static [Field])> {
         match self {
             Layout::Items { head, item } => Some((head, item)),
@@ -47,9 +47,9 @@ impl Layout {
         }
     }
 
-    /// Returns `None` for the one type whose end cannot be found.
+    /// Returns the layout of an RDB type, or `None` for `MODULE_PRE_GA`, whose end cannot be determined.
     ///
-    /// Requires: `kind` is the type of a value in `dialect`, and not that of a hash with a template.
+    /// Requires: `kind` is a value type in `dialect`, other than a template hash.
     pub(super) fn of(kind: u8, dialect: Dialect) -> Option<Layout> {
         use Field::{Bytes, Len, String, TextDouble};
         let items = |item| Layout::Items { head: &[], item };
@@ -80,7 +80,7 @@ impl Layout {
     }
 }
 
-/// Reads the parts of a value.
+/// Steps through an encoded value without decoding it, measuring it and optionally copying its bytes.
 pub(super) struct Walk<'w, R> {
     input: &'w mut Input<R>,
     /// Gets the bytes that are read, as long as `bytes` is at most `copied_bytes_max`.
@@ -129,7 +129,7 @@ impl<'w, R: Read> Walk<'w, R> {
         })
     }
 
-    /// Reads a count, and so many items.
+    /// Reads a count, followed by that many items.
     fn items(&mut self, item: &[Field]) -> Result<(), RdbError> {
         (0..self.len()?).try_for_each(|_| self.fields(item))
     }
@@ -154,7 +154,7 @@ impl<'w, R: Read> Walk<'w, R> {
         Ok(self.note_len(len))
     }
 
-    /// Reads `len` bytes, which stand for `decoded_len`.
+    /// Reads `len` stored bytes, which decode to `decoded_len` bytes.
     fn stored(&mut self, len: u64, decoded_len: u64) -> Result<(), RdbError> {
         self.bytes = self.bytes.saturating_add(len.max(decoded_len));
         let (is_copied, copy) = (self.is_copied(), &mut *self.copy);
@@ -180,7 +180,7 @@ impl<'w, R: Read> Walk<'w, R> {
         self.stored(len, decoded_len)
     }
 
-    /// Reads what follows the nodes of a stream. The codec of streams describes it.
+    /// Reads the metadata after a stream's nodes. The stream codec documents the layout.
     pub(super) fn stream_tail(&mut self, kind: u8) -> Result<(), RdbError> {
         use Field::{Len, String};
         let has_marks = kind >= kind::STREAM_LISTPACKS_2;

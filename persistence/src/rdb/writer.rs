@@ -20,13 +20,13 @@ pub struct ReplicationInfo {
     pub stream_db: i64,
 }
 
-/// The AUX field of an AOF base from a release that marks JSON writes.
+/// The AUX field that identifies an AOF base written by a release that [marks](protocol::json_rules) JSON writes.
 pub(crate) const JSON_FIELD: &str = "balas-json";
 
 /// The state of the server when it saves a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SavedBy {
-    /// The dialect of the server's files. The file names it even if it is written in another one.
+    /// The server's own dialect. It is recorded as the producer even if this file is encoded in another dialect.
     pub dialect: Dialect,
     /// The current time in seconds since the Unix epoch.
     pub ctime_s: i64,

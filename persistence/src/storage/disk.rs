@@ -10,7 +10,7 @@ use super::{Storage, StorageFile};
 
 static FINISHED_SYNCS: AtomicU64 = AtomicU64::new(0);
 
-/// Returns how many syncs this process has finished through [`Disk`]. The number tells a slow disk from one that hangs.
+/// Returns how many syncs this process has completed through [`Disk`]. Used to distinguish a slow disk from a hung one.
 pub fn finished_syncs() -> u64 {
     FINISHED_SYNCS.load(Relaxed)
 }
@@ -19,7 +19,7 @@ fn count_sync(_: &()) {
     FINISHED_SYNCS.fetch_add(1, Relaxed);
 }
 
-/// A folder of the file system.
+/// Storage rooted at a file system directory.
 #[derive(Clone, Debug)]
 pub struct Disk {
     root: PathBuf,
@@ -118,15 +118,15 @@ impl StorageFile for Arc<File> {
     }
 }
 
-/// Returns the folder that contains a file.
+/// Returns the directory that contains a file.
 pub fn parent_folder(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Makes the names of the files in a folder durable.
+/// Makes a directory's entries durable.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     match File::open(path)?.sync_all() {
-        // Some file systems do not support this for folders.
+        // Some file systems cannot sync directories.
         Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
         result => result,
     }

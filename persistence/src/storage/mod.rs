@@ -1,10 +1,10 @@
 //! The file operations of the AOF, as a trait. [`Disk`] uses the file system, [`View`] only reads it, and
 //! `tests/support/memory.rs` simulates crashes.
 //!
-//! File names are relative to the data folder, and contain at most one more folder: `appendonlydir/x.aof`.
+//! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
 //!
 //! **Invariant:** a crash can undo every change that is not synced. [`StorageFile::sync`] syncs the bytes of a file,
-//! and [`Storage::sync_folder`] the names in a folder: files that were created, renamed or removed.
+//! and [`Storage::sync_folder`] syncs a directory's entries: files that were created, renamed or removed.
 
 mod disk;
 mod replace;
@@ -43,11 +43,10 @@ pub trait Storage: Send + Sync {
 
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Returns the names of the files in a folder, without the folder. Returns no names if the folder does not exist.
-    /// `""` is the data folder.
+    /// Returns the bare file names in a directory, or an empty list if it does not exist. `""` is the data directory.
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
 
-    /// Creates a folder if it does not exist.
+    /// Creates a directory if it does not exist.
     fn create_folder(&self, folder: &str) -> io::Result<()>;
 
     fn sync_folder(&self, folder: &str) -> io::Result<()>;
@@ -64,7 +63,7 @@ pub trait StorageFile: Write + Send + Sized {
     fn truncate(&mut self, size: u64) -> io::Result<()>;
 }
 
-/// Returns the folder in a name, or `""`.
+/// Returns the directory part of a name, or `""`.
 pub fn folder_of(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(folder, _)| folder)
 }

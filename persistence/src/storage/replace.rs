@@ -1,7 +1,7 @@
 //! Replaces a file atomically: after a crash, it is either the old one or the complete new one.
 //!
 //! ```text
-//!  create a temporary file ─▶ write it ─▶ sync it ─▶ rename it ─▶ sync the folder
+//!  create a temporary file ─▶ write it ─▶ sync it ─▶ rename it ─▶ sync the directory
 //! ```
 
 use std::fs::{self, File};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::{parent_folder, sync_folder};
 
-/// A file that is to replace another one in its folder. It is removed if it is dropped before that.
+/// A file that will replace another in the same directory. It is deleted if dropped before the rename.
 pub struct TemporaryFile {
     path: PathBuf,
     file: File,
@@ -33,7 +33,7 @@ impl TemporaryFile {
         &self.file
     }
 
-    /// Syncs the file, renames it to `target`, and syncs the folder.
+    /// Syncs the file, renames it to `target`, and syncs the directory.
     pub fn replace(self, target: &Path) -> io::Result<()> {
         self.replace_if(target, || Ok(()))
     }
@@ -46,8 +46,8 @@ impl TemporaryFile {
         sync_folder(parent_folder(target))
     }
 
-    /// Only renames the file, for a caller that must not wait for the disk now. The caller has synced the file, and
-    /// syncs the folder later.
+    /// Renames the file without syncing, for a caller that cannot wait for the disk. The caller must sync the file
+    /// beforehand, and the directory afterward.
     pub fn rename(mut self, target: &Path) -> io::Result<()> {
         fs::rename(&self.path, target)?;
         self.is_renamed = true;
@@ -74,13 +74,13 @@ impl AsFd for TemporaryFile {
 impl Drop for TemporaryFile {
     fn drop(&mut self) {
         if !self.is_renamed {
-            // The caller reports why the file is not used.
+            // Best-effort cleanup: the caller reports the original error.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
-/// Replaces the file `name` with what `write` writes to the file `temporary` in the same folder.
+/// Atomically replaces the file `name` with the output of `write`, using the file `temporary` in the same directory.
 ///
 /// Only its owner can open the new file, until `write` changes its permissions.
 pub fn write_atomically(

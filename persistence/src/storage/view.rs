@@ -1,4 +1,4 @@
-//! A [`Storage`] that reads a folder of the file system, and never changes it.
+//! A [`Storage`] that reads a file system directory, but never modifies it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use super::{Disk, Storage, StorageFile, folder_of};
 
-/// A folder in which a server may be running. Changes are kept in memory.
+/// An in-memory overlay on a directory that a running server may be using. Changes never reach the disk.
 ///
-/// **Invariant:** a file keeps the contents and the length that it had when it was first looked at, also if the server
-/// appends to it, replaces it or removes it.
+/// **Invariant:** a file keeps the contents and length that it had on first access, even if the server appends to it,
+/// replaces it or removes it.
 #[derive(Clone)]
 pub struct View {
     disk: Disk,
-    /// The files that were looked at or changed. `None` if there is no such file.
+    /// The files accessed or changed so far. `None` marks a file that does not exist.
     files: Arc<Mutex<BTreeMap<String, Option<Contents>>>>,
 }
 
@@ -62,7 +62,8 @@ impl View {
     }
 }
 
-/// Whether a file is longer than `len`, or becomes so within a moment. Its last command is then still being written.
+/// Returns whether a file exceeds `len` bytes within about half a second, which indicates that a server is still
+/// writing to it.
 pub(crate) fn grows_beyond(file: &File, len: u64) -> bool {
     const LOOKS: u32 = 50;
     const PAUSE: Duration = Duration::from_millis(10);
@@ -151,7 +152,7 @@ impl Storage for View {
     }
 }
 
-/// Reads a file that has other readers, without the position that they share.
+/// Reads a shared file at its own offset, without using the shared file cursor.
 struct ReaderAt {
     file: Arc<File>,
     offset: u64,

@@ -1,26 +1,26 @@
-//! The commands in a replication stream that only some dialects have.
+//! Replicated commands that only some dialects support.
 
 use super::Dialect;
 use super::Dialect::{Redis74, Redis88, Redis812, Valkey9, Valkey92};
 use crate::rdb::{backlens_in_payload, version_of};
 use protocol::number::parse_u64;
 
-/// What makes a command new.
+/// The condition under which a command needs a newer dialect.
 enum New {
     Always,
-    /// One of these words is among the options. They begin at this position.
+    /// The options, which start at this position, include one of these words.
     Options(usize, &'static [&'static str]),
     /// The argument at this position is one of these words.
     Argument(usize, &'static [&'static str]),
-    /// Another word is in the place of FIELDS, which directly follows the key.
+    /// The word after the key is something other than FIELDS.
     OtherKeyword,
-    /// Words follow the list of fields, in which each field has this number of arguments.
+    /// Extra arguments follow the field list. The number is the argument count per field.
     AfterFields(u64),
-    /// The expiry of fields is at [`LATE_MS`] or later.
+    /// A field's expiry is [`LATE_MS`] or later.
     LateTime,
 }
 
-/// The first time that Redis refuses as the expiry of a field.
+/// The smallest timestamp that Redis rejects as a field expiry.
 const LATE_MS: u64 = 1 << 46;
 
 const FIELD_EXPIRY: &[Dialect] = &[Redis74, Valkey9];
@@ -29,7 +29,7 @@ const REDIS: &[Dialect] = &[Redis88];
 const VALKEY: &[Dialect] = &[Valkey9];
 const REFERENCES: &[&str] = &["KEEPREF", "DELREF", "ACKED", "IDMP", "IDMPAUTO"];
 
-/// The commands that masters log, and that Redis 7.0 does not have in this form, with the oldest dialects that do.
+/// The replicated command forms that Redis 7.0 lacks, each with the oldest dialects that support it.
 const TABLE: &[(&str, New, &[Dialect])] = &[
     ("HPEXPIREAT", New::Always, FIELD_EXPIRY),
     ("HPEXPIREAT", New::AfterFields(1), REDIS),

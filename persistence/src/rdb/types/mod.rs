@@ -1,4 +1,4 @@
-//! The codec of each type of value: its forms in RDB files, the commands that rebuild it, and the dialects that can hold it.
+//! A codec for each value type: its RDB encodings, the commands that rebuild it, and the dialects that support it.
 
 mod bloom;
 pub mod hash;
@@ -25,12 +25,12 @@ use keyspace::ValueType;
 use keyspace::types::Limits;
 use prelude::*;
 
-/// What files and other servers get of a type of value.
+/// Serializes and deserializes one value type, for files and other servers.
 pub(crate) trait Codec: ValueType {
-    /// The contents of this type that only some dialects have.
+    /// The features of this type that only some dialects support.
     const FEATURES: &'static [Feature] = &[];
 
-    /// Returns the one of [`Codec::FEATURES`] that this value uses.
+    /// Returns the feature from [`Codec::FEATURES`] that this value uses, if any.
     fn feature(&self) -> Option<&'static Feature> {
         None
     }
@@ -41,24 +41,24 @@ pub(crate) trait Codec: ValueType {
     /// Appends what follows the type byte and the key. Calls [`Pieces::pass_on`] between the parts of a large value.
     fn encode(&self, encoder: &Encoder, out: &mut Pieces<'_, '_>);
 
-    /// Whether a value in this form has this type.
+    /// Returns whether this codec decodes the given RDB type.
     fn decodes(form: Form) -> bool;
 
     /// Decodes and validates a value. Returns `None` for an empty collection, which old versions of Redis could save because
     /// of a bug.
     ///
-    /// Requires: the type [decodes](Codec::decodes) the form.
+    /// Requires: [`Codec::decodes`] returns true for `form`.
     fn decode(decoder: &mut Decoder<'_, impl Read>, form: Form) -> Result<Option<Value>, RdbError>;
 
     /// Appends the commands that create the value, for an AOF without the RDB preamble.
     fn rebuild(&self, out: &mut Pieces<'_, '_>, key: &[u8]);
 
-    /// Returns the [supplement](super::supplement) of a value for which the encoder's dialect has no complete form.
+    /// Returns the value's [supplement](super::supplement), if the encoder's dialect cannot represent all its state.
     fn supplement(&self, _: &Encoder) -> Option<Vec<u8>> {
         None
     }
 
-    /// Completes a decoded value with its supplement.
+    /// Reads a supplement, and applies it to the decoded value.
     fn read_supplement(&mut self, _: &mut Input<impl Read>, _: &Limits) -> Result<(), RdbError> {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What the codecs of hashes and sets share for fields that expire.
+//! Encoding of expiring fields, shared by the hash and set codecs.
 
 use super::prelude::*;
 use crate::aof::commands::command;
@@ -7,13 +7,13 @@ use crate::rdb::dump::append_footer;
 use crate::rdb::encode::put_len;
 use keyspace::types::hash::{Field, HashValue};
 
-/// In the types of Redis, expire times of fields have at most 48 bits.
+/// Redis' encodings limit field expiries to 48 bits.
 pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 
-/// Appends fields in the form of Redis: the first expire time, a count, and for each field its time and what `append` adds.
-/// That time is the difference to the first one plus 1, or 0 if the field does not expire.
+/// Appends fields in Redis' format: the earliest expiry, a count, then each field's expiry followed by the output of
+/// `append`. A field's expiry is stored as its offset from the earliest plus 1, or 0 if it does not expire.
 pub(super) fn encode(out: &mut Pieces<'_, '_>, fields: &HashValue, append: impl Fn(&mut Vec<u8>, Field<'_>)) {
-    // Valkey allows times that this form cannot contain.
+    // Valkey allows times that this format cannot represent.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);
     let first_ms = fitted(fields.first_expiry_ms().unwrap_or(0));
     out.extend_from_slice(&first_ms.to_le_bytes());

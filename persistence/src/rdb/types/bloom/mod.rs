@@ -1,4 +1,4 @@
-//! Bloom filters, as the module of Redis stores them.
+//! Bloom filters, in RedisBloom's format.
 //!
 //! ```text
 //!  count │ layers │ options │ expansion │ for each layer: capacity, error rate, hashes, bits per item, bits, 0, bitmap, count
@@ -12,7 +12,7 @@ use keyspace::ValueType;
 use keyspace::types::bloom::{BitmapBuilder, BloomValue, Growth, HEADER_CURSOR, Layer, Shape};
 
 const VERSION: u64 = 4;
-/// The greatest chunk in a command that rebuilds a filter.
+/// Maximum chunk size in the BF.LOADCHUNK commands that rebuild a filter.
 const CHUNK_BYTES: usize = 256 << 10;
 const INVALID: &str = "Invalid Bloom filter";
 

@@ -33,9 +33,9 @@ fn fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, Rdb
     Ok((count > 0).then_some(hash))
 }
 
-/// Decodes a hash whose fields have expire times. The first expire time is stored as it is. That of a field is the
-/// difference to the first one plus 1, or 0 if the field does not expire. The pre-release format contains no first
-/// expire time, and the complete time for each field.
+/// Decodes a hash with expiring fields. The earliest expiry comes first. Each field then stores its offset from that
+/// time plus 1, or 0 if it does not expire. The pre-release format omits the earliest expiry, and stores absolute
+/// times.
 fn timed_fields(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<HashValue>, RdbError> {
     let is_final = kind == kind::HASH_METADATA;
     let base = if is_final { u64::from_le_bytes(decoder.input.array()?).checked_sub(1) } else { Some(0) };
@@ -68,8 +68,7 @@ fn timed_fields_of_valkey(decoder: &mut Decoder<'_, impl Read>) -> Result<Option
     Ok((count > 0).then_some(hash))
 }
 
-/// Decodes a listpack with a field, its value and its expire time in turn. The time is 0 if the field does not
-/// expire.
+/// Decodes a listpack of (field, value, expiry) triples. The expiry is 0 if the field does not expire.
 fn timed_listpack(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<HashValue, RdbError> {
     if kind == kind::HASH_LISTPACK_EX {
         decoder.input.array::<8>()?;

@@ -1,4 +1,4 @@
-//! Hashes. Each fork has its own form for those with fields that expire.
+//! Hashes. Redis and Valkey use different encodings for hashes with expiring fields.
 
 mod decode;
 mod template;

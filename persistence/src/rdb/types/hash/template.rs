@@ -1,4 +1,4 @@
-//! Hashes of Redis 8.10 that share the names of their fields in a *template*. They are loaded as plain hashes.
+//! Redis 8.10 hashes that share their field names in a *template*. They are loaded as plain hashes.
 
 use crate::rdb::input::Input;
 use crate::rdb::types::prelude::*;
@@ -27,7 +27,7 @@ impl Templates {
     }
 }
 
-/// Collects names, and stops at the first that is out of order. Redis sorts them by length, and then by bytes.
+/// Collects field names, and fails if they are out of order. Redis sorts them by length, then by bytes.
 fn sorted(names: impl Iterator<Item = Result<Vec<u8>, RdbError>>, offset: u64) -> Result<Names, RdbError> {
     let (mut all, damaged) = (Names::new(), RdbError::Corrupt { offset, what: DAMAGED });
     for name in names {
@@ -45,7 +45,7 @@ fn counted_names(input: &mut Input<impl Read>) -> Result<Names, RdbError> {
     sorted((0..input.len()?).map(|_| input.string()), offset)
 }
 
-/// Reads the names with which a value begins if it does not refer to a template of its file.
+/// Reads the inline field names of a value that does not refer to a shared template.
 fn own_names(decoder: &mut Decoder<'_, impl Read>) -> Result<Names, RdbError> {
     match decoder.input.len()? {
         0 => sorted(decoder.listpack(DAMAGED)?.iter().map(|name| Ok(name.to_vec())), decoder.input.offset()),

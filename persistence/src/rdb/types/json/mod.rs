@@ -1,4 +1,4 @@
-//! JSON documents, as the modules of Redis and Valkey store them: one string.
+//! JSON documents, stored as a single string, as in the Redis and Valkey JSON modules.
 
 use super::prelude::*;
 use crate::aof::commands::command;
@@ -34,7 +34,7 @@ impl Codec for JsonValue {
         let root = if form.module_version(Self::NAME) == Some(CBOR) {
             json::Value::from_cbor(&bytes).ok()
         } else if str::from_utf8(&bytes).is_err() {
-            // Valkey stores any bytes in strings.
+            // Valkey allows arbitrary bytes in JSON strings.
             let what = Unsupported::Type("JSON that is not UTF-8");
             return Err(RdbError::Unsupported { offset: input.offset(), key: None, what });
         } else {

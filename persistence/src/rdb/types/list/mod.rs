@@ -67,7 +67,7 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
         let parts = has_ambiguous.then(|| split_at_ambiguous(node.borrow())).flatten();
         for node in parts.as_deref().unwrap_or(std::slice::from_ref(node.borrow())) {
             put_len(out, if node.is_plain() { container::PLAIN } else { container::PACKED });
-            // As in Redis, a compressed node stays so even without `rdbcompression`.
+            // As in Redis, a compressed node is saved compressed even if `rdbcompression` is off.
             if let Some(compressed) = node.as_compressed() {
                 put_lzf_header(out, compressed.len(), node.uncompressed_bytes());
                 out.extend_from_slice(compressed);
@@ -79,7 +79,8 @@ fn put_nodes<I: Iterator<Item: Borrow<Node>>>(
     }
 }
 
-/// Gives each ambiguous element of a node a plain node, which has no backlen. Returns `None` if there is no such element.
+/// Splits a node so that each ambiguous element is in its own plain node, which has no backlen. Returns `None` if there
+/// is no such element.
 fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
     if node.is_plain() || node.uncompressed_bytes() < AMBIGUOUS_LEN_MIN {
         return None;

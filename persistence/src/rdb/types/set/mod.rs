@@ -1,4 +1,4 @@
-//! Sets. Only Redis 8.12 has a form for those with members that expire.
+//! Sets. Only Redis 8.12 has an encoding for sets with expiring members.
 
 use super::prelude::*;
 use super::timed::{self, EXPIRY_LIMIT_MS};
@@ -133,7 +133,7 @@ fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue
     Ok((!set.is_empty()).then_some(set))
 }
 
-/// Decodes the first expire time, and a listpack with a member and its time in turn.
+/// Decodes the earliest expiry, followed by a listpack of (member, expiry) pairs.
 fn timed_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
     decoder.input.milliseconds()?;
     let (pack, mut set) = (decoder.listpack(SET_LISTPACK)?, SetValue::new());

@@ -1,4 +1,4 @@
-//! Streams. A field that is marked with a type exists since that type.
+//! Streams. In the layout below, `N:` marks the fields added in RDB type N.
 //!
 //! ```text
 //! | nodes | (ID, listpack) … | entries | last ID | 19: first ID, max deleted ID, entries added |
@@ -8,8 +8,8 @@
 //! consumers: | count | (name, seen time, 21: active time, count, raw ID …) … |
 //! ```
 //!
-//! An ID consists of two lengths. A raw ID, and the ID of a node, consists of two big-endian 64-bit integers. -1
-//! stands for an unknown number. The parts of the types 26 and 27 are in [`state`].
+//! An ID is encoded as two RDB lengths. A raw ID or node ID is two big-endian 64-bit integers. -1 means unknown.
+//! [`state`] handles the fields added in types 26 and 27.
 
 pub(crate) mod rebuild;
 mod state;
@@ -25,7 +25,7 @@ use keyspace::types::stream::{
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
 
-/// In the other dialects, only Balas finds this state.
+/// IDMP and XNACK state. Other dialects store it in a supplement, which only Balas reads.
 const EXTENDED: Feature = Feature {
     of: Type::Stream,
     what: "state of IDMP and XNACK",
@@ -83,7 +83,7 @@ impl Codec for StreamValue {
         state::read_supplement(input, self, limits)
     }
 
-    /// Removes the records of IDMP that have expired.
+    /// Removes expired IDMP records.
     fn drop_expired_state(&mut self, now_ms: i64) {
         if self.idempotency().is_some() {
             self.idempotency_mut().expire(now_ms, usize::MAX);
@@ -127,7 +127,7 @@ fn put_group(encoder: &Encoder, out: &mut Pieces<'_, '_>, kind: u8, group: &Grou
         put_len(out, pending.delivery_count);
         out.pass_on();
     }
-    // In the older types, the released entries belong to the consumer without a name, which is sorted first.
+    // Older RDB types assign released entries to a consumer with an empty name, which sorts first.
     let mut orphans = if kind < kind::STREAM_LISTPACKS_5 { group.released_len() } else { 0 };
     let stand_in = (orphans > 0 && group.consumer(b"").is_none()).then(Consumer::default);
     put_len(out, (group.consumer_count() + usize::from(stand_in.is_some())) as u64);

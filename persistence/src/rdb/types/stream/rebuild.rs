@@ -12,19 +12,21 @@ pub(super) fn stream(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue)
     rebuild.finish(out);
 }
 
-/// XCLAIM ignores IDs that are not in the stream. So pending entries that were deleted or trimmed get a
-/// placeholder, which is removed after they are claimed.
+/// Generates the commands that recreate a stream.
+///
+/// XCLAIM ignores IDs that are not in the stream, so deleted or trimmed entries that are still pending get a
+/// placeholder entry, which is removed after they are claimed.
 pub(crate) struct StreamRebuild<'s> {
     key: &'s [u8],
     stream: &'s StreamValue,
     len: u64,
-    /// The pending IDs behind the entries so far that may need a placeholder.
+    /// Pending IDs after the last emitted entry that may need a placeholder.
     pending: BTreeSet<StreamId>,
     placeholders: Vec<StreamId>,
 }
 
 impl<'s> StreamRebuild<'s> {
-    /// `stream` has the metadata and the groups. It need not have its `len` entries.
+    /// `stream` provides the metadata and groups. Its `len` entries may be supplied separately.
     pub(crate) fn new(key: &'s [u8], stream: &'s StreamValue, len: u64) -> Self {
         let mut pending = BTreeSet::new();
         for (_, group) in stream.groups() {
@@ -47,7 +49,8 @@ impl<'s> StreamRebuild<'s> {
         }
     }
 
-    /// Leaves out the IDs that the stream cannot have had according to its metadata, which XSETID can change.
+    /// Emits placeholders for pending IDs up to `end`. Skips IDs that would contradict the stream's metadata, which
+    /// XSETID can change.
     fn placeholders_up_to(&mut self, out: &mut Pieces<'_, '_>, end: StreamId) {
         while let Some(&id) = self.pending.first().filter(|&&id| id <= end) {
             self.pending.pop_first();
@@ -112,7 +115,7 @@ fn stream_groups(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
     }
 }
 
-/// Appends the commands that release entries and make the records of IDMP.
+/// Appends the commands that restore released entries and IDMP records.
 fn stream_state(out: &mut Pieces<'_, '_>, key: &[u8], stream: &StreamValue) {
     let emit = |words: &[&[u8]]| {
         command(out, words);

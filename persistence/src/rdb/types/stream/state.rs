@@ -1,4 +1,4 @@
-//! The state of a stream that only type 27 has a place for: released entries, and the records of IDMP.
+//! Stream state that only RDB type 27 can fully represent: released entries and IDMP records.
 //!
 //! In the older types, released entries belong to a consumer with an empty name, and a [supplement](crate::rdb::supplement)
 //! has the rest.

@@ -1,11 +1,13 @@
-//! The commands that set the state of a stream which only Redis 8.8 has. They are always [wrapped](crate::aof::wrapped): an
-//! older server can load such a stream without this state, and may read the AOF, or follow a replica of this node.
+//! Commands that set the stream state introduced in Redis 8.8. They are always [wrapped](crate::aof::wrapped), because
+//! an older server may read the AOF or replicate from one of this node's replicas, and can use the stream without that
+//! state.
 
 use crate::aof::wrapped::{IDS_MAX, Wrapper};
 use keyspace::types::stream::{IdmpLimits, Message, StreamId, StreamValue};
 
 impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
-    /// Releases the released entries of a stream, and makes its records. See [`Wrapper::release`] for `with_fallback`.
+    /// Emits the commands that restore a stream's released entries and IDMP records. See [`Wrapper::release`] for
+    /// `with_fallback`.
     pub fn whole_state(&mut self, stream: &StreamValue, with_fallback: bool) {
         for (name, group) in stream.groups() {
             let released: Vec<_> =
@@ -41,13 +43,13 @@ impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
         ]);
     }
 
-    /// Records that a message has become an entry.
+    /// Emits XIDMPRECORD, which maps a message to its entry ID.
     pub fn record(&mut self, message: Message<'_>, entry: StreamId) {
         let (key, text) = (self.key, &mut [0; StreamId::TEXT_LEN]);
         self.attempt(&[b"XIDMPRECORD", key, message.producer, message.idempotent_id, entry.text(text)]);
     }
 
-    /// Counts a duplicate of a message that has become `entry`.
+    /// Emits a command that counts a duplicate of the message stored as `entry`.
     pub fn count_duplicate(&mut self, message: Message<'_>, entry: StreamId) {
         self.repeat(message.producer, message.idempotent_id, entry.text(&mut [0; StreamId::TEXT_LEN]));
     }
@@ -67,8 +69,8 @@ impl<F: FnMut(&[&[u8]])> Wrapper<'_, F> {
         }
     }
 
-    /// Removes entries that a trim with ACKED has removed behind one that it has kept. An older server deletes them with
-    /// XDEL, which also changes `max-deleted-entry-id`. Requires: the IDs are sorted.
+    /// Replicates the part of an ACKED trim that removed entries after a kept entry. Older servers fall back to XDEL,
+    /// which also changes `max-deleted-entry-id`. Requires: the IDs are sorted.
     pub fn trim_acknowledged(&mut self, ids: &[StreamId]) {
         let key = self.key;
         for ids in ids.chunks(IDS_MAX) {

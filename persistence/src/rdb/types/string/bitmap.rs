@@ -4,7 +4,7 @@ use crate::rdb::Unsupported;
 use crate::rdb::types::prelude::*;
 use roaring::RoaringBitmap;
 
-/// The longest string that SETBIT makes by default. The offsets of its bits have 32 bits.
+/// The longest string that SETBIT can create by default. Its bit offsets fit in 32 bits.
 pub(crate) const BITMAP_BYTES_MAX: u64 = 512 << 20;
 
 #[cold]
@@ -21,8 +21,8 @@ pub(super) fn decode(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<u8>, Rd
     string.map_or_else(|| decoder.corrupt("Roaring bitmap integrity check failed."), Ok)
 }
 
-/// Reads the portable format for 64 bits: a count, and for each value of the upper 32 bits, that value and a bitmap.
-/// Returns `None` if one of these values is not 0.
+/// Reads the portable 64-bit Roaring format: a count, then a 32-bit prefix and a bitmap for each bucket. Returns `None`
+/// if any prefix is nonzero.
 fn low_bits(portable: &[u8]) -> Option<RoaringBitmap> {
     let (count, mut rest) = portable.split_first_chunk()?;
     let bits = match u64::from_le_bytes(*count) {

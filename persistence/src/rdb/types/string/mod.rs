@@ -1,4 +1,4 @@
-//! Strings. The encoder takes those of entries from their `StringRef`.
+//! Strings. When saving an entry, the encoder bypasses this codec and reads the `StringRef` directly.
 
 mod bitmap;
 
