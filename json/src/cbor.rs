@@ -4,7 +4,7 @@ use crate::parse::MAX_STORED_DEPTH;
 use crate::value::{Kind, Names, Number, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
-/// The tags of typed arrays in little-endian order. That of BF16 is Redis' own.
+/// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.
 const TYPED_ARRAYS: [(u64, Kind); 12] = [
     (64, Kind::U8),
     (69, Kind::U16),
@@ -32,7 +32,7 @@ impl Value {
     }
 }
 
-/// The bytes that are left. No length is trusted: containers grow with the elements that were read.
+/// A cursor over the unread input. Declared lengths are not trusted: containers grow as their elements are read.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -1,16 +1,16 @@
-//! Changes of a document at the locations that a path has found.
+//! Modifies a document at the locations that a path matched.
 
 use crate::path::{Location, Target};
 use crate::value::{Array, FloatType, MAX_DEPTH, Names, Number, Value, View};
 use std::mem;
 use std::ops::Range;
 
-/// How a value gets to its places.
+/// How a value is copied when it is written to several locations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Copies {
-    /// All places share its blocks.
+    /// All copies share the value's memory blocks.
     Shared,
-    /// Each place has [its own](Value::unshare).
+    /// Each location gets a [deep copy](Value::unshare).
     Separate,
 }
 
@@ -31,7 +31,7 @@ impl Location {
 }
 
 impl View<'_> {
-    /// Returns the value that JSON.CLEAR of Redis leaves, unless it leaves this one.
+    /// Returns the result of Redis' JSON.CLEAR on this value, or `None` if the value would not change.
     pub fn cleared(self) -> Option<Value> {
         match self {
             View::Array(array) if !array.is_empty() => Some(Value::EMPTY_ARRAY),
@@ -43,13 +43,13 @@ impl View<'_> {
 }
 
 impl Array<'_> {
-    /// Resolves an index that may count from the end. One outside the array means its first or last element.
+    /// Resolves a possibly negative index, and clamps it to the first or last element.
     pub fn nearest(self, index: i64) -> usize {
         let len = self.len() as i64;
         if index < 0 { index + len } else { index.min(len - 1) }.max(0) as usize
     }
 
-    /// Returns the elements that JSON.ARRTRIM of Redis keeps.
+    /// Returns the range of elements that Redis' JSON.ARRTRIM keeps.
     pub fn trimmed(self, start: i64, stop: i64) -> Range<usize> {
         let (first, last) = (self.nearest(start), self.nearest(stop));
         if self.is_empty() || start >= self.len() as i64 || first > last { 0..0 } else { first..last + 1 }
@@ -66,7 +66,7 @@ impl Value {
         })
     }
 
-    /// Returns whether a location is in an array of only floats, of which one needs all 64 bits.
+    /// Returns whether the location's parent is an array of floats, at least one of which needs double precision.
     pub fn is_among_doubles(&self, location: &Location) -> bool {
         let Some((_, to_parent)) = location.0.split_last() else { return false };
         let elements = self.at(&Location(to_parent.to_vec())).and_then(View::elements);
@@ -78,7 +78,7 @@ impl Value {
         })
     }
 
-    /// Lets `change` change the value at a location. Returns `None` if there is no such value.
+    /// Applies `change` to the value at a location. Returns `None` if there is no such value.
     pub fn update<R>(&mut self, location: &Location, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         self.update_within(&location.0, change)
     }
@@ -113,8 +113,8 @@ impl Value {
         self.update_within(to_parent, remove) == Some(true)
     }
 
-    /// Replaces the matches, or adds the member. Returns whether a place has got the value. As in Redis, places at which
-    /// the document would get too deep are left out.
+    /// Replaces the matches, or adds the member. Returns whether anything was written. As in Redis, locations where the
+    /// value would exceed the nesting limit are skipped.
     pub fn set(&mut self, target: Target, value: &Value, copies: Copies) -> bool {
         match target {
             Target::NewMember(location) => self.add(&location, value),
@@ -136,7 +136,7 @@ impl Value {
     }
 
     fn update_all(&mut self, locations: &[Location], new: &Value, change: impl Fn(&mut Value)) -> bool {
-        // A parsed value fits at the root, so it need not be visited.
+        // A parsed value is always shallow enough for the root, so skip computing its depth in that case.
         let depth = if locations.iter().all(|at| at.depth() == 0) { 0 } else { new.view().depth() };
         let with_room = locations.iter().filter(|location| location.has_room_for(depth));
         with_room.filter_map(|location| self.update(location, &change)).count() > 0
@@ -146,7 +146,7 @@ impl Value {
         location.has_room_for(value.view().depth()) && self.add_member(location, value.clone())
     }
 
-    /// Adds the member that a location names, and returns whether its object lacked it.
+    /// Adds an object member at `location` if it does not exist. Returns whether it was added.
     pub(crate) fn add_member(&mut self, location: &Location, value: Value) -> bool {
         let Some((name, to_parent)) = location.0.split_last() else { return false };
         let add = |parent: &mut Value| match (parent.view(), name.view()) {
@@ -166,7 +166,8 @@ impl Value {
         if self.view().as_object().is_none() {
             *self = Value::EMPTY_OBJECT;
         }
-        // New members are added together, at the latest before a removal, which moves the last member.
+        // New members are added in batches. The batch is flushed before each removal, because a removal moves the last
+        // member.
         let (mut names, mut values) = (Names::default(), Vec::new());
         for (name, patch) in members.iter() {
             if patch.is_null() {

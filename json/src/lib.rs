@@ -1,7 +1,12 @@
-//! JSON documents: compact values, their text, and the paths of Redis and [Valkey](valkey). There is no IO.
+//! JSON documents for the `JSON.*` commands: a compact in-memory representation, parsing, printing, and the JSONPath
+//! dialects of Redis and [Valkey](valkey). This crate does no IO.
 //!
-//! A [`Value`] owns a document, and a [`View`] borrows a part of it. [`Path::select`] and [`Value::elements`] return views
-//! instead of references, because the numbers of an array are packed, and are no `Value`s in memory.
+//! A [`Value`] owns a document, and a [`View`] borrows a part of it. Start with [`Value::parse`] and [`Path::select`].
+//! To modify a document, resolve a [`Path`] to [`Location`]s and call [`Value::update`]. A [`Budget`] limits the work
+//! per command.
+//!
+//! Lookups return views instead of references because numeric arrays are packed: their elements are not stored as
+//! `Value`s.
 //!
 //! docs/internals/json.md describes the layout.
 

@@ -1,12 +1,13 @@
-//! Reads JSON text with `serde_json`, which has the rules and the error texts of Redis.
+//! Parses JSON text with `serde_json`, whose rules and error messages match Redis'.
 //!
-//! The children of open containers wait on one stack, so each container is allocated once, with its final size.
+//! Children of unfinished containers are collected on one stack, so each container is allocated once, at its final
+//! size.
 
 use crate::value::{FloatType, MAX_DEPTH, Names, Number, Value};
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
-/// The most levels of a stored document. Other servers can be configured to allow more than [`MAX_DEPTH`].
+/// Maximum nesting depth of a loaded document. Other servers can be configured to allow more than [`MAX_DEPTH`].
 pub(crate) const MAX_STORED_DEPTH: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +20,7 @@ pub enum ParseError {
 
 impl ParseError {
     pub(crate) fn is_too_deep(&self) -> bool {
-        // The builder raises no other error of this category unless it rounds.
+        // Unless the builder is rounding floats, excessive depth is the only data error that it raises.
         matches!(self, ParseError::Syntax(error) if error.is_data())
     }
 }
@@ -29,17 +30,18 @@ impl Value {
         Builder::new(None, MAX_DEPTH).parse(text)
     }
 
-    /// Parses text, and rounds the numbers of each array, up to its first element that is no number.
+    /// Parses text, rounding the numbers in each array to `floats`. Rounding stops at the array's first non-numeric
+    /// element.
     pub fn parse_rounded(text: &[u8], floats: Option<FloatType>) -> Result<Value, ParseError> {
         Builder::new(floats, MAX_DEPTH).parse(text)
     }
 
-    /// Parses a value with at most so many levels.
+    /// Parses a value nested at most `max_depth` levels deep.
     pub(crate) fn parse_within(text: &[u8], max_depth: usize) -> Result<Value, ParseError> {
         Builder { counts_levels_alone: true, ..Builder::new(None, max_depth) }.parse(text)
     }
 
-    /// Parses a document of a dump.
+    /// Parses a document from an RDB file or DUMP payload.
     pub fn parse_stored(text: &[u8]) -> Result<Value, ParseError> {
         Value::parse_within(text, MAX_STORED_DEPTH)
     }
@@ -50,7 +52,8 @@ struct Builder {
     names: Names,
     floats: Option<FloatType>,
     levels_left: usize,
-    /// Otherwise, the parser has its own limit of levels, whose error is that of Redis.
+    /// Whether only `levels_left` limits the depth. Otherwise the recursion limit of `serde_json` also applies, which
+    /// produces the same error as Redis.
     counts_levels_alone: bool,
 }
 
@@ -109,7 +112,7 @@ fn round<E: de::Error>(last: Option<&mut Value>, floats: FloatType) -> Result<bo
     Ok(true)
 }
 
-/// Pushes the next value.
+/// Deserializes the next value and pushes it onto the stack.
 impl<'de> DeserializeSeed<'de> for &mut Builder {
     type Value = ();
 
@@ -182,7 +185,7 @@ impl<'de> Visitor<'de> for &mut Builder {
     }
 }
 
-/// Pushes the next name.
+/// Deserializes the next member name and appends it to the list.
 struct NextName<'a>(&'a mut Names);
 
 impl<'de> DeserializeSeed<'de> for NextName<'_> {

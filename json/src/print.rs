@@ -2,7 +2,7 @@
 
 use crate::value::{Array, Number, Object, Value, View};
 
-/// The white space of JSON.GET.
+/// The whitespace options of JSON.GET: INDENT, NEWLINE and SPACE.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Format<'a> {
     pub indent: &'a [u8],
@@ -10,16 +10,16 @@ pub struct Format<'a> {
     pub space: &'a [u8],
 }
 
-/// A larger container is written child by child, so that the output can end between them.
+/// Containers larger than this are written one child at a time, so that writing can stop once the output is full.
 const MAX_PIECE_BYTES: usize = 256 << 10;
 
-/// A buffer with a limit.
+/// An output buffer with a size limit.
 pub trait Output {
-    /// Returns the buffer for appending at least so many bytes, or `None` if it is full.
+    /// Returns the buffer, to which the caller will append at least `bytes` bytes, or `None` if it is full.
     fn room_for(&mut self, bytes: usize) -> Option<&mut Vec<u8>>;
 }
 
-/// Parts of a document that are written as one text, without a copy.
+/// Borrowed parts of a document that are printed as a single JSON value.
 pub enum Selection<'a> {
     One(View<'a>),
     Array(Vec<View<'a>>),
@@ -27,14 +27,14 @@ pub enum Selection<'a> {
 }
 
 impl Format<'_> {
-    /// Appends text, until the output is full.
+    /// Appends `selection` as JSON text, stopping early if the output is full.
     pub fn write(&self, selection: &Selection<'_>, out: &mut impl Output) {
         self.write_selection(0, selection, out);
     }
 
-    /// Returns an upper bound of the white space in the text.
+    /// Returns an upper bound on the whitespace that this format adds.
     pub fn added_bytes(&self, selection: &Selection<'_>) -> usize {
-        // The level of the matches in an object of arrays.
+        // The deepest level at which matches are printed: inside an object of arrays.
         const LEVEL: usize = 2;
         let own = 2 * self.added_bytes_at(LEVEL, View::Null);
         match selection {
@@ -190,7 +190,7 @@ fn close(bracket: u8, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends bytes. A few are copied as two pieces of a fixed size that overlap, which needs no call.
+/// Appends bytes. Short inputs are copied as two overlapping fixed-size pieces, which avoids a call to `memcpy`.
 #[inline(always)]
 fn append(bytes: &[u8], out: &mut Vec<u8>) {
     #[inline(always)]
@@ -219,7 +219,7 @@ fn write_number(number: Number, out: &mut Vec<u8>) {
 fn write_float(value: f64, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(zmij::Buffer::new().format_finite(value).as_bytes());
-    // Only numbers from 1e16 on have an exponent with a plus sign.
+    // Only magnitudes of 1e16 or more have a plus sign in the exponent.
     if value.abs() >= 1e16
         && let Some(plus) = out[start..].iter().position(|&byte| byte == b'+')
     {
@@ -232,7 +232,7 @@ fn is_escaped(byte: u8) -> bool {
     (byte < b' ') | (byte == b'"') | (byte == b'\\')
 }
 
-/// Returns whether one of eight bytes [`is_escaped`].
+/// Returns whether any of the eight bytes in `word` [needs escaping](is_escaped).
 #[inline]
 fn has_escape(word: u64) -> bool {
     const ONES: u64 = u64::MAX / 255;

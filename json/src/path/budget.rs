@@ -1,4 +1,4 @@
-//! `Budget`: what all paths of one command may cost together.
+//! `Budget`: limits the total cost of evaluating the paths of one command.
 //!
 //! Paths such as `$..*..*..*` or `$[0,0][0,0]…` have a number of matches that is exponential in their length, and a command can
 //! repeat a path or a key. So the budget is a constant, plus a multiple of the size of the documents.
@@ -11,7 +11,7 @@ const BASE_STEPS: usize = 1 << 23;
 const BASE_MATCHES: usize = 1 << 20;
 const BASE_BYTES: usize = 256 << 20;
 const STEPS_PER_BYTE: usize = 32;
-/// A location counts as one more match for this many levels.
+/// A match is charged as one extra match for every this many levels of depth.
 const LEVELS_PER_MATCH: usize = 8;
 
 /// The limit that a command has reached.
@@ -31,7 +31,7 @@ pub enum TooComplex {
     Bytes,
 }
 
-/// What is left until one limit is reached.
+/// The unspent amount of one limit, and the error to return when it runs out.
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
     left: usize,
@@ -46,11 +46,12 @@ impl Allowance {
     }
 }
 
+/// The steps, matches and bytes that a command may still spend on evaluating paths.
 pub struct Budget {
-    /// A step is about the time for visiting one value.
+    /// One step is roughly the cost of visiting one value.
     pub(crate) steps: Allowance,
     pub(crate) matches: Allowance,
-    /// The size of the matches, and of what is made of them.
+    /// Covers the size of the matches, and any copies or output produced from them.
     bytes: Allowance,
     pub(super) patterns: Option<Box<Patterns>>,
 }
@@ -71,12 +72,12 @@ impl Budget {
         }
     }
 
-    /// Returns the budget for repeating a command that another server has accepted.
+    /// Returns an unlimited budget, for replaying a command that another server has already accepted.
     pub fn unlimited() -> Budget {
         Budget::new(usize::MAX, usize::MAX, usize::MAX)
     }
 
-    /// Adds the share of a document. Requires: it has not been added before.
+    /// Increases the budget in proportion to the size of `document`. Call at most once per document.
     pub fn with(&mut self, document: &Value) -> &mut Budget {
         let size = document.view().memory_bytes();
         for (part, factor) in
@@ -93,7 +94,7 @@ impl Budget {
         self.spend_bytes(value.memory_bytes() + trail.iter().map(Edge::bytes).sum::<usize>())
     }
 
-    /// Pays for bytes that the command reads, copies or prints.
+    /// Charges the budget for bytes that the command reads, copies or prints.
     #[inline]
     pub fn spend_bytes(&mut self, bytes: usize) -> Result<(), TooComplex> {
         self.bytes.spend(bytes)

@@ -1,9 +1,10 @@
-//! `Location`: the place of one match, which stays valid while other places change.
+//! `Location`: the position of one match. It does not borrow the document, so it remains usable while other values
+//! change.
 
 use crate::value::{Number, Value, View};
 use std::cmp::{Ordering, Reverse};
 
-/// The way from the root to a value: the indices as numbers, and the names as strings.
+/// The concrete path from the root to a value. Array indices are stored as numbers, and member names as strings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Location(pub(crate) Vec<Value>);
 
@@ -15,7 +16,7 @@ pub(crate) enum Edge<'a> {
 }
 
 impl Edge<'_> {
-    /// Returns its size in a [`Location`].
+    /// Returns the memory that this step takes when stored in a [`Location`].
     pub(super) fn bytes(&self) -> usize {
         match self {
             Edge::Index(_) => size_of::<Value>(),
@@ -50,7 +51,8 @@ impl Location {
         self.0.len()
     }
 
-    /// An order in which no change moves a later location: children before their parents, and indices from the end.
+    /// Orders locations so that changing one never shifts a later one: children before parents, and higher indices
+    /// first.
     ///
     /// Names are sorted as in Redis, because the order of removals decides the order of the remaining members.
     pub fn change_order(&self, other: &Location) -> Ordering {

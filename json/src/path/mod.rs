@@ -1,4 +1,4 @@
-//! `Path`: the JSONPath of Redis, and its older dialect without `$`. It is not that of RFC 9535.
+//! `Path`: Redis' JSONPath dialect, and its legacy syntax without `$`. The dialect differs from RFC 9535.
 
 mod syntax;
 mod parse;
@@ -25,12 +25,12 @@ pub struct Path {
 }
 
 impl Path {
-    /// Returns whether this text has the older dialect, even if it is no valid path.
+    /// Returns whether `text` uses the legacy syntax, even if it is not a valid path.
     pub fn is_legacy_text(text: &[u8]) -> bool {
         !matches!(text, b"$" | [b'$', b'.' | b'[', ..])
     }
 
-    /// Returns whether the path has the older dialect. Commands then reply with one match instead of all.
+    /// Returns whether the path uses the legacy syntax, for which commands reply with one match instead of all.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy
     }

@@ -5,10 +5,10 @@ use super::syntax::{Comparison, Filter, Step, Term};
 use crate::value::{Number, Value};
 use std::borrow::Cow;
 
-/// The most filters and parentheses within each other.
+/// Maximum nesting depth of filters and parentheses.
 const MAX_NESTING: usize = 64;
 
-/// The names of rules in the errors of Redis.
+/// Grammar rule names, as they appear in Redis' error messages.
 const NAMES: &str = "'<string>[,<string>,...]'";
 const NUMBER: &str = "'<number>'";
 const SLICE: &str = "['start:end:steps']";
@@ -56,9 +56,9 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     nesting: usize,
-    /// For errors: the last test has ended without a comparison.
+    /// Whether the last filter test ended without a comparison operator. Used in error messages.
     could_compare: bool,
-    /// For errors: the rule that could have continued the last term.
+    /// The grammar rule that could have continued the last term. Used in error messages.
     could_continue: Option<&'static str>,
 }
 
@@ -296,7 +296,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// `rule` is for the error, if there is no term.
+    /// Parses a filter operand. If there is none, the error names `rule` as the expected input.
     fn term(&mut self, rule: &str) -> Parsed<Term> {
         let is_current = self.eat("@");
         if is_current || self.eat("$") {

@@ -1,7 +1,7 @@
-//! `Patterns`: the regular expressions of one command. Each is compiled when it is first needed.
+//! `Patterns`: a per-command cache of regular expressions, each compiled on first use.
 //!
-//! The time of a match is the length of the text times the number of active states, which is between 1 and 100,000. No matcher
-//! of `regex-automata` tells this number or can be stopped, so its automaton is run here.
+//! Matching time is the text length times the number of active NFA states, which ranges from 1 to 100,000. The matchers
+//! in `regex-automata` neither report this number nor can be interrupted, so this module runs the NFA itself.
 
 use super::budget::{Allowance, TooComplex};
 use foldhash::HashMap;
@@ -9,9 +9,10 @@ use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
 use regex_syntax::hir::{Hir, HirKind};
 
-/// The limit of Redis. A pattern with a larger automaton is invalid.
+/// The same limit as in Redis. A pattern with a larger automaton is invalid.
 const MAX_AUTOMATON_BYTES: usize = 10 << 20;
-/// That limit does not cover parsing, in which a few bytes can stand for a class with thousands of ranges.
+/// The automaton limit does not cover parsing, where a few bytes can expand to a character class with thousands of
+/// ranges.
 const MAX_PATTERN_BYTES: usize = 64 << 10;
 const MAX_KEPT_BYTES: usize = 32 << 20;
 
@@ -20,13 +21,14 @@ const STEPS_PER_PATTERN_BYTE: usize = 32;
 const STEPS_PER_FOLDED_CLASS: usize = 200_000;
 const COMPILED_BYTES_PER_STEP: usize = 4;
 const STATES_PER_STEP: usize = 2;
-/// Mostly nested counts keep more states active. These cost more, so that such a pattern is refused early.
+/// Active states beyond this number cost extra, so that expensive patterns (mostly nested counted repetitions) fail
+/// early.
 const USUAL_STATES: usize = 512;
 const STEPS_PER_UNUSUAL_STATE: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Patterns {
-    /// `None` stands for an invalid pattern.
+    /// Compiled patterns by source text. `None` marks an invalid pattern.
     compiled: HashMap<Box<str>, Option<Compiled>>,
     /// The size of the patterns and their automata.
     kept_bytes: usize,
@@ -40,7 +42,7 @@ struct Compiled {
 }
 
 impl Patterns {
-    /// An invalid pattern matches nothing.
+    /// Returns whether `pattern` matches `text`. An invalid pattern matches nothing.
     pub(super) fn is_match(
         &mut self,
         pattern: &str,
@@ -80,7 +82,8 @@ fn compile(pattern: &str, steps: &mut Allowance) -> Result<Option<Compiled>, Too
         .map(|automaton| Compiled { automaton, min_bytes: parsed.properties().minimum_len().unwrap_or(0) }))
 }
 
-/// A match can begin anywhere, so a start such as `.{0,200}` only keeps states active.
+/// Strips an optional prefix such as `.{0,200}`. A match can begin anywhere, so the prefix would only keep more states
+/// active.
 fn without_optional_start(pattern: Hir) -> Hir {
     let is_optional =
         |part: &&Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
@@ -90,7 +93,8 @@ fn without_optional_start(pattern: Hir) -> Hir {
     }
 }
 
-/// Returns an upper bound of the classes for which the parser looks up the other case of up to a million characters.
+/// Returns an upper bound on the number of character classes that the parser must case-fold. Each can span a million
+/// characters.
 fn folded_classes(pattern: &str) -> usize {
     let has_flag =
         |rest: &str| rest.chars().take_while(|&flag| flag.is_ascii_alphabetic()).any(|flag| flag == 'i');
@@ -102,10 +106,10 @@ fn folded_classes(pattern: &str) -> usize {
     }
 }
 
-/// Follows all ways through an automaton at once.
+/// Simulates an NFA by tracking all active states in parallel.
 #[derive(Default)]
 struct Matcher {
-    /// Counts the positions in all texts.
+    /// Incremented for each input position, and not reset between texts.
     round: u64,
     /// The last round in which each state was active.
     active_in: Vec<u64>,

@@ -80,12 +80,12 @@ struct Search<'a> {
     root: View<'a>,
     work: Allowance,
     recursion: usize,
-    /// The way to the current value, if `has_trail`.
+    /// The path from the root to the current value. Only maintained if `has_trail` is set.
     trail: Vec<Edge<'a>>,
     has_trail: bool,
-    /// The values of the terms with `$` that have been evaluated, by their positions.
+    /// Cached results of filter terms that start with `$`, keyed by their offset in the path text.
     root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
-    /// The most values of a term. Those in `root_terms` are deducted.
+    /// How many values a term may produce. Values cached in `root_terms` count against this limit.
     values_left: Allowance,
     patterns: Option<Box<Patterns>>,
 }
@@ -199,14 +199,14 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns whether `accepts` accepts one of the values of a term.
+    /// Returns whether any value of `term` satisfies `accepts`.
     fn any(
         &mut self,
         term: &Term,
         current: View<'a>,
         accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
     ) -> Result<bool, TooComplex> {
-        // Also a term without values costs a step, because it is tried for each value of the other term.
+        // Even a term without values costs a step, because it is tried for each value of the other term.
         self.work.spend(matches!(term, Term::Root(..)).into())?;
         let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
             values
@@ -228,7 +228,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the values of a term. The last one is apart, so the usual term with one value needs no allocation.
+    /// Returns the values of a term. The last is returned separately, so the common single-value case does not
+    /// allocate.
     fn values(
         &mut self,
         steps: &[Step],
@@ -257,7 +258,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Resolves an index that counts from the end. One before the first element means the first element.
+/// Resolves a possibly negative index. An index before the start is clamped to 0.
 fn from_start(index: i64, len: usize) -> usize {
     usize::try_from(index).unwrap_or_else(|_| len.saturating_sub(index.unsigned_abs() as usize))
 }

@@ -27,7 +27,7 @@ pub(super) enum Filter {
     /// `!=` is the negation of `==`.
     Not(Box<Filter>),
     Exists(Term),
-    /// Holds if it holds for one pair of the values of its terms.
+    /// True if the comparison holds for any pair of values from the two terms.
     Compare(Term, Comparison, Term),
     /// `=~`. Holds if one of the strings matches one of the patterns.
     Matches(Term, Term),
@@ -51,6 +51,6 @@ pub(super) enum Term {
     Literal(Value),
     /// A path from `@`.
     Current(Vec<Step>),
-    /// A path from `$`, and its position in the text, which tells it from the others.
+    /// A path from `$`, and its offset in the path text, which uniquely identifies the term.
     Root(Vec<Step>, usize),
 }

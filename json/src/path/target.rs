@@ -1,4 +1,4 @@
-//! Finds the places to which JSON.SET writes: the matches of a path, or else a new member.
+//! Determines where JSON.SET writes: to the matches of a path or, if there are none, to a new object member.
 
 use super::syntax::Step;
 use super::{Budget, Location, Path, TooComplex};
@@ -15,9 +15,9 @@ pub enum SetMode {
 
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// Values that exist.
+    /// Existing values to replace.
     Matches(Vec<Location>),
-    /// A member that its object lacked.
+    /// An object member to create.
     NewMember(Location),
 }
 
@@ -25,7 +25,7 @@ pub enum Target {
 pub enum TargetError {
     #[error(transparent)]
     TooComplex(#[from] TooComplex),
-    /// The path could have several matches, so it does not tell where to add one.
+    /// The path can match several values, so the location of the new member is ambiguous.
     #[error("Err wrong static path")]
     NotStatic,
     #[error("ERR array index out of range")]
@@ -33,7 +33,7 @@ pub enum TargetError {
 }
 
 impl Path {
-    /// Returns `None` if there is nothing to write.
+    /// Returns where JSON.SET should write, or `None` if there is nothing to write.
     pub fn target(
         &self,
         root: &Value,

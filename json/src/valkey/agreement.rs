@@ -1,4 +1,4 @@
-//! Tells whether Redis gets the same document from a write as Valkey, without running it.
+//! Predicts whether a write produces the same document in Redis as in Valkey, without applying it.
 
 use super::edit::Edit;
 use super::syntax::{self, Step};
@@ -6,21 +6,23 @@ use super::write::{self, Operation, Plan, Write};
 use crate::path::{Budget, Location, Path, Target};
 use crate::value::{Operator, Value, View};
 
-/// Valkey refuses a longer path.
+/// The longest path that Valkey accepts.
 const MAX_PATH_BYTES: usize = 128 << 10;
 
-/// Sorted from the worst to the best.
+/// How closely the result of a write in Redis matches its result in Valkey. Ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Agreement {
     /// The documents differ, or that cannot be ruled out.
     None,
-    /// Members may have another order.
+    /// The documents are equal, except possibly for the order of object members.
     ExceptOrder,
     Full,
 }
 
 impl Write<'_> {
-    /// Requires: `plan` is that of this write for `root`, and has not been applied.
+    /// Compares the results of this write in Redis and Valkey.
+    ///
+    /// Requires: `plan` was made from this write and `root`, and has not been applied.
     pub fn agreement(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Agreement {
         if !is_within_limits(self.path) || self.has_same_values(plan, root, budget) != Some(true) {
             return Agreement::None;
@@ -29,7 +31,7 @@ impl Write<'_> {
         if keeps_order { Agreement::Full } else { Agreement::ExceptOrder }
     }
 
-    /// `None` if Redis fails.
+    /// Returns whether Redis would produce the same values, or `None` if it would reject the write.
     fn has_same_values(&self, plan: &Plan, root: &Value, budget: &mut Budget) -> Option<bool> {
         let path = Path::parse(self.path).ok()?;
         if let Operation::Set(text, mode) = self.operation {
@@ -92,8 +94,8 @@ impl Write<'_> {
 }
 
 impl Plan {
-    /// Whether the writes of one JSON.MSET to one document could depend on each other. Redis finds all places before the first
-    /// write, and Valkey each after the writes before it.
+    /// Returns whether the writes of one JSON.MSET to the same document could affect each other. Redis resolves all
+    /// paths before the first write, whereas Valkey resolves each path after the preceding writes.
     pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a Write<'a>, &'a Plan)>) -> bool {
         let mut places = Vec::new();
         for (write, plan) in plans {
@@ -116,7 +118,7 @@ impl Plan {
         are_nested(self.locations.iter().collect())
     }
 
-    /// Valkey may move such an array before it changes it.
+    /// Returns whether one edited array is inside another. Valkey may move the inner array before changing it.
     fn has_nested_arrays(&self) -> bool {
         are_nested(self.edits.0.iter().map(|(at, _)| at).collect())
     }
@@ -128,7 +130,8 @@ fn are_nested(mut locations: Vec<&Location>) -> bool {
     locations.windows(2).any(|two| two[0].0.starts_with(&two[1].0))
 }
 
-/// Whether a path is within the limits that only Valkey has. It allows 20 of `..`, and counts one again for each branch that gets to it.
+/// Returns whether a path is within the Valkey-specific limits. Valkey allows 20 `..` steps, and counts a step again
+/// for each branch that reaches it.
 fn is_within_limits(path: &[u8]) -> bool {
     let steps = syntax::Path::parse(path).steps;
     let mut within_branches = steps.iter().skip_while(|step| !step.branches()).skip(1);

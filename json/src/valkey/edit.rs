@@ -1,4 +1,5 @@
-//! `Edit`: one change at one location. Unlike the write that has led to it, it has a command that means the same in every server.
+//! `Edit`: one change at one location. Unlike the write that produced it, an edit can be expressed as a command that
+//! behaves the same in Redis and Valkey.
 
 use super::pointer;
 use crate::change::Copies;
@@ -6,9 +7,10 @@ use crate::path::Location;
 use crate::value::{Number, Value, View};
 use std::ops::Range;
 
-/// If a removal would leave another order of members in Redis, an object with at most this memory is logged as a whole.
+/// If removing a member would leave a different member order in Redis, objects up to this size are logged in full
+/// instead.
 const SMALL_OBJECT_BYTES: usize = 4096;
-/// Valkey limits the length of a path, so longer names are not used in one.
+/// The longest member name used in a generated path, because Valkey limits path length.
 const MAX_NAME_BYTES: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -24,7 +26,7 @@ pub enum Edit {
     /// Inserts elements before an index.
     Insert(usize, Value),
     RemoveElement(usize),
-    /// Removes the elements outside of a range that is not empty.
+    /// Trims an array to a non-empty range.
     Keep(Range<usize>),
 }
 
@@ -32,7 +34,7 @@ pub enum Edit {
 #[derive(Clone, Debug, Default)]
 pub struct Edits(pub(super) Vec<(Location, Edit)>);
 
-/// A command without its key.
+/// A command that replicates an edit. The key argument is omitted.
 pub struct Effect {
     pub name: &'static str,
     pub arguments: Vec<Vec<u8>>,
@@ -43,7 +45,8 @@ impl Edits {
         self.0.is_empty()
     }
 
-    /// Returns the memory that the edits after the first one can add, and that of the values which they replace.
+    /// Returns the memory that the edits may add and the memory of the values that they replace, excluding the first
+    /// edit.
     pub fn further_bytes(&self, root: &Value) -> (usize, usize) {
         let (mut added, mut freed) = (0_usize, 0_usize);
         for (location, edit) in self.0.iter().skip(1) {
@@ -83,7 +86,8 @@ impl Edits {
         all
     }
 
-    /// Calls `applied` after each edit. Its last argument tells whether Redis would leave the same order of members.
+    /// Applies the edits, calling `applied` after each. The callback's last argument is true if Redis would leave the
+    /// members in the same order.
     fn apply_and(
         self,
         root: &mut Value,
@@ -128,7 +132,10 @@ impl Edit {
         }
     }
 
-    /// In Redis, the last member takes the place of a removed one. Requires: the edit has not been applied.
+    /// Returns whether this edit preserves member order in Redis, which moves the last member into a removed member's
+    /// position.
+    ///
+    /// Requires: the edit has not been applied.
     pub(super) fn keeps_order_in_redis(&self, root: &Value, location: &Location) -> bool {
         let Edit::RemoveMembers(names) = self else { return true };
         let Some(object) = root.at(location).and_then(View::as_object) else { return true };

@@ -1,4 +1,4 @@
-//! The paths and writes of Valkey's JSON module, where they are not those of Redis.
+//! Paths and writes with the semantics of Valkey's JSON module, where these differ from Redis.
 //!
 //! A write has two phases. A [`Write`] is *planned* without changing the document, which gives its [`Edit`]s and the results
 //! for the reply. Then the edits are applied, which cannot fail.
@@ -18,7 +18,7 @@ pub use write::{Limits, Operation, Plan, Write};
 
 use crate::path::TooComplex;
 
-/// The texts are the replies of Valkey.
+/// A path or write error. The messages match Valkey's replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -73,7 +73,7 @@ pub enum Error {
     PathTooDeep,
     #[error("ERROR Cannot insert a member into a non-object value")]
     MemberOfNonObject,
-    /// Only for a write that Valkey has logged.
+    /// Occurs only when replaying a write that Valkey logged.
     #[error(
         "ERR the result of this write in Valkey is undefined, because it moves an array that it also changes"
     )]

@@ -1,19 +1,19 @@
-//! Parses the paths of Valkey by recursive descent, without backtracking.
+//! Parses Valkey paths by recursive descent, without backtracking.
 
 use super::Error;
 use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
 use crate::value::Value;
 
-/// The most parentheses within each other.
+/// Maximum nesting depth of parentheses.
 const MAX_NESTING: usize = 64;
-/// A name without quotes ends before one of these.
+/// Characters that terminate an unquoted name.
 const AFTER_NAME: &str = ".[]()<>=!'\" |&";
 const TWO_CHARACTER_TOKENS: [&str; 7] = ["..", "==", "!=", "<=", ">=", "&&", "||"];
 
 type Parsed<T> = Result<T, Error>;
 
 impl Path {
-    /// Whether a text is a path with a filter that Redis has, but Valkey rejects.
+    /// Returns whether `text` is a path with a filter that Redis accepts but Valkey rejects.
     pub fn is_only_in_redis(text: &[u8]) -> bool {
         matches!(text, [b'$' | b'.', ..])
             && text.windows(2).any(|pair| pair == b"[?")
@@ -21,7 +21,7 @@ impl Path {
             && crate::path::Path::parse(text).is_ok()
     }
 
-    /// As in Valkey, the text ends at a zero byte.
+    /// Parses a path. As in Valkey, a NUL byte terminates the text.
     pub fn parse(text: &[u8]) -> Path {
         let text = text.split(|&byte| byte == 0).next().unwrap_or_default();
         let mut steps = Vec::new();
@@ -51,7 +51,7 @@ impl<'a> Parser<'a> {
         self.rest = self.rest.trim_start_matches(' ');
     }
 
-    /// Like [`Parser::eat`], with the spaces on both sides.
+    /// Like [`Parser::eat`], but also skips spaces before and after the token.
     fn eat_spaced(&mut self, token: &str) -> bool {
         self.skip_spaces();
         let is_next = self.eat(token);
@@ -80,7 +80,7 @@ impl<'a> Parser<'a> {
         }
         while !self.rest.is_empty() {
             self.step(steps)?;
-            // In each branch, the rest is read like a whole path.
+            // After a branching step, the remainder is parsed as if it were a complete path.
             if steps.last().is_some_and(Step::branches) {
                 if self.eat("$") {
                     steps.push(Step::OnlyRoot);
@@ -122,7 +122,7 @@ impl<'a> Parser<'a> {
         if self.eat("[?") { self.filter_step() } else { Ok(Step::Children) }
     }
 
-    /// Valkey takes a name for the last one if at most one token follows.
+    /// Creates the step for a member name. Valkey treats a name as the last step if at most one token follows.
     fn name_step(&self, name: Value) -> Step {
         Step::Name { name, is_last: self.rest.len() <= 1 || TWO_CHARACTER_TOKENS.contains(&self.rest) }
     }
@@ -134,7 +134,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads what follows an opening bracket. May add a step that comes before the one that it returns.
+    /// Parses the step after an opening bracket. May first push a type check onto `steps`.
     fn bracket(&mut self, steps: &mut Vec<Step>) -> Parsed<Step> {
         if self.eat_spaced("*") {
             self.expect_spaced("]")?;
@@ -193,7 +193,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads the text up to a quote that does not follow a backslash. Returns also whether there is such a quote.
+    /// Reads up to the next quote that is not preceded by a backslash. Also returns whether that quote was found.
     fn until(&mut self, quote: char) -> (&'a str, bool) {
         let end =
             self.rest.match_indices(quote).map(|(at, _)| at).find(|&at| !self.rest[..at].ends_with('\\'));
@@ -372,7 +372,7 @@ fn literal(text: &str) -> Parsed<Value> {
     Value::parse(text.as_bytes()).map_err(|_| Error::InvalidJson)
 }
 
-/// Returns the character that a backslash and a letter stand for between single quotes.
+/// Decodes a backslash escape in a single-quoted string.
 fn unescaped(letter: char) -> Option<char> {
     match letter {
         '\\' | '\'' => Some(letter),

@@ -1,11 +1,12 @@
-//! Valkey's JSON.SET writes through the JSON Pointers (RFC 6901) of its matches, which shows in two cases.
+//! Emulates how Valkey's JSON.SET writes through JSON Pointers (RFC 6901). This is observable when an earlier write
+//! changes a match's parent, and when a new member's name contains `/` or `~`.
 
 use super::Error;
 use crate::path::{Budget, Location};
 use crate::value::{Names, Number, Value, View};
 
-/// Returns the place that the pointer of a location has in a document that has changed. A pointer does not tell the name `"0"`
-/// from the index 0.
+/// Resolves `location` as a JSON Pointer in a document that has since changed. A pointer does not distinguish the name
+/// `"0"` from the index 0.
 pub(super) fn resolve(root: &Value, location: &Location) -> Option<Location> {
     let (mut value, mut edges) = (root.view(), Vec::new());
     for edge in &location.0 {
@@ -24,14 +25,14 @@ pub(super) fn resolve(root: &Value, location: &Location) -> Option<Location> {
     Some(Location(edges))
 }
 
-/// Returns the tokens for a new member. Valkey does not escape its name, so each `/` in it begins another level. `None` if the name
-/// is no valid pointer, in which case Valkey writes nothing.
+/// Splits a new member's name into pointer tokens. Valkey does not escape the name, so each `/` starts another level.
+/// Returns `None` if the name is not a valid pointer, in which case Valkey writes nothing.
 pub(super) fn tokens(name: &str) -> Option<Vec<String>> {
     let is_valid = name.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
     is_valid.then(|| name.split('/').map(|token| token.replace("~1", "/").replace("~0", "~")).collect())
 }
 
-/// Puts a value at the end of the tokens. A value on the way that cannot have the next one is replaced by a container.
+/// Stores `new` at the path given by `tokens`. An intermediate value of the wrong type is replaced by a container.
 pub(super) fn create(
     place: &mut Value,
     tokens: &[String],

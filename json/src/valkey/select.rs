@@ -1,4 +1,4 @@
-//! Finds the matches of a path of Valkey, depth first.
+//! Finds the matches of a Valkey path, depth first.
 
 use super::Error;
 use super::syntax::{Comparison, Filter, Operand, Path, Step, Subject};
@@ -6,27 +6,27 @@ use crate::path::{BYTES_PER_STEP, Budget, Edge, Location, MAX_RECURSION, TooComp
 use crate::value::{Number, Value, View};
 use foldhash::HashSet;
 
-/// What the matches are for.
+/// The kind of command that is evaluating the path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Read,
-    /// A name fails at a value that is no object.
+    /// Looking up a name in a non-object is an error.
     Delete,
-    /// The same, and missing members are noted.
+    /// Like `Delete`, but also records missing members.
     Set,
 }
 
 #[derive(Default)]
 pub(super) struct Found<'a> {
     pub matches: Vec<(View<'a>, Vec<Edge<'a>>)>,
-    /// The objects that lack the last name of the path, with that name.
+    /// Each object that lacks the path's final member, paired with that member's name.
     pub missing: Vec<(Location, Value)>,
     /// The error that has ended the search. The matches before it are kept.
     pub error: Option<Error>,
 }
 
 impl Found<'_> {
-    /// Drops the repetitions among the first `count` matches.
+    /// Removes duplicates among the first `count` matches.
     pub(super) fn deduplicate(&mut self, count: usize) {
         if count > 1 {
             let mut seen = HashSet::default();
@@ -39,7 +39,7 @@ impl Found<'_> {
 }
 
 impl Path {
-    /// Returns the matches for a command that reads. With the older dialect, there is at least one.
+    /// Returns the matches for a read command. A legacy path without matches is an error.
     pub fn select<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Vec<View<'a>>, Error> {
         let found = self.search(root.view(), Purpose::Read, budget);
         match found.error {
@@ -73,18 +73,18 @@ struct Search<'a, 'b> {
     is_legacy: bool,
     budget: &'b mut Budget,
     recursion: usize,
-    /// The way to the current value.
+    /// The path from the root to the current value.
     trail: Vec<Edge<'a>>,
     found: Found<'a>,
-    /// The search has passed a `..`. No member is added after that.
+    /// Whether the search has passed a `..`, after which missing members are not created.
     has_descended: bool,
-    /// The number of matches at the end of the last `..`, which drops all repetitions so far.
+    /// The number of matches when the last `..` finished. Duplicates are removed only among these matches.
     distinct: usize,
 }
 
 type Followed = Result<(), Error>;
 
-/// Returns the result of one branch for the step that has several.
+/// Ignores an error from one branch of a branching step, unless the error ends the whole search.
 fn of_branch(result: Followed) -> Followed {
     result.or_else(|error| if error.ends_search() { Err(error) } else { Ok(()) })
 }
@@ -163,7 +163,7 @@ impl<'a> Search<'a, '_> {
         }
     }
 
-    /// `steps` begins with `..`.
+    /// Evaluates recursive descent. Requires: `steps` begins with `..`.
     fn containers(&mut self, steps: &[Step], value: View<'a>) -> Followed {
         self.has_descended = true;
         if matches!(value, View::Array(_) | View::Object(_)) {
@@ -205,7 +205,7 @@ impl<'a> Search<'a, '_> {
         result
     }
 
-    /// Returns the indices of the elements that pass a filter. Any other value than an array counts as its own element 0.
+    /// Returns the indices of the elements that pass a filter. A non-array value is treated as a one-element array.
     /// The results of `||` are in the order of its operands.
     fn passing(&mut self, filter: &Filter, value: View<'a>) -> Result<Vec<usize>, Error> {
         self.budget.steps.spend(1 + value.as_array().map_or(0, |array| array.len()))?;
@@ -263,7 +263,7 @@ impl<'a> Search<'a, '_> {
     ) -> Result<Vec<View<'a>>, Error> {
         let mut member = |name| Ok::<_, Error>(self.member(candidate, name)?.map(|(_, value)| value));
         let one = match subject {
-            // At an object itself, Valkey compares the member with the empty name.
+            // When the filter is applied directly to an object, Valkey compares the member whose name is empty.
             Subject::Current if !is_element && candidate.as_object().is_some() => member(&"".into())?,
             Subject::Current => Some(candidate),
             Subject::Member(name) => member(name)?,
@@ -303,7 +303,7 @@ pub(super) fn from_start(index: i64, len: usize) -> i64 {
     if index < 0 { index + len as i64 } else { index }
 }
 
-/// Values of different types pass no comparison, not even `!=`.
+/// Evaluates a comparison. For values of different types, every comparison is false, even `!=`.
 fn compare(left: View, comparison: Comparison, right: View) -> bool {
     let order = match (left, right) {
         (View::Number(Number::Int(left)), View::Number(Number::Int(right))) => Some(left.cmp(&right)),

@@ -1,11 +1,13 @@
-//! The parts of a parsed path of Valkey.
+//! The syntax tree of a Valkey path.
 
 use super::Error;
 use crate::value::Value;
 use std::cmp::Ordering;
 
-/// Valkey reads a path while it follows it, so an error in the text counts only if the search gets there. Each text is
-/// therefore a `Path`, whose last step may be an error.
+/// A parsed Valkey path.
+///
+/// Valkey parses a path while evaluating it, so a syntax error is reported only if the search reaches it. Parsing
+/// therefore never fails here: an error becomes the last step.
 #[derive(Clone, Debug)]
 pub struct Path {
     pub(super) steps: Vec<Step>,
@@ -33,9 +35,9 @@ pub(super) enum Step {
     },
     /// `*`.
     Children,
-    /// `..`: an array or object, and all of these in it.
+    /// `..`: an array or object, and all arrays and objects nested in it.
     Containers,
-    /// `[?(…)]`: the elements of an array that pass, or any other value itself if it passes.
+    /// `[?(…)]`: tests each element of an array, or the value itself if it is not an array.
     Filter(Filter),
     /// Fails with this error unless the value is an array.
     OnlyArray(Error),
@@ -68,11 +70,11 @@ pub(super) enum Subject {
 #[derive(Clone, Debug)]
 pub(super) enum Operand {
     Literal(Value),
-    /// A path from `$` with exactly one match, which is no container.
+    /// A path from `$`, which must match exactly one scalar.
     Path(Path),
 }
 
-/// The orders of subject and operand that pass.
+/// A comparison operator, represented as the set of orderings that it accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Comparison {
     pub less: bool,
@@ -105,12 +107,12 @@ impl Step {
 }
 
 impl Path {
-    /// Returns whether the path has the older dialect. Commands then reply with one match instead of all.
+    /// Returns whether the path uses the legacy syntax, for which commands reply with one match instead of all.
     pub fn is_legacy(&self) -> bool {
         self.is_legacy
     }
 
-    /// Gives a path the newer dialect, as JSON.GET does if one of its other paths has it.
+    /// Marks the path as non-legacy, as JSON.GET does if any of its other paths starts with `$`.
     pub fn modernized(self) -> Path {
         Path { is_legacy: false, ..self }
     }

@@ -1,4 +1,4 @@
-//! Plans the writes of Valkey.
+//! Computes the edits and results of a write, with Valkey's semantics.
 
 use super::edit::{Edit, Edits};
 use super::select::{Purpose, from_start};
@@ -9,12 +9,13 @@ use crate::path::{Budget, Location, SetMode};
 use crate::value::{MAX_DEPTH, Number, Operator, Value, View};
 use std::ops::Range;
 
-/// Valkey stores the result of a calculation with doubles in 17 digits. Below this limit, a whole number has no exponent.
+/// Valkey stores floating-point results with 17 digits, so whole numbers below this limit have no exponent.
 const PLAIN_DIGITS_LIMIT: f64 = 1e17;
 /// 2 to the power of 63.
 const INTEGER_LIMIT: f64 = -(i64::MIN as f64);
 
-/// A command without its key. Values are texts, because an error in one comes after the errors of the path.
+/// A write command without its key. Values are kept as unparsed text, because path errors take precedence over value
+/// errors.
 #[derive(Clone, Debug)]
 pub struct Write<'a> {
     pub path: &'a [u8],
@@ -36,6 +37,7 @@ pub enum Operation<'a> {
     Trim(i64, i64),
 }
 
+/// Selects the limits for a write, depending on whether it comes from a client or is replayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limits {
     OfClients,
@@ -43,17 +45,19 @@ pub enum Limits {
     OfReplay,
 }
 
+/// The edits that a write will make, and the results for its reply.
 #[derive(Debug, Default)]
 pub struct Plan {
     pub edits: Edits,
-    /// For each match: the new number, boolean or length, or the removed element. `None` if it has another type.
+    /// For each match: the new number, boolean or length, or the removed element. `None` if the match has the wrong
+    /// type.
     pub results: Vec<Option<Value>>,
     /// The number of values that are deleted or cleared.
     pub count: usize,
     /// NX or XX has prevented the write.
     pub is_prevented: bool,
     pub is_legacy: bool,
-    /// The matches, without repetitions.
+    /// The matches, without duplicates.
     pub(super) locations: Vec<Location>,
 }
 
@@ -62,7 +66,7 @@ impl Limits {
         if self == Limits::OfClients { MAX_DEPTH } else { MAX_STORED_DEPTH }
     }
 
-    /// Parses a value that is put within so many containers. As in Valkey, the text ends at a zero byte.
+    /// Parses a value that will be stored at nesting level `depth`. As in Valkey, a NUL byte terminates the text.
     pub fn parse(self, text: &[u8], depth: usize) -> Result<Value, Error> {
         let parse = |text| Value::parse_within(text, self.max_depth().saturating_sub(depth));
         let value = parse(text).or_else(|error| match text.iter().position(|&byte| byte == 0) {
@@ -78,7 +82,9 @@ impl Limits {
 }
 
 impl Write<'_> {
-    /// Requires: JSON.SET and JSON.DEL do not have the [root](Path::is_root) as their path.
+    /// Computes the write's edits and results without modifying the document.
+    ///
+    /// Requires: for JSON.SET and JSON.DEL, the path is not the [root](Path::is_root).
     pub fn plan(&self, root: &Value, limits: Limits, budget: &mut Budget) -> Result<Plan, Error> {
         let path = Path::parse(self.path);
         let purpose = match self.operation {
@@ -87,7 +93,7 @@ impl Write<'_> {
             _ => Purpose::Read,
         };
         let mut found = path.search(root.view(), purpose, budget);
-        // JSON.TOGGLE has the errors of a command that reads.
+        // JSON.TOGGLE handles path errors like a read command.
         let is_lenient = matches!(self.operation, Operation::Toggle) && !path.is_legacy;
         if let Some(error) = found.error.filter(|error| !is_lenient || error.ends_search()) {
             return Err(error);
@@ -142,7 +148,7 @@ impl Plan {
             location.0.push(name.as_str().into());
             let old = root.at(&location);
             let mut member = old.map_or(Value::NULL, View::to_value);
-            // Also a replica limits the nulls that an index in the name adds.
+            // An index in the name pads the array with nulls. Limit that padding even on a replica.
             let mut limited = (limits == Limits::OfReplay).then(Budget::default);
             pointer::create(&mut member, inner, &new, limited.as_mut().unwrap_or(budget))?;
             self.edits
@@ -152,12 +158,12 @@ impl Plan {
         Ok(())
     }
 
-    /// A match within another one counts too. An emptied document stays.
+    /// Plans JSON.DEL. Matches nested in other matches are counted too. The document is kept even if it becomes empty.
     fn delete(&mut self) {
         let mut locations: Vec<_> = self.locations.iter().filter(|at| at.depth() > 0).cloned().collect();
         self.count = locations.len();
         Location::keep_outermost(&mut locations);
-        // The members of one object become neighbors, and no removal moves a later one.
+        // Sorting deepest first groups the members of each object, and no removal shifts a later location.
         locations.sort_by_key(|location| std::cmp::Reverse(location.depth()));
         for mut parent in locations {
             let Some(edge) = parent.0.pop() else { continue };
@@ -222,8 +228,10 @@ impl Plan {
         Ok(())
     }
 
-    /// Valkey keeps the addresses of its matches. If it first moves the elements of an array, and one of these is an array that it
-    /// changes later, it writes to another element or to freed memory. Requires: the edits are sorted.
+    /// Returns whether the write has an undefined result in Valkey, which keeps raw pointers to its matches. If Valkey
+    /// moves an array's elements and later changes one of them, it writes to the wrong element or to freed memory.
+    ///
+    /// Requires: the edits are sorted.
     fn moves_a_changed_array(&self, values: &[View<'_>]) -> bool {
         let arrays =
             self.locations.iter().zip(values).filter_map(|(at, value)| Some((at, value.as_array()?)));
@@ -297,7 +305,7 @@ fn change(
     })
 }
 
-/// Valkey's JSON.STRAPPEND cuts both strings at a zero byte.
+/// Truncates `text` at the first NUL byte, as Valkey's JSON.STRAPPEND does with both strings.
 fn before_zero(text: &str) -> &str {
     text.split('\0').next().unwrap_or_default()
 }
@@ -308,7 +316,7 @@ pub(super) fn kept(start: i64, stop: i64, len: usize) -> Range<usize> {
     if start < end { start as usize..end as usize } else { 0..0 }
 }
 
-/// Returns the value that JSON.CLEAR leaves, unless it leaves this one.
+/// Returns the result of JSON.CLEAR on `value`, or `None` if the value would not change.
 pub(super) fn cleared(value: View<'_>) -> Option<Value> {
     match value {
         View::Bool(true) => Some(false.into()),
@@ -326,7 +334,7 @@ fn add(left: Number, right: Number) -> Result<Number, Error> {
     exact.or_else(|| stored(left.as_f64() + right.as_f64(), PLAIN_DIGITS_LIMIT)).ok_or(Error::SumOverflow)
 }
 
-/// Also integers are multiplied as doubles.
+/// Multiplies as doubles, even if both operands are integers.
 fn multiply(left: Number, right: Number) -> Result<Number, Error> {
     match left.as_f64() * right.as_f64() {
         product if product == -INTEGER_LIMIT => Ok(Number::Int(i64::MIN)),
@@ -334,7 +342,7 @@ fn multiply(left: Number, right: Number) -> Result<Number, Error> {
     }
 }
 
-/// Returns the number that a double is stored as: an integer if it is whole and below a limit.
+/// Converts a result for storage. It becomes an integer if it is whole and its magnitude is below `limit`.
 fn stored(result: f64, limit: f64) -> Option<Number> {
     let is_integer = result.fract() == 0.0 && result.abs() < limit;
     result.is_finite().then_some(if is_integer { Number::Int(result as i64) } else { Number::Float(result) })

@@ -1,4 +1,5 @@
-//! Arrays. A short one is one leaf, and a long one is a tree of leaves, so a change anywhere takes logarithmic time.
+//! JSON arrays. A short array is a single leaf and a long array is a tree of leaves, so any change takes logarithmic
+//! time.
 //!
 //! A change within one leaf is made in place, and a leaf that has grown keeps some spare room. Nodes are split when they are
 //! full, and removed when they are empty.
@@ -10,13 +11,13 @@ use std::ops::Range;
 use std::{iter, mem, slice};
 use triomphe::Arc;
 
-/// The block of a full leaf has 1024 bytes.
+/// Maximum number of values in a leaf, chosen so that a full leaf takes 1024 bytes.
 const MAX_ITEMS: usize = 63;
-/// The most numbers in a packed leaf. An embedding is one block.
+/// Maximum length of a packed leaf, chosen so that a vector embedding fits in one block.
 const MAX_PACKED: usize = 4096;
 const MAX_PARTS: usize = 64;
 
-/// A child of a branch. It is not empty.
+/// A non-empty child of a branch node.
 #[derive(Clone)]
 pub(super) struct Part {
     /// The number of elements in this part and those before it.
@@ -98,7 +99,8 @@ impl<'a> Array<'a> {
     }
 }
 
-/// Returns the part that contains `index`, or else the last one, and the index of its first element.
+/// Finds the child that contains `index` (the last child if out of range). Returns its position and the index of its
+/// first element.
 fn locate(parts: &[Part], index: usize) -> (usize, usize) {
     let at = parts.partition_point(|part| part.end <= index).min(parts.len() - 1);
     (at, at.checked_sub(1).map_or(0, |before| parts[before].end))
@@ -154,7 +156,7 @@ impl<'a> Iterator for Elements<'a> {
 impl ExactSizeIterator for Elements<'_> {}
 
 impl Value {
-    /// Creates an array, and leaves nulls or numbers in `items`.
+    /// Creates an array by moving the values out of `items`, which is left holding nulls or numbers.
     pub fn array(items: &mut [Value]) -> Value {
         let kind = Kind::of(items);
         match items.len() {
@@ -166,7 +168,7 @@ impl Value {
 
     /// Replaces a range of elements.
     ///
-    /// Requires: this is an array, which contains `range`.
+    /// Requires: `self` is an array, and `range` is within its bounds.
     pub fn splice(&mut self, range: Range<usize>, new: &[Value]) {
         debug_assert!(matches!(self.view(), View::Array(array) if range.end <= array.len()));
         if !splice_in_place(self, range.clone(), new) {
@@ -174,7 +176,7 @@ impl Value {
         }
     }
 
-    /// Lets `change` change an element. Returns `None` if there is no such element.
+    /// Applies `change` to an element. Returns `None` if there is no such element.
     pub fn update_element<R>(&mut self, index: usize, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let mut misfit = None;
         let result = update(self, index, &mut misfit, change);
@@ -186,7 +188,8 @@ impl Value {
     }
 }
 
-/// If a packed leaf cannot hold the changed element, it stays as it was, and `misfit` gets the element.
+/// Applies `change` to an element. If the result does not fit a packed leaf's number type, the leaf is left unchanged
+/// and the result is stored in `misfit`.
 fn update<R>(
     node: &mut Value,
     index: usize,
@@ -217,7 +220,7 @@ fn update<R>(
     }
 }
 
-/// Replaces a range that lies in one leaf, if this leaf can hold the result and does not get empty. Returns whether it did.
+/// Replaces a range within a single leaf, if the result fits and is not empty. Returns whether it succeeded.
 fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool {
     let old_len = Array(node).len();
     let new_len = old_len - range.len() + new.len();
@@ -256,7 +259,7 @@ pub(super) fn memory_bytes(values: &[Value]) -> usize {
     values.iter().map(Value::memory_bytes).sum()
 }
 
-/// Lets `change` change a child, and adjusts the size of its parent.
+/// Applies `change` to a child, and updates the parent's cached size.
 pub(super) fn resized<R>(parent: &mut Size, child: &mut Value, change: impl FnOnce(&mut Value) -> R) -> R {
     let before = child.memory_bytes();
     let result = change(child);
@@ -275,7 +278,7 @@ fn leaf(items: &mut [Value], kind: Option<Kind>) -> Value {
     Value(Node::Items(items.slice.len() as u8, Size::new(inner + block::bytes(&items)), items))
 }
 
-/// Returns the length of the fewest equal pieces of at most `max`.
+/// Returns the piece length that splits `len` items evenly into as few pieces as possible, each at most `max` long.
 fn piece_len(len: usize, max: usize) -> usize {
     len.div_ceil(len.div_ceil(max).max(1)).max(1)
 }
@@ -283,7 +286,8 @@ fn piece_len(len: usize, max: usize) -> usize {
 fn leaves(items: &mut [Value]) -> Vec<Value> {
     let mut leaves = Vec::new();
     let is_packed = items.len() > MAX_ITEMS && Kind::of(items).is_some();
-    // Full leaves fill their blocks. Two halves leave room for the next insertion.
+    // Long inputs produce full leaves, which waste no memory. An overfull leaf is split in half, to leave room for
+    // insertions.
     let len = match items.len() {
         len if is_packed => piece_len(len, MAX_PACKED),
         len if len <= 2 * MAX_ITEMS => piece_len(len, MAX_ITEMS),
@@ -333,7 +337,7 @@ fn join(mut nodes: Vec<Value>) -> Value {
     root
 }
 
-/// Returns the nodes that replace `node`. None of them is higher.
+/// Splices a subtree, and returns the nodes that replace `node`. None is taller than `node`.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
         Node::Items(len, _, items) => block::take(items, *len),

@@ -6,10 +6,10 @@ use triomphe::{Arc, ThinArc};
 
 pub(super) type Block<H, T> = ThinArc<H, T>;
 
-/// The reference count and the length.
+/// Bytes per block for the reference count and the length.
 pub(super) const OVERHEAD_BYTES: usize = 16;
 
-/// The memory of a container with all that it contains. Its 48 bits fit beside the tag and the pointer of a value.
+/// The size of a container in bytes, including its contents. Uses 48 bits, to fit next to a value's tag and pointer.
 #[derive(Clone, Copy)]
 pub(super) struct Size([u16; 3]);
 
@@ -26,7 +26,7 @@ impl Size {
         low | middle << 16 | high << 32
     }
 
-    /// Notes that a part has changed its size.
+    /// Updates the total after one part changed from `before` to `after` bytes.
     pub(super) fn adjust(&mut self, before: usize, after: usize) {
         *self = Size::new((self.get() + after).saturating_sub(before));
     }
@@ -45,7 +45,7 @@ pub(super) fn copy<H: Clone, T: Clone>(block: &Block<H, T>) -> Block<H, T> {
     Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned())
 }
 
-/// Lets `change` change the slice. A shared block is copied first.
+/// Applies `change` to the slice. A shared block is copied first.
 pub(super) fn modify<H: Clone, T: Clone, R>(
     block: &mut Block<H, T>,
     change: impl FnOnce(&mut [T]) -> R,
@@ -56,7 +56,7 @@ pub(super) fn modify<H: Clone, T: Clone, R>(
     block.with_arc_mut(|arc| change(Arc::get_mut(arc).expect("the block has one owner").slice_mut()))
 }
 
-/// Gives a block another header. A shared block is copied first.
+/// Replaces the header. A shared block is copied first.
 pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
     modify(block, |_| ());
     block.with_arc_mut(|arc| *Arc::get_mut(arc).expect("the block has one owner").header_mut() = header);
@@ -64,8 +64,8 @@ pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H)
 
 /// Replaces a range of the first `len` items by `added` items, which `fill` writes.
 ///
-/// The items after `len` are spare room. A block that is too small, or more than half empty, is replaced by one with a quarter
-/// to spare, but with room for at most `max_len` items.
+/// Items after `len` are spare capacity. A block that is too small or more than half empty is reallocated with 25%
+/// spare capacity, up to `max_len` items.
 pub(super) fn splice<H: Clone, T: Clone + Default>(
     block: &mut Block<H, T>,
     len: usize,

@@ -1,11 +1,12 @@
-//! Walks over the blocks of a value: to count those that no clone shares, to copy the others, and to move them out of sparse pages.
+//! Traversals of a value's memory blocks: measuring unshared memory, making deep copies, and defragmenting.
 
 use super::block::{self, Block};
 use super::wide::Wide;
 use super::{Node, Value, array};
 use triomphe::Arc;
 
-/// Strings and lists of names up to this size stay shared in a copy, as they mostly are in a loaded document.
+/// Strings and name lists up to this size stay shared in a deep copy, because loading a document usually shares them
+/// too.
 const MAX_SHARED_BYTES: usize = 64;
 
 /// Decides which blocks [`Value::defragment`] moves, and when it stops.
@@ -45,7 +46,7 @@ impl Value {
         }
     }
 
-    /// Copies the shared blocks. The value then takes the memory that it needs after it was saved and loaded.
+    /// Copies the shared blocks, so that the value uses as much memory as it would after being saved and reloaded.
     pub fn unshare(&mut self) {
         let unshare_all = |children: &mut [Value]| children.iter_mut().for_each(Value::unshare);
         let copy = |block: &Block<(), u8>| Block::from_header_and_slice((), &block.slice);
@@ -73,10 +74,10 @@ impl Value {
         }
     }
 
-    /// Moves the blocks that have no other owner. Returns where to continue, if the mover is exhausted.
+    /// Defragments the unshared blocks. Returns the position to resume from if `mover` runs out of budget.
     ///
-    /// A position counts the [memory](Value::memory_bytes) of all values before it, so a call skips what is done without a
-    /// visit. The first position is 0.
+    /// A position is the total [memory](Value::memory_bytes) of all preceding values, so finished subtrees can be
+    /// skipped without visiting them. Start at position 0.
     pub fn defragment(&mut self, mover: &mut impl BlockMover, from: usize) -> Option<usize> {
         if from == 0 {
             self.move_own_blocks(mover);
@@ -126,7 +127,7 @@ fn defragment_all<'a>(
     mover: &mut impl BlockMover,
     from: usize,
 ) -> Option<usize> {
-    // The position 0 is that of the parent.
+    // Position 0 refers to the parent.
     let mut start = 1;
     for child in children {
         let end = start + child.memory_bytes();

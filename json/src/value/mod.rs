@@ -1,4 +1,5 @@
-//! `Value`: a JSON value in 16 bytes. Its clones share all blocks, and a change copies the shared blocks on its way.
+//! `Value`: a copy-on-write JSON value in 16 bytes. Clones share all blocks, and a change copies only the shared blocks
+//! along its path.
 
 mod block;
 mod recent;
@@ -24,10 +25,10 @@ use block::{Block, Size};
 use std::fmt;
 use triomphe::Arc;
 
-/// The most levels of arrays and objects that commands create.
+/// Maximum nesting depth of the arrays and objects that commands create.
 pub const MAX_DEPTH: usize = 127;
 const MAX_SHORT_BYTES: usize = 14;
-/// Appending to a shorter string copies it.
+/// Minimum length at which an appended string gets spare capacity. Shorter strings are copied on every append.
 const MIN_GROWING_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
@@ -53,7 +54,7 @@ enum Node {
     EmptyArray,
     /// An array, or a leaf of a long one, with its length. The rest of the block is spare room.
     Items(u8, Size, Block<(), Value>),
-    /// The same, for numbers of one kind.
+    /// Like `Items`, but packed, for numbers of a single type.
     Packed(packed::Kind, u16, Block<(), u8>),
     /// A long array.
     Branch(Size, Arc<Vec<array::Part>>),
@@ -118,7 +119,7 @@ impl Value {
         self.view().elements()
     }
 
-    /// Appends to a string, and returns its new length in bytes. Returns `None` if this is no string.
+    /// Appends to a string, and returns its new length in bytes. Returns `None` if this is not a string.
     pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
         let View::String(text) = self.view() else { return None };
         let (old_len, len) = (text.len(), text.len() + suffix.len());
@@ -132,7 +133,7 @@ impl Value {
         Some(len)
     }
 
-    /// Returns a copy of a string with a suffix. A long one gets an eighth of spare room.
+    /// Returns a copy of this string with `suffix` appended. A long result gets one eighth of spare capacity.
     fn joined(&self, suffix: &str) -> Option<Value> {
         let View::String(text) = self.view() else { return None };
         let len = text.len() + suffix.len();

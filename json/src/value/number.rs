@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// `==` tells 2 from 2.0, and [`Number::compare`] does not.
+/// A JSON number. `==` distinguishes 2 from 2.0, but [`Number::compare`] does not.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Number {
     Int(i64),
@@ -28,7 +28,7 @@ pub enum ArithmeticError {
 }
 
 impl Number {
-    /// The result is an integer if both operands are signed integers of 64 bits.
+    /// Applies an arithmetic operator. The result is an integer if both operands are signed 64-bit integers.
     pub fn apply(self, operator: Operator, operand: Number) -> Result<Number, ArithmeticError> {
         if let (Number::Int(left), Number::Int(right)) = (self, operand) {
             let result = match operator {

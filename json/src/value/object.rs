@@ -1,4 +1,5 @@
-//! Objects. Members are in the order of their insertion. In Redis, the last one takes the place of a removed one.
+//! JSON objects. Members are kept in insertion order, except that Redis moves the last member into a removed member's
+//! position.
 
 use super::array::{self, Array, Elements};
 use super::block::{self, Block, Size};
@@ -100,8 +101,8 @@ impl<'a> Iterator for Members<'a> {
 }
 
 impl Value {
-    /// Creates an object from the bytes of [`Names`], and leaves nulls in `values`. Of two equal names, the later one has
-    /// the value.
+    /// Creates an object from encoded [`Names`], and leaves nulls in `values`. If a name is repeated, the last value
+    /// wins.
     pub(crate) fn object(names: &[u8], values: &mut [Value]) -> Value {
         if values.is_empty() {
             return Value::EMPTY_OBJECT;
@@ -120,7 +121,7 @@ impl Value {
         Value(Node::Wide(Size::new(wide.memory_bytes()), Arc::new(wide)))
     }
 
-    /// Creates an object. Of two equal names, the later one has the value.
+    /// Creates an object. If a name is repeated, the last value wins.
     #[cfg(test)]
     pub fn from_members<'a>(members: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
         let (names, mut values): (_, Vec<_>) =
@@ -128,7 +129,7 @@ impl Value {
         Value::object(&list(names).0, &mut values)
     }
 
-    /// Lets `change` change the value of a member. Returns `None` if there is no such member.
+    /// Applies `change` to a member's value. Returns `None` if there is no such member.
     pub fn update_member<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let position = Object(self).position(name)?;
         match &mut self.0 {
@@ -144,7 +145,7 @@ impl Value {
 
     /// Adds members, given as for [`Value::object`]. Does nothing unless this is an object.
     ///
-    /// Requires: the names are UTF-8, and differ from each other and from those of the object.
+    /// Requires: the names are UTF-8, distinct, and not already in the object.
     pub(crate) fn add_members(&mut self, names: &[u8], values: &mut [Value]) {
         let old_len = Object(self).len();
         match &mut self.0 {
@@ -175,7 +176,8 @@ impl Value {
 
     /// Removes members, and keeps the order of the others, as Valkey does. Takes time in proportion to the size of the object.
     pub(crate) fn remove_members_in_order(&mut self, names: &[Value]) {
-        /// From this many removals, creating a large object again is faster than renumbering its members for each.
+        /// With at least this many removals, rebuilding a large object is faster than renumbering its members after
+        /// each one.
         const MANY: usize = 64;
         let position = |object: &Value, name: &Value| Object(object).position(wide::text(name.view()));
         if matches!(self.0, Node::Wide(..)) && names.len() < MANY.min(Object(self).len()) {

@@ -1,4 +1,4 @@
-//! Arrays of only integers or only floats, in the narrowest form that loses nothing.
+//! Packs all-integer and all-float arrays into the narrowest number type that is lossless.
 
 use super::{Node, Number, Value};
 use half::{bf16, f16};
@@ -26,7 +26,7 @@ impl FloatType {
     }
 }
 
-/// The form of each element, in little-endian order.
+/// The element type of a packed array. Elements are little-endian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     I8,
@@ -92,7 +92,7 @@ impl Kind {
         }
     }
 
-    /// Returns whether `item` can be packed in this form without a loss.
+    /// Returns whether this type can represent `item` exactly.
     pub(crate) fn holds(self, item: &Value) -> bool {
         let number = match item.0 {
             Node::Int(value) => Number::Int(value),
@@ -104,7 +104,7 @@ impl Kind {
         self.read(&bytes) == Some(number)
     }
 
-    /// Requires: this kind holds the items.
+    /// Encodes `items` into `out`. Requires: this type can represent every item.
     pub(crate) fn pack(self, items: &[Value], out: &mut [u8]) {
         let bits = |item: &Value| match (self, &item.0) {
             (Kind::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),

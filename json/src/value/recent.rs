@@ -1,7 +1,7 @@
-//! Shares the blocks of strings and of lists of names that occur often, also between documents.
+//! Interns frequent strings and member name lists, so that they share memory within and across documents.
 //!
-//! Each thread has a table of fixed size, in which a hash has one place. A text is kept when it arrives there twice in
-//! a row, so texts that occur once stay out. There is no lock, and dropping a value does not touch the table.
+//! Each thread has fixed-size, direct-mapped caches. A string is cached when it hits the same entry twice in a row, so
+//! strings that occur only once are never cached. No lock is needed, and dropping a value does not touch the cache.
 
 use super::block::Block;
 use foldhash::fast::FixedState;
@@ -9,7 +9,8 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 
 const PLACES: usize = 2048;
-/// Longer strings have a table with fewer places, because a table keeps its blocks after their documents are gone.
+/// Strings longer than this use a smaller cache, because a cache keeps its blocks alive after their documents are
+/// deleted.
 const MAX_TEXT_BYTES: usize = 256;
 /// Longer strings are not shared.
 const MAX_LONG_TEXT_BYTES: usize = 32 << 10;
@@ -31,7 +32,7 @@ thread_local! {
 }
 
 impl Table {
-    /// Returns a block with `bytes`. If there is none yet, `is_valid` must allow it.
+    /// Returns a block containing `bytes`. On a cache miss, returns `None` unless `is_valid` returns true.
     #[inline]
     fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
         let hash = FixedState::default().hash_one(bytes);

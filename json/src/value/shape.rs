@@ -1,13 +1,13 @@
-//! `Shape`: the names of an object's members in one block, each after a byte with its length.
+//! `Shape`: an object's member names in one block, each prefixed with a length byte.
 
 use super::block::Block;
 use super::recent;
 
 pub(super) type Shape = Block<(), u8>;
 
-/// The most names of a shape. They are searched one by one.
+/// Maximum number of names in a shape. Lookup is a linear search.
 pub(super) const MAX_NAMES: usize = 254;
-/// This byte stands for a length that follows in 8 bytes. Shapes have no such names.
+/// Marks a long name, whose length follows in 8 bytes. Shapes never contain long names.
 const LONG: u8 = u8::MAX;
 
 /// A list of names that is being built.
@@ -48,7 +48,7 @@ impl<'a> Iterator for NameIter<'a> {
     }
 }
 
-/// Returns the shape of `count` names, unless they are too many, one is too long, or one occurs twice.
+/// Returns the shape for `count` names, or `None` if there are too many, or one is too long or repeated.
 pub(super) fn shape(names: &[u8], count: usize) -> Option<Shape> {
     if count > MAX_NAMES {
         return None;
@@ -60,7 +60,7 @@ pub(super) fn shape(names: &[u8], count: usize) -> Option<Shape> {
     })
 }
 
-/// Returns whether a shape can have each of these names.
+/// Returns whether all names are short enough for a shape.
 pub(super) fn are_short(names: &[u8]) -> bool {
     NameIter(names).all(|name| name.len() < usize::from(LONG))
 }
@@ -68,11 +68,11 @@ pub(super) fn are_short(names: &[u8]) -> bool {
 /// Returns the position of a name, and the name as it is stored.
 #[inline]
 pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
-    // The last byte tells most names apart without a call.
+    // Comparing the last byte first rejects most names without calling `memcmp`.
     NameIter(&shape.slice).enumerate().find(|(_, other)| other.last() == name.last() && *other == name)
 }
 
-/// Returns a shape with further names at its end.
+/// Returns a copy of `shape` with `names` appended.
 ///
 /// Requires: the names are new and [short](are_short).
 pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {

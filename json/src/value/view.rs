@@ -1,4 +1,4 @@
-//! `View`: a borrowed value, whatever its form in memory.
+//! `View`: a borrowed JSON value, independent of its in-memory representation.
 
 use super::{Array, Elements, Number, Object, Value};
 use std::fmt;
@@ -45,7 +45,7 @@ impl<'a> View<'a> {
         if let View::Array(array) = self { Some(array.iter()) } else { None }
     }
 
-    /// Returns a value that shares the blocks of a container.
+    /// Converts to an owned value. Containers share their blocks with the original.
     #[inline]
     pub fn to_value(self) -> Value {
         match self {
@@ -69,7 +69,7 @@ impl<'a> View<'a> {
             }
     }
 
-    /// Returns the levels of arrays and objects. Visits all values.
+    /// Returns the nesting depth of arrays and objects. Visits all values.
     pub fn depth(self) -> usize {
         match self {
             View::Array(array) => 1 + array.iter().map(View::depth).max().unwrap_or(0),

@@ -6,7 +6,7 @@ use foldhash::fast::RandomState;
 use std::hash::BuildHasher;
 use triomphe::Arc;
 
-/// A clone shares the table in segments of this many places.
+/// Number of buckets per segment. Clones share the table's segments until they change them.
 const SEGMENT_LEN: usize = 1024;
 const FREE: u32 = 0;
 
@@ -17,8 +17,9 @@ pub(super) struct Wide {
     pub table: Table,
 }
 
-/// Open addressing with linear probing. A place is [`FREE`], or has a position plus 1 in the bits of `mask`. Its other bits are
-/// those of the name's hash, so a search rarely reads another name.
+/// Maps member names to positions, using open addressing with linear probing. A bucket is [`FREE`], or holds a position
+/// plus 1 in the bits of `mask`. Its other bits come from the name's hash, so a lookup rarely reads a non-matching
+/// name.
 #[derive(Clone)]
 pub(super) struct Table {
     pub segments: Vec<Arc<Vec<u32>>>,
@@ -50,19 +51,19 @@ impl Table {
         (entry as usize & self.mask).checked_sub(1)
     }
 
-    /// Lets a place lead to the position of a name with this hash.
+    /// Stores a member's position and hash bits in the bucket `place`.
     fn put(&mut self, place: usize, hash: usize, position: usize) {
         let entry = u32::try_from(hash & !self.mask | (position + 1)).expect("fewer than 2^32 members");
         self.set(place, entry);
     }
 
-    /// Requires: the table does not have the name.
+    /// Requires: the name is not already in the table.
     fn insert(&mut self, name: &[u8], position: usize) {
         let hash = self.hash(name);
         self.put(self.probe(hash, |_| false).0, hash, position);
     }
 
-    /// Returns the place and the position that `is_match` accepts, or else a free place for this hash.
+    /// Returns the bucket and the member position that `is_match` accepts, or else a free bucket for this hash.
     fn probe(&self, hash: usize, is_match: impl Fn(usize) -> bool) -> (usize, Option<usize>) {
         let mut place = hash & self.mask;
         loop {
@@ -93,7 +94,7 @@ pub(super) fn text(name: View<'_>) -> &[u8] {
     if let View::String(text) = name { text } else { &[] }
 }
 
-/// Removes the members whose name has occurred before. The first one with a name gets the last value.
+/// Removes duplicate members. A repeated name keeps its first position and its last value.
 pub(super) fn without_duplicates<'a>(
     members: impl Iterator<Item = (&'a [u8], Value)>,
     count: usize,
@@ -175,13 +176,13 @@ impl Wide {
         }
     }
 
-    /// Returns the place of a member, and the hash of its name.
+    /// Returns a member's bucket, and the hash of its name.
     fn place_of(&self, position: usize) -> (usize, usize) {
         let hash = self.table.hash(self.name(position));
         (self.table.probe(hash, |found| found == position).0, hash)
     }
 
-    /// Frees a place, and moves up the entries that have passed it.
+    /// Clears a bucket, and shifts back the entries whose probe sequence passed through it.
     fn free(&mut self, mut hole: usize) {
         let mask = self.table.mask;
         let mut place = (hole + 1) & mask;
