@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 pub type Args<'a> = &'a [&'a [u8]];
 
-/// The arguments that have not been read. `option` names the place in an error.
+/// A cursor over the remaining arguments. The methods' `option` parameter names the option in error messages.
 pub(crate) struct Cursor<'a>(pub Args<'a>);
 
 impl<'a> Cursor<'a> {
@@ -15,7 +15,7 @@ impl<'a> Cursor<'a> {
         self.0.split_off_first().copied()
     }
 
-    /// Reads the next argument if it is `word`, in any case.
+    /// Consumes the next argument if it equals `word`, ignoring case.
     pub(crate) fn flag(&mut self, word: &str) -> bool {
         self.0.first().is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes())) && self.next().is_some()
     }
@@ -46,7 +46,7 @@ impl<'a> Cursor<'a> {
         if range.contains(&number) { Ok(number) } else { Err(Error::OutOfBounds(option)) }
     }
 
-    /// Reads a count and as many arguments.
+    /// Reads a count, followed by that many arguments.
     pub(crate) fn list(&mut self, option: &'static str) -> Result<Args<'a>, Error> {
         let count = self.count(option)?;
         self.0.split_off(..count).ok_or(Error::MissingArgument(option))
@@ -63,13 +63,13 @@ impl<'a> Cursor<'a> {
         choice.copied().ok_or_else(|| unsupported(option, value))
     }
 
-    /// Reads the value of an option of which only one value is implemented.
+    /// Reads an option's value, and fails unless it is the one `supported` value.
     pub(crate) fn only(&mut self, option: &'static str, supported: &str) -> Result<(), Error> {
         if self.flag(supported) { Ok(()) } else { Err(unsupported(option, self.value(option)?)) }
     }
 }
 
-/// Returns an argument in upper case, or nothing if it is too long to be a keyword.
+/// Returns an argument in upper case, or an empty string if it is too long to be a keyword.
 pub(crate) fn keyword(argument: &[u8]) -> String {
     if argument.len() > 32 { String::new() } else { String::from_utf8_lossy(argument).to_ascii_uppercase() }
 }

@@ -1,9 +1,9 @@
-//! Asks the caller now and then whether a search has taken too long.
+//! Search timeouts. A search counts its work, and periodically calls back to check whether its time is up.
 
 use crate::error::Error;
 use std::cell::Cell;
 
-/// The work between two questions. A unit is about one distance or one condition for one document.
+/// Work units between timeout checks. One unit is roughly one vector distance, or one condition tested on one document.
 const INTERVAL: usize = 1024;
 
 pub struct Deadline<'a> {

@@ -1,9 +1,9 @@
-//! Sets of documents, as a query combines them.
+//! Sets of document IDs, with the set operations that queries need.
 
 use crate::postings::DocId;
 use crate::slab::ones;
 
-/// A set with more than one of so many documents is a bitmap. Sorting a list of them would take longer.
+/// A set that holds more than `1 / SPARSENESS` of all documents uses a bitmap, which is faster than sorting a list.
 const SPARSENESS: usize = 512;
 
 #[derive(Clone)]
@@ -156,12 +156,12 @@ impl DocSet {
     }
 }
 
-/// Collects documents in any order.
+/// Builds a [`DocSet`] from documents added in any order.
 pub(crate) struct Union {
-    /// All documents are below this number.
+    /// An exclusive upper bound on document IDs.
     end: usize,
     list: Vec<DocId>,
-    /// Empty while the documents are in the list.
+    /// The bitmap. Empty while `list` is in use.
     words: Vec<u64>,
 }
 
@@ -170,7 +170,7 @@ impl Union {
         Union { end, list: Vec::new(), words: Vec::new() }
     }
 
-    /// Prepares for so many further documents.
+    /// Switches to a bitmap if `count` more documents would make the list too long.
     pub(crate) fn reserve(&mut self, count: usize) {
         if (self.list.len() + count).saturating_sub(16) * SPARSENESS > self.end {
             self.bitmap();

@@ -1,4 +1,4 @@
-//! The values of a key that an index needs. They are taken under the lock of a slot, and analyzed after it.
+//! The values that an index needs from a key. They are extracted under the slot lock, and analyzed after its release.
 
 use crate::definition::{Definition, Field, Kind, Properties};
 use crate::error::Misfit;
@@ -7,7 +7,7 @@ use crate::vector::Space;
 use keyspace::thin::SharedBytes;
 use keyspace::types::hash::HashValue;
 
-/// An index needs up to so many bytes for each field of a document, and for each byte of a text whose words are all new.
+/// Upper estimates of index growth: bytes per document field, and bytes per byte of text if every word is new.
 const GROWTH_PER_FIELD: usize = 256;
 const GROWTH_PER_BYTE: usize = 24;
 
@@ -22,13 +22,13 @@ pub enum Source<'a> {
     Json(&'a json::Value),
 }
 
-/// The value of a field.
+/// A field's value before analysis.
 #[derive(Clone, Debug)]
 pub(crate) enum Raw {
     Missing,
-    /// The value in a hash, or the strings or vectors in JSON. JSON's null has none.
+    /// A hash field's value, or the strings or vectors at a JSON path. Empty for JSON null.
     Strings(Vec<SharedBytes>),
-    /// With the [rest](Value::rest) of the first.
+    /// JSON numbers, and the [rounding error](Value::rest) of the first one.
     Numbers(Vec<f64>, Option<i16>),
 }
 
@@ -40,9 +40,9 @@ pub struct Document {
 
 #[derive(Clone, Debug)]
 enum Content {
-    /// The values of a hash, in the order of the schema, and those for the rules of the definition.
+    /// A hash's values: the schema fields in order, and the inputs for options such as FILTER.
     Fields(Vec<Raw>, Vec<Option<SharedBytes>>),
-    /// Shares its blocks with the key. Its paths are evaluated later, because they can have many matches.
+    /// A JSON document that shares memory with the key. Paths are evaluated later, because they can have many matches.
     Json(json::Value),
 }
 
@@ -77,12 +77,12 @@ impl Document {
         Document { content, growth_bytes }
     }
 
-    /// Returns a high estimate of the memory that an index needs for this document.
+    /// Returns an upper estimate of the index memory needed for this document.
     pub fn growth_bytes(&self) -> usize {
         self.growth_bytes
     }
 
-    /// Returns `None` if the FILTER of the definition leaves the key out.
+    /// Returns the document's language, score and payload, or `None` if the index's FILTER rejects it.
     pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<Properties> {
         let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
             Content::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
@@ -118,7 +118,7 @@ fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<Raw, Misfit> {
     if let Kind::Vector { space, .. } = &field.kind {
         let arrays =
             matches.iter().filter(|value| !value.is_null()).map(|value| value.elements().map(Vec::from_iter));
-        // Otherwise, the matches are the components of one vector.
+        // If the matches are not all arrays, treat them as the components of a single vector.
         let vectors = arrays.collect::<Option<Vec<_>>>().unwrap_or_else(|| vec![values]);
         let vectors = vectors.iter().map(|components| vector_from_json(field, space, components));
         return vectors.collect::<Result<_, _>>().map(Raw::Strings);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A client's bytes in an error text: shortened, and without line breaks.
+/// Client input quoted in an error message: truncated, and without control characters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Excerpt(Box<str>);
 

@@ -1,4 +1,4 @@
-//! HIGHLIGHT and SUMMARIZE. They split the returned texts again, so an index stores nothing for them.
+//! HIGHLIGHT and SUMMARIZE. Both tokenize the returned text again, so they need no data in the index.
 
 use crate::arguments::{Args, Cursor};
 use crate::deadline::Deadline;
@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// As in Redis, LEN counts words of this size.
+/// The assumed word length for converting LEN to bytes, as in Redis.
 const WORD_BYTES: usize = 6;
-/// Matches at most so many words apart are in one fragment.
+/// The maximum distance, in words, between consecutive matches in one fragment.
 const FRAGMENT_GAP: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -148,7 +148,7 @@ impl Markup {
         }
     }
 
-    /// Changes the text of a field.
+    /// Highlights and summarizes a field's text in place.
     pub(crate) fn apply(
         &self,
         field: TextFields,
@@ -225,7 +225,8 @@ impl Markup {
         Ok(out)
     }
 
-    /// Returns the fragments with the most different clauses, in the order of the text, and each with its context.
+    /// Returns the fragments that match the most distinct clauses, in text order. Each range includes the surrounding
+    /// context.
     fn best_fragments<'m>(&self, text: &[u8], marks: &'m [Mark]) -> Vec<(Range<usize>, &'m [Mark])> {
         let mut best = Vec::from_iter(marks.chunk_by(|a, b| b.position - a.position <= FRAGMENT_GAP));
         best.sort_by_cached_key(|marks| {
@@ -248,7 +249,7 @@ impl Markup {
     }
 }
 
-/// Skips a word at the start of the range, which may be cut, and the separators behind it.
+/// Returns where the context starts, skipping the possibly partial first word in `range` and the separators after it.
 fn start_of_context(text: &[u8], range: Range<usize>) -> usize {
     range
         .clone()
@@ -257,7 +258,7 @@ fn start_of_context(text: &[u8], range: Range<usize>) -> usize {
         .unwrap_or(range.end)
 }
 
-/// Like [`start_of_context`], from the end. As in Redis, one separator stays if no word does.
+/// Like [`start_of_context`], but from the end. As in Redis, one separator is kept if no whole word fits.
 fn end_of_context(text: &[u8], range: Range<usize>) -> usize {
     let mut rest = range.clone().rev().skip_while(|&at| is_word_byte(text[at]));
     rest.find(|&at| is_word_byte(text[at]) || at == range.start).map_or(range.start, |at| at + 1)

@@ -4,7 +4,7 @@ use crate::wire::{Reader, Writer};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// The first byte of encoded hits. It changes with the encoding.
+/// The format version, sent as the first byte. Increment it when the encoding changes.
 const VERSION: u8 = 1;
 
 /// What SORTBY compares.
@@ -29,11 +29,11 @@ impl<T> SortValue<T> {
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Hit {
     pub(crate) key: Vec<u8>,
-    /// Counts the documents that were added to the index before this one.
+    /// The document's insertion order in its index, used to break ties.
     pub(crate) sequence: u64,
     pub(crate) score: f64,
     pub(crate) sort_value: SortValue<Vec<u8>>,
-    /// One for each similarity of the query. A hit can be outside of a range.
+    /// One distance per vector clause in the query. `None` if the hit is outside that VECTOR_RANGE.
     pub(crate) distances: Vec<Option<f64>>,
     /// Names and values. JSON's null is `None`.
     pub(crate) fields: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -47,7 +47,7 @@ impl Hit {
         &self.key
     }
 
-    /// Takes the value for SORTBY and the distances from a hit for a later state of the key.
+    /// Copies the sort value and distances from `later`, a hit for a newer version of the key.
     pub fn update(&mut self, later: Hit) {
         (self.sort_value, self.distances) = (later.sort_value, later.distances);
     }
@@ -67,12 +67,12 @@ impl Hit {
     }
 }
 
-/// What decides the place of a hit. An index and the merge of shards compare the same values.
+/// The values that determine a hit's rank, both within an index and when merging shard results.
 #[derive(Clone, Copy)]
 pub(crate) struct Rank<'a> {
     pub sort_value: SortValue<&'a [u8]>,
     pub score: f64,
-    /// That of the first similarity.
+    /// The distance for the query's first vector clause.
     pub distance: Option<f64>,
     pub sequence: u64,
     pub key: &'a [u8],
@@ -110,7 +110,7 @@ impl Order {
 
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Hits {
-    /// The number of all matches, also of those outside of LIMIT.
+    /// The total number of matches, including those outside LIMIT.
     pub total: u64,
     pub hits: Vec<Hit>,
     /// The greatest score of all matches with BM25STD.NORM, and otherwise 0.
@@ -128,7 +128,7 @@ impl Hits {
         let mut out = Writer(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
-        // Only newer options need the rest, so a node of an earlier release never gets it.
+        // This trailer is needed only for options that older releases lack, so an older node never receives it.
         if self.max_score > 0.0
             || self.hits.iter().any(|hit| hit.payload.is_some() || !hit.explanation.is_empty())
         {

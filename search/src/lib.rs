@@ -5,6 +5,9 @@
 //!  FT.SEARCH ──▶ Request ──▶ Index::search ──▶ Hits ──▶ Request::page, load, reply
 //! ```
 //!
+//! Start with [`Definition`], an index's schema and options, and [`Index`], which holds one node's documents.
+//! [`Request`] is a parsed FT.SEARCH command, and [`Aggregation`] is a planned FT.AGGREGATE command.
+//!
 //! docs/internals/search.md describes the data structures.
 
 pub mod limits;

@@ -1,47 +1,47 @@
 //! The limits of definitions and queries. Exceeding one is an error, unless its comment says otherwise.
 
-/// The fields of an index.
+/// Fields per index.
 pub const FIELDS: usize = 1024;
-/// The TEXT fields of an index.
+/// TEXT fields per index.
 pub const TEXT_FIELDS: usize = 128;
-/// The words or tags in one field of a document, and their bytes.
+/// Words or tags per document field. `FIELD_BYTES` limits their total size.
 pub const WORDS: u32 = 1 << 24;
 pub const FIELD_BYTES: usize = 1 << 30;
-/// The components of a vector.
+/// Dimensions per vector.
 pub const DIMENSIONS: usize = 32_768;
-/// M of an HNSW field.
+/// The M parameter of an HNSW field.
 pub const LINKS: usize = 512;
-/// Parentheses, negations and field names inside each other.
+/// Nesting depth of parentheses, negations and field modifiers.
 pub const NESTING: usize = 256;
-/// The words, tags and other conditions of a query.
+/// Words, tags and other conditions per query.
 pub const CLAUSES: usize = 100_000;
-/// The values that an expression reads and makes for one row, together.
+/// Total size of the values that an expression reads and creates for one row.
 pub const EXPRESSION_BYTES: usize = 64 << 20;
-/// The text of all expressions of an aggregation. A parameter counts each time that it is used.
+/// Total length of an aggregation's expressions. A parameter counts each time it is used.
 pub const PIPELINE_BYTES: usize = 1 << 20;
-/// The properties of a row, and the steps of an aggregation.
+/// Properties per row, and steps per aggregation.
 pub const PROPERTIES: usize = 4096;
-/// The steps with GROUPBY, SORTBY or LIMIT.
+/// GROUPBY, SORTBY and LIMIT steps per aggregation.
 pub const STAGES: usize = 64;
-/// The reducers of one GROUPBY.
+/// Reducers per GROUPBY.
 pub const REDUCERS: usize = 256;
-/// The properties of one SORTBY.
+/// Properties per SORTBY.
 pub const SORT_KEYS: usize = 32;
-/// The VECTOR_RANGE conditions of a query.
+/// VECTOR_RANGE conditions per query.
 pub const VECTOR_RANGES: usize = 16;
-/// The bytes that a query takes from PARAMS and synonyms. One counts each time that it is used.
+/// Bytes substituted into a query from PARAMS and synonyms, counting every use.
 pub const PARAMETER_BYTES: usize = 64 << 20;
 /// The words and tags to which all patterns and stems of a query expand.
 pub const EXPANSIONS: usize = 1_000_000;
-/// The characters of a fuzzy word.
+/// Characters per fuzzy word.
 pub const FUZZY_CHARS: usize = 100;
-/// The bytes of a wildcard pattern.
+/// Bytes per wildcard pattern.
 pub const WILDCARD_BYTES: usize = 1024;
-/// The parts of an AND with SLOP or INORDER.
+/// Operands of an AND that has SLOP or INORDER.
 pub const NEAR_PARTS: usize = 1024;
-/// Each of the two numbers of LIMIT in FT.SEARCH, by default.
+/// The default maximum for both the offset and the count of LIMIT in FT.SEARCH.
 pub const RESULTS: usize = 1_000_000;
-/// The fields of RETURN.
+/// Fields per RETURN clause.
 pub const RETURNED_FIELDS: usize = 4096;
 /// SORTBY compares only this many bytes of a TEXT or TAG field that is not SORTABLE.
 pub const SORT_BYTES: usize = 256;

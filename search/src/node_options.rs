@@ -1,7 +1,7 @@
-//! What the node of the client adds to a query, so that all shards read it alike.
+//! Settings that the client's node attaches to a query, so that all shards interpret it the same way.
 //!
-//! These options travel as PARAMS with names that no query can refer to. A node of an earlier release ignores those, whereas
-//! it would refuse an unknown argument.
+//! These options are sent as PARAMS whose names no query can refer to. An older node ignores unused parameters, but
+//! would reject an unknown argument.
 
 use crate::arguments::Cursor;
 use crate::error::Error;
@@ -16,11 +16,12 @@ const INTEGERS: &[u8] = b"node:integers";
 pub struct NodeOptions {
     /// A prefix, suffix or infix with fewer bytes matches nothing.
     pub min_affix_bytes: usize,
-    /// A pattern stands for its first so many words or tags. From [`limits::EXPANSIONS`] on, only that limit applies.
+    /// The maximum number of terms that a pattern expands to. If this is [`limits::EXPANSIONS`] or more, only that
+    /// limit applies.
     pub max_expansions: usize,
-    /// The limit of each of the two numbers of LIMIT, if it is not the command's default.
+    /// The maximum offset and count for LIMIT. `None` selects the command's default.
     pub max_results: Option<usize>,
-    /// The node understands rows with exact large integers.
+    /// Whether the client's node can decode rows that contain exact large integers.
     pub reads_integers: bool,
 }
 
@@ -51,7 +52,7 @@ impl NodeOptions {
         args.flatten().collect()
     }
 
-    /// Takes a pair of PARAMS. Returns false if it is an ordinary parameter.
+    /// Applies a PARAMS pair if it is a node option. Returns false for an ordinary parameter.
     pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> Result<bool, Error> {
         let count = || Cursor(&[value]).count("PARAMS");
         match name {
@@ -65,7 +66,7 @@ impl NodeOptions {
     }
 }
 
-/// Checks the two numbers of LIMIT.
+/// Checks LIMIT's offset and count against `max`.
 pub(crate) fn check_limit((offset, count): (usize, usize), max: usize) -> Result<(), Error> {
     if count > max {
         return Err(Error::Results("LIMIT", max));

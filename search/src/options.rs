@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// An identifier in RETURN, and its name in the reply.
 pub(crate) type Returned<'a> = (&'a [u8], &'a [u8]);
 
-/// The options as they are written.
+/// The parsed options, before defaults are applied and names are resolved.
 #[derive(Default)]
 pub(crate) struct Options<'a> {
     pub context: Context<'a>,
@@ -35,7 +35,7 @@ pub(crate) struct Options<'a> {
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
     payload: &'a [u8],
-    /// The names of the node's options. A client cannot replace one with a parameter of its own.
+    /// The node options seen so far. Duplicates are rejected, so that a client's parameter cannot override one.
     node_names: BTreeSet<&'a [u8]>,
     pub timeout_ms: Option<u64>,
 }
@@ -68,7 +68,7 @@ impl<'a> Options<'a> {
         self.markup.get_or_insert_with(|| Markup::new(definition))
     }
 
-    /// `position` is that of the option, for an error.
+    /// Parses one option. `position` is its argument index, for error messages.
     fn parse_one(
         &mut self,
         definition: &Definition,
@@ -97,7 +97,7 @@ impl<'a> Options<'a> {
                 self.tanh_factor = Some(cursor.count_in("BM25STD_TANH_FACTOR", 1..=10_000)?)
             }
             "PAYLOAD" => self.payload = cursor.value("PAYLOAD")?,
-            // The built-in expanders always work together.
+            // The name is ignored, because the built-in expanders always run together.
             "EXPANDER" => {
                 _ = cursor.one_of("EXPANDER", &["DEFAULT", "SBSTEM", "SYNONYM", "PHONETIC"], |name| name)?
             }
@@ -161,7 +161,7 @@ fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<Returned<'a>>, Erro
     Ok(returned)
 }
 
-/// Reads the name of a field of a kind. Returns its place, unless it is NOINDEX.
+/// Reads the name of a field of type `kind`. Returns its schema position, or `None` for a NOINDEX field.
 fn parse_field(
     definition: &Definition,
     cursor: &mut Cursor<'_>,

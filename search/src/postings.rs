@@ -1,11 +1,11 @@
-//! The documents that have a vector.
+//! The set of documents that contain a given vector.
 
 use roaring::RoaringBitmap;
 
-/// The number of a document in its index.
+/// Identifies a document within its index.
 pub(crate) type DocId = u32;
 
-/// Most vectors are in one document, which needs no allocation.
+/// A set of documents that needs no allocation in the common case of a single member.
 #[derive(Clone, Default)]
 pub(crate) enum Postings {
     #[default]
@@ -72,5 +72,5 @@ impl Postings {
 }
 
 const BITMAP_BYTES: usize = 160;
-/// Two bytes in an array that is three quarters full on average.
+/// The estimated cost per member: two bytes, in an array that is three quarters full on average.
 const ENTRY_BYTES: usize = 3;

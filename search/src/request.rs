@@ -1,4 +1,4 @@
-//! The arguments of FT.SEARCH, and what follows from them for the hits.
+//! A parsed FT.SEARCH request, and how it merges, pages and loads hits.
 
 use crate::arguments::{Args, Cursor};
 use crate::deadline::Deadline;
@@ -16,16 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SortKey {
-    /// A place in the schema.
+    /// The nth field of the schema.
     Field(usize),
-    /// A place among the similarities of the query.
+    /// The distance from the query's nth vector clause.
     Distance(usize),
 }
 
 /// The fields of a hit in the reply, in this order.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Content {
-    /// Names, and places among the similarities of the query.
+    /// Each distance's name, and the index of its vector clause.
     pub distances: Vec<(Vec<u8>, usize)>,
     stored: Vec<(Vec<u8>, Location)>,
     /// All fields of a hash, or the whole JSON document.
@@ -49,15 +49,16 @@ pub struct Request {
     markup: Option<Markup>,
     pub(crate) language: Language,
     pub(crate) with_sort_keys: bool,
-    /// Redis shows the sort key as text if it has loaded it with all fields of a hash.
+    /// Whether to return the sort key as a string. Redis does so when it loads the key along with all other hash
+    /// fields.
     pub(crate) shows_stored_sort_key: bool,
-    /// From dialect 3: a path returns the array of all its matches.
+    /// In dialect 3 and later, a JSON path returns an array of all its matches.
     pub(crate) returns_arrays: bool,
     pub(crate) node: NodeOptions,
     timeout_ms: Option<u64>,
 }
 
-/// Returns the place of the similarity whose distance has this name.
+/// Returns the index of the vector clause whose distance is called `name`.
 fn distance_named(query: &Query, name: &[u8]) -> Option<usize> {
     query.similarities().position(|to| to.alias.as_deref() == Some(name))
 }
@@ -106,7 +107,7 @@ impl Content {
             } else if let Some((_, field)) = definition.field(identifier) {
                 content.stored.push((name.to_vec(), field.location.clone()));
             } else if definition.key_type() == KeyType::Hash || identifier.starts_with(b"$") {
-                // Like a field that no document has, a wrong path returns nothing.
+                // An invalid path yields no value, like a missing field.
                 let location = Location::parse(identifier, definition.key_type());
                 content.stored.extend(location.map(|location| (name.to_vec(), location)));
             }
@@ -177,12 +178,12 @@ impl Request {
             || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
     }
 
-    /// Whether it finds and sorts its hits by the first `count` fields of the schema alone.
+    /// Whether matching and sorting use only the first `count` schema fields.
     pub fn needs_only(&self, definition: &Definition, count: usize) -> bool {
         self.fields(definition).last().is_none_or(|&last| last < count)
     }
 
-    /// Returns the fields by which it finds and sorts its hits, apart from their scores.
+    /// Returns the fields used for matching and sorting. Fields that only affect scores are excluded.
     pub(crate) fn fields(&self, definition: &Definition) -> FieldSet {
         let (mut fields, mut texts) = (FieldSet::from_iter(self.query.similarities().map(|to| to.field)), 0);
         self.query.filter.add_fields(&mut fields, &mut texts);
@@ -195,17 +196,17 @@ impl Request {
         fields
     }
 
-    /// Whether more hits come before the page than are on it.
+    /// Whether the LIMIT offset is larger than the page size.
     pub fn is_late_page(&self) -> bool {
         self.offset > self.limit
     }
 
-    /// The number of best hits among which the page is.
+    /// Returns the number of top hits needed to produce the page.
     pub(crate) fn page_end(&self) -> usize {
         self.offset + self.limit
     }
 
-    /// Copies the returned fields from the value of the hit's key. Some are missing if it is too late.
+    /// Copies the requested fields from the key's value into `hit`. Stops early if `is_late` returns true.
     pub fn load(&self, hit: &mut Hit, source: Source<'_>, is_late: &dyn Fn() -> bool) {
         let value_at = |location: &Location| match source {
             Source::Hash { hash, now_ms } => {
@@ -235,7 +236,7 @@ impl Request {
         }
     }
 
-    /// Returns the value of a field with these matches: `None` without one, and `Some(None)` for null.
+    /// Formats a JSON path's matches for the reply. Returns `None` if there are none, and `Some(None)` for null.
     pub(crate) fn json_value(&self, matches: &[json::View<'_>]) -> Option<Option<Vec<u8>>> {
         let first = *matches.first()?;
         let mut text = Vec::new();
@@ -260,7 +261,7 @@ impl Request {
         Some(Some(text))
     }
 
-    /// Merges the results of the shards into those of the reply. A key that several have returned counts once.
+    /// Merges the shards' hits into the requested page. A key returned by several shards counts once.
     pub fn page(&self, shards: Vec<Hits>) -> Hits {
         let mut total = shards.iter().fold(0, |total: u64, shard| total.saturating_add(shard.total));
         let max_score = shards.iter().fold(0.0, |max, shard| shard.max_score.max(max));

@@ -1,4 +1,4 @@
-//! The formulas of SCORER. Each word or tag gets a score, AND and OR combine them, and the document adds its factors.
+//! The SCORER formulas. Each term is scored, AND and OR combine the scores, and per-document factors are applied last.
 
 use crate::error::Error;
 
@@ -8,12 +8,12 @@ const B: f64 = 0.75;
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Scorer {
     Bm25Std,
-    /// The merge of the shards divides by the greatest score.
+    /// BM25STD divided by the highest score, which happens when the shards' results are merged.
     Bm25Norm,
     Bm25Tanh {
         factor: f64,
     },
-    /// The older formula of Redis, without the length of the document.
+    /// Redis' legacy formula, which ignores document length.
     Bm25,
     TfIdf,
     TfIdfDocNorm,
@@ -24,12 +24,12 @@ pub(crate) enum Scorer {
     },
 }
 
-/// What scorers need of a document. Each word counts with the weight of its field.
+/// The per-document inputs to a scorer. Word counts are multiplied by their field's weight.
 pub(crate) struct Figures<'a> {
     /// The value of SCORE_FIELD, or SCORE.
     pub score: f64,
     pub length: f64,
-    /// That of its most frequent word.
+    /// The frequency of the document's most frequent word.
     pub max_frequency: f64,
     pub payload: Option<&'a [u8]>,
     /// The result of [`spread`], if the scorer needs it.
@@ -61,7 +61,7 @@ impl Scorer {
         }
     }
 
-    /// Whether the scores of words are those of BM25STD.
+    /// Whether terms are scored with the BM25STD formula.
     #[inline]
     pub(crate) fn is_bm25std(&self) -> bool {
         matches!(self, Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. })
@@ -79,14 +79,14 @@ impl Scorer {
         }
     }
 
-    /// Returns the score of a word or tag. Without text in the index, that of BM25STD is 0.
+    /// Returns the score of a word or tag. The BM25STD score is 0 if the index contains no text.
     #[inline]
     pub(crate) fn term(&self, idf: f64, frequency: f64, length: f64, mean_length: f64) -> f64 {
         match self {
             Scorer::Bm25Std | Scorer::Bm25Norm | Scorer::Bm25Tanh { .. } if mean_length > 0.0 => {
                 idf * frequency * (K1 + 1.0) / (frequency + K1 * (1.0 - B + B * length / mean_length))
             }
-            // The scores of Redis show that its constant has single precision.
+            // Round the constant to single precision, to reproduce Redis' scores.
             Scorer::Bm25 => idf * frequency / (frequency + f64::from(K1 as f32) * (0.5 + 0.5 * mean_length)),
             Scorer::TfIdf | Scorer::TfIdfDocNorm => idf * frequency,
             Scorer::DisMax => frequency,
@@ -100,7 +100,7 @@ impl Scorer {
         if matches!(self, Scorer::DisMax) { a.max(b) } else { a + b }
     }
 
-    /// Returns the score of a document from that of the query's root. It is never NaN.
+    /// Returns a document's final score, given the combined score of its terms. Never NaN.
     #[inline]
     pub(crate) fn total(&self, sum: f64, document: &Figures<'_>) -> f64 {
         let weighted = sum * document.score;
@@ -126,7 +126,8 @@ fn hamming(a: &[u8], b: &[u8]) -> f64 {
     1.0 / (1.0 + a.iter().zip(b).map(|(a, b)| f64::from((a ^ b).count_ones())).sum::<f64>())
 }
 
-/// Returns the divisor for words that are far from each other. `parts` are the sorted positions of each part of the query.
+/// Returns the divisor that penalizes words for being far apart. `parts` holds the sorted positions of each query
+/// operand.
 pub(crate) fn spread(parts: &[impl AsRef<[u32]>]) -> f64 {
     let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
     let squares = parts.windows(2).map(|pair| f64::from(least_distance(pair[0], pair[1])).powi(2));

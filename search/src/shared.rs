@@ -1,4 +1,4 @@
-//! Blocks that the clones of an index share, and the account of memory that is only needed for a while.
+//! Copy-on-write values shared between index snapshots, and accounting for temporary memory.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -37,7 +37,7 @@ impl Drop for Transient {
     }
 }
 
-/// A value that is copied before a change if it has other owners.
+/// A reference-counted, copy-on-write value.
 #[derive(Default)]
 pub(crate) struct Shared<T>(Arc<(T, Transient)>);
 
@@ -57,7 +57,7 @@ impl<T> Shared<T> {
 }
 
 impl<T: Clone> Shared<T> {
-    /// `bytes` returns the memory that a copy takes.
+    /// Returns a mutable reference, first copying the value if it is shared. `bytes` computes the size of that copy.
     #[inline]
     pub(crate) fn edit(&mut self, bytes: impl FnOnce(&T) -> usize) -> &mut T {
         if !self.0.is_unique() {
@@ -91,7 +91,7 @@ impl<T> Deref for Shared<T> {
 
 const INLINE_BYTES: usize = 14;
 
-/// A string that takes 16 bytes, and a shared block if it does not fit into them.
+/// A 16-byte string that stores short values inline, and longer ones in a shared allocation.
 #[derive(Clone)]
 pub(crate) enum SmallBytes {
     Inline(u8, [u8; INLINE_BYTES]),

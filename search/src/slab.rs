@@ -1,21 +1,22 @@
-//! Items by small numbers. An unused number takes no memory, and a clone shares all pages that do not change.
+//! A sparse array indexed by small IDs. Unused IDs take no memory, and clones share unmodified pages.
 
 use crate::shared::{Shared, Transient};
 use std::ops::{Index, IndexMut};
 use triomphe::{Arc, HeaderSlice};
 
-/// The numbers of a page, and the pages of a branch.
+/// The number of IDs per page, and of pages per branch.
 const FAN: usize = 64;
-/// A page has room for at most so many further items.
+/// The maximum spare capacity of a page, in items.
 const SPARE: usize = 8;
 const PAGE_BYTES: usize = 40;
 
-/// It is a part of its branch, so that only the access to the item misses the cache.
+/// The items for `FAN` consecutive IDs. This header is stored inline in its branch, so that only the item access misses
+/// the cache.
 #[derive(Clone)]
 struct Page<T> {
-    /// A bit for each number that has an item.
+    /// One bit per ID in use.
     used: u64,
-    /// In the order of their numbers. Default values fill the room behind them.
+    /// Sorted by ID. Spare capacity at the end holds default values.
     items: Arc<HeaderSlice<Transient, [T]>>,
 }
 
@@ -24,7 +25,7 @@ impl<T> Page<T> {
         self.used.count_ones() as usize
     }
 
-    /// Returns the place of an item, or else the place where it belongs.
+    /// Returns the item's index in `items`, or `Err` with the index at which to insert it.
     #[inline]
     fn place(&self, id: u32) -> Result<usize, usize> {
         let bit = id as usize % FAN;
@@ -55,7 +56,7 @@ impl<T: Clone + Default> Page<T> {
 
 #[derive(Clone)]
 struct Branch<T> {
-    /// A bit for each page without an unused number.
+    /// One bit per full page.
     full: u64,
     pages: Shared<Vec<Option<Page<T>>>>,
 }
@@ -65,7 +66,7 @@ pub(crate) struct Slab<T> {
     branches: Vec<Branch<T>>,
     len: usize,
     pages: usize,
-    /// The memory of an item, with what its clone allocates.
+    /// The size of an item, including the heap memory that cloning it allocates.
     item_bytes: usize,
 }
 
@@ -75,7 +76,7 @@ impl<T> Default for Slab<T> {
     }
 }
 
-/// Returns the places of the set bits in order.
+/// Returns the indexes of the set bits, in ascending order.
 #[inline]
 pub(crate) fn ones(mut bits: u64) -> impl Iterator<Item = u32> {
     std::iter::from_fn(move || {
@@ -85,14 +86,14 @@ pub(crate) fn ones(mut bits: u64) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Returns the branch of a number, and its page in that branch.
+/// Returns the branch index and page index for an ID.
 #[inline]
 fn path(id: u32) -> (usize, usize) {
     (id as usize / FAN / FAN, id as usize / FAN % FAN)
 }
 
 impl<T> Slab<T> {
-    /// Creates a slab whose items each own about so much further memory.
+    /// Creates a slab whose items each own about `bytes` of heap memory.
     pub(crate) fn with_heap_bytes(bytes: usize) -> Slab<T> {
         Slab { branches: Vec::new(), len: 0, pages: 0, item_bytes: size_of::<T>() + bytes }
     }
@@ -101,7 +102,7 @@ impl<T> Slab<T> {
         self.len
     }
 
-    /// Returns a number above those of all items.
+    /// Returns an exclusive upper bound on the IDs in use.
     pub(crate) fn end(&self) -> usize {
         self.branches.len() * FAN * FAN
     }
@@ -163,7 +164,7 @@ impl<T: Clone + Default> Slab<T> {
         })
     }
 
-    /// Gives an item the lowest unused number.
+    /// Inserts an item at the lowest unused ID, and returns that ID.
     pub(crate) fn insert(&mut self, item: T) -> u32 {
         let id = self.first_unused();
         self.put(id, item);

@@ -1,17 +1,17 @@
 //! A sorted list whose clones share all leaves that do not change.
 //!
-//! The caller defines the order, so an item can be the number of a value that is stored elsewhere. It names a place by a
-//! function `is_before`, which is true for all items before that place.
+//! The caller defines the order, so an item can be the ID of a value stored elsewhere. As with `partition_point`, a
+//! position is specified by a predicate, `is_before`, which is true for all items before it.
 
 use crate::shared::Shared;
 
 /// A leaf with more items is split.
 const LEAF_LEN: usize = 512;
-/// A leaf has room for at most so many further items.
+/// The maximum spare capacity of a leaf, in items.
 const SPARE: usize = 32;
 const LEAF_BYTES: usize = 48;
 
-/// A number with the key by which it is sorted, in 12 bytes.
+/// An ID and its sort key, packed into 12 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
 pub(crate) struct Keyed {
@@ -19,8 +19,8 @@ pub(crate) struct Keyed {
     pub id: u32,
 }
 
-/// Moves the items to a block of their size if there is room for more than `spare` others. With `shrink_to_fit`, the
-/// allocator would keep a block that is half full.
+/// Reallocates `items` to fit if its spare capacity exceeds `spare`. With `shrink_to_fit`, the allocator would keep a
+/// block that is half full.
 pub(crate) fn trim<T>(items: &mut Vec<T>, spare: usize) {
     if items.capacity() - items.len() > spare {
         let mut exact = Vec::with_capacity(items.len());
@@ -51,14 +51,14 @@ impl<T: Copy> Sorted<T> {
         (self.len + self.leaves.len() * SPARE / 2) * size_of::<T>() + self.leaves.len() * LEAF_BYTES
     }
 
-    /// Returns a leaf and a place in it. Only in the last leaf can the place be the end.
+    /// Returns a leaf index and an offset in that leaf. The offset can be past the end only for the last leaf.
     fn find(&self, is_before: impl Fn(T) -> bool) -> (usize, usize) {
         let Some((_, others)) = self.leaves.split_last() else { return (0, 0) };
         let leaf = others.partition_point(|leaf| is_before(leaf[leaf.len() - 1]));
         (leaf, self.leaves[leaf].partition_point(|&item| is_before(item)))
     }
 
-    /// Returns the item at a place.
+    /// Returns the first item for which `is_before` is false.
     pub(crate) fn at(&self, is_before: impl Fn(T) -> bool) -> Option<T> {
         let (leaf, at) = self.find(is_before);
         self.leaves.get(leaf)?.get(at).copied()
@@ -68,7 +68,7 @@ impl<T: Copy> Sorted<T> {
         self.leaves.iter().flat_map(|leaf| leaf.iter().copied())
     }
 
-    /// Returns the items between two places, in pieces.
+    /// Returns the items between two positions, as one slice per leaf.
     pub(crate) fn between(
         &self,
         is_before_start: impl Fn(T) -> bool,
@@ -100,7 +100,7 @@ impl<T: Copy> Sorted<T> {
         }
     }
 
-    /// Requires: there is an item at the place.
+    /// Removes the first item for which `is_before` is false. Requires: that item exists.
     pub(crate) fn remove(&mut self, is_before: impl Fn(T) -> bool) {
         let (leaf, at) = self.find(is_before);
         let leaves = self.leaves.edit_list();

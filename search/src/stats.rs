@@ -1,4 +1,4 @@
-//! The figures of an index, and the reply of FT.INFO.
+//! Index statistics, and the FT.INFO reply.
 
 use crate::definition::{Definition, Field, KeyType, Kind};
 use crate::reply::reply_to;
@@ -7,7 +7,7 @@ use crate::words::{Language, StopWords};
 use keyspace::types::number::double_text;
 use protocol::{Reply, Resp};
 
-/// The first byte of encoded figures. It changes with the encoding.
+/// The format version, sent as the first byte. Increment it when the encoding changes.
 const VERSION: u8 = 1;
 const GC_STATS: &str = "bytes_collected total_ms_run total_cycles average_cycle_time_ms last_run_time_ms \
     gc_numeric_trees_missed gc_blocks_denied";
@@ -15,17 +15,17 @@ const GC_STATS: &str = "bytes_collected total_ms_run total_cycles average_cycle_
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Stats {
     pub documents: u64,
-    /// The documents that were ever added.
+    /// The number of documents ever added.
     pub additions: u64,
-    /// The distinct words. A word counts in each shard that has it.
+    /// The number of distinct words. A word counts once per shard that has it.
     pub words: u64,
-    /// The pairs of a document and one of its words, tags or numbers.
+    /// The number of (document, value) pairs, where a value is a word, tag or number.
     pub records: u64,
     pub document_bytes: u64,
     /// The memory for words, tags and numbers.
     pub inverted_bytes: u64,
     pub vector_bytes: u64,
-    /// How often a document was left out because a value did not fit its field.
+    /// How often a document was rejected because a field had an invalid value.
     pub failures: u64,
     /// The reason and the key.
     pub last_failure: Option<(Vec<u8>, Vec<u8>)>,
@@ -45,7 +45,7 @@ impl Stats {
         ]
     }
 
-    /// Adds the figures of another shard.
+    /// Adds another shard's statistics.
     pub fn add(&mut self, other: &Stats) {
         let mut other = other.clone();
         for (own, other) in self.counters().into_iter().zip(other.counters()) {
@@ -82,7 +82,7 @@ enum Item<'a> {
     Double(f64),
     List(Vec<Item<'a>>),
     Map(Vec<(&'static str, Item<'a>)>),
-    /// RESP2 has the flags behind the pairs, and RESP3 has them under a key.
+    /// A map with flags. RESP2 appends the flags to the pairs, and RESP3 lists them under a `flags` key.
     Flagged(Vec<(&'static str, Item<'a>)>, Vec<&'static str>),
 }
 
@@ -144,7 +144,7 @@ impl<'a> Item<'a> {
 
 /// Appends the reply of FT.INFO. `percent_indexed` is between 0 and 1.
 ///
-/// node-redis 4 reads the pairs by their positions. Those about parts that only Redis has are 0.
+/// The order matters, because node-redis 4 reads the fields by position. Fields that describe Redis internals are 0.
 pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &mut Vec<u8>, resp3: bool) {
     let (reason, key) =
         stats.last_failure.as_ref().map_or((&b"N/A"[..], &b"N/A"[..]), |(reason, key)| (reason, key));

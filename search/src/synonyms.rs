@@ -1,4 +1,4 @@
-//! The synonyms of an index. Only queries use them, so they can change while the index stays.
+//! The synonyms of an index. They are expanded at query time, so changing them needs no reindexing.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -9,7 +9,7 @@ type Lookup = Box<dyn Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync>;
 pub struct Synonyms(Arc<RwLock<Option<Lookup>>>);
 
 impl Synonyms {
-    /// Returns the other words of the groups of a word in lower case.
+    /// Returns the other members of the synonym groups that contain the lowercase `word`.
     pub fn of(&self, word: &[u8]) -> Vec<Vec<u8>> {
         self.0
             .read()

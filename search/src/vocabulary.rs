@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub struct TermCounts {
     documents: u64,
-    /// The documents by the number of a word of the query, and by a term that is near it. Tags have the number 0.
+    /// Document counts, keyed by the index of a query word and a term similar to that word. FT.TAGVALS always uses
+    /// index 0.
     terms: BTreeMap<(u64, Vec<u8>), u64>,
 }
 
@@ -100,7 +101,7 @@ impl TagValues {
 pub struct SpellCheck {
     /// The distinct words of the query, each with its fields and the pattern of its corrections.
     words: Vec<(Vec<u8>, TextFields, Pattern)>,
-    /// The names of dictionaries.
+    /// The dictionaries named by TERMS INCLUDE and TERMS EXCLUDE.
     pub included: BTreeSet<Vec<u8>>,
     pub excluded: BTreeSet<Vec<u8>>,
 }

@@ -27,7 +27,7 @@ impl Writer {
     }
 }
 
-/// Allocates only for bytes that it has read, whatever a length claims.
+/// Decodes untrusted input. Allocations are bounded by the bytes actually present, not by length prefixes.
 pub(crate) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {

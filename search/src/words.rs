@@ -1,4 +1,4 @@
-//! Splits text into words, and finds their stems and sounds.
+//! Tokenization, stemming and phonetic encoding.
 
 use crate::arguments::unsupported;
 use crate::error::Error;
@@ -14,9 +14,9 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
     "was", "will", "with",
 ];
 
-/// A shorter word of a document is only found as it is written.
+/// Shorter words in documents are not stemmed.
 pub(crate) const MIN_STEMMED_BYTES: usize = 4;
-/// So is a longer word.
+/// Longer words get no stem or phonetic code.
 const MAX_ANALYZED_BYTES: usize = 256;
 const MIN_PHONETIC_BYTES: usize = 3;
 
@@ -43,7 +43,7 @@ pub(crate) fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
-/// Returns where the words of a text are. A backslash makes the next byte a part of the word.
+/// Returns the byte range of each word. A backslash makes the next byte part of the word.
 pub(crate) fn spans(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -74,7 +74,8 @@ pub(crate) fn split(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     spans(text).map(|span| normalized(&text[span]))
 }
 
-/// Converts each character on its own, so that the result for a prefix is a prefix. Outside UTF-8, only ASCII changes.
+/// Lowercases each character independently, so that prefixes remain prefixes. In invalid UTF-8, only ASCII letters
+/// change.
 pub fn lower_case(mut text: Vec<u8>) -> Vec<u8> {
     if !text.is_ascii()
         && let Ok(text) = str::from_utf8(&text)
@@ -106,7 +107,7 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
     ("turkish", Algorithm::Turkish),
 ];
 
-/// A place in [`LANGUAGES`].
+/// An index into [`LANGUAGES`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Language(pub u8);
 
@@ -125,7 +126,8 @@ impl Language {
         match str::from_utf8(word) {
             Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
                 let algorithm = LANGUAGES[usize::from(self.0)].1;
-                // The Greek stemmer panics for some words, such as "αντιθετε". The server's hook lets that unwind.
+                // The Greek stemmer panics for some words, such as "αντιθετε". The server's panic hook lets this panic
+                // unwind.
                 std::panic::catch_unwind(|| Stemmer::create(algorithm).stem(text).as_bytes().to_vec())
                     .unwrap_or_else(|_| word.to_vec())
             }
@@ -139,7 +141,7 @@ pub(crate) fn sound(word: &[u8]) -> Option<Vec<u8>> {
     if !(MIN_PHONETIC_BYTES..=MAX_ANALYZED_BYTES).contains(&word.len()) {
         return None;
     }
-    // The encoder slices by bytes, and expects three of them after it has trimmed spaces.
+    // Pass only ASCII without spaces: the encoder slices by byte, and expects at least three bytes after trimming.
     let text = String::from_iter(
         word.iter().map(|&byte| if byte.is_ascii_alphabetic() { char::from(byte) } else { '_' }),
     );

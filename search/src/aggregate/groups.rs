@@ -1,4 +1,4 @@
-//! GROUPBY.
+//! GROUPBY: assigns rows to groups and feeds each group's reducers.
 
 use super::reducers::{Reducer, State};
 use super::rows::{Rows, read_row, write_value};
@@ -10,7 +10,7 @@ use fastrand::Rng;
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
 
-/// The row of a group has its keys, and then a value for each reducer.
+/// A GROUPBY clause. Each output row has the group's keys, followed by one value per reducer.
 pub(super) struct Grouping {
     pub keys: Vec<usize>,
     pub reducers: Vec<Reducer>,
@@ -18,9 +18,9 @@ pub(super) struct Grouping {
 
 pub(super) struct Groups<'a> {
     grouping: &'a Grouping,
-    /// Numbers the groups by their encoded keys, in the order of their first rows.
+    /// Maps each group's encoded keys to its number. Groups are numbered in order of first appearance.
     numbers: HashMap<Box<[u8]>, usize, FixedState>,
-    /// For each group, one for each reducer.
+    /// The reducer states of all groups: `reducers.len()` consecutive entries per group.
     states: Vec<State>,
     /// The encoded keys of the current row.
     key: Writer,
@@ -33,7 +33,7 @@ impl<'a> Groups<'a> {
         Groups { grouping, numbers, states: Vec::new(), key: Writer::default(), rng: Rng::with_seed(seed) }
     }
 
-    /// Finds or adds a group, and returns the place of its first state.
+    /// Finds or adds a group, and returns the index of its first entry in `states`.
     #[inline]
     fn find<'v>(&mut self, keys: impl Iterator<Item = &'v Value>) -> usize {
         self.key.0.clear();
@@ -47,7 +47,7 @@ impl<'a> Groups<'a> {
         number * self.grouping.reducers.len()
     }
 
-    /// If keys are lists, the row is in a group for each combination of their items.
+    /// Adds a row to its group. If keys are lists, the row joins one group for each combination of their items.
     pub(super) fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
         let Grouping { keys, reducers } = self.grouping;
         let lists = keys.iter().map(|&column| row[column].items());

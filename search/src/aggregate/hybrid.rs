@@ -1,4 +1,4 @@
-//! FT.HYBRID: two searches, the fusion of their rankings, and an aggregation of the keys that they have found.
+//! FT.HYBRID: runs a text search and a vector search, fuses their rankings, and aggregates the resulting keys.
 
 use super::Aggregation;
 use super::rows::Rows;
@@ -18,28 +18,30 @@ use crate::words::is_word_byte;
 use protocol::ArgVec;
 use std::collections::BTreeMap;
 
-/// Places among the searches and the scores.
+/// Indexes into the arrays of searches and scores.
 const TEXT: usize = 0;
 const VECTOR: usize = 1;
 const COMBINED: usize = 2;
 
+/// The COMBINE method that merges the two rankings.
 enum Fusion {
     ReciprocalRank { constant: f64 },
     Linear { weights: [f64; 2] },
 }
 
+/// A parsed FT.HYBRID command.
 pub struct Hybrid {
-    /// The arguments of FT.SEARCH for SEARCH and for VSIM.
+    /// The SEARCH and VSIM clauses, each translated into FT.SEARCH arguments.
     pub searches: [ArgVec; 2],
     pub cursor: Option<CursorOptions>,
     pub timeout_ms: Option<u64>,
     metric: Metric,
     fusion: Fusion,
-    /// So many hits of each search count.
+    /// The number of top hits to take from each search.
     window: usize,
-    /// The arguments of YIELD_SCORE_AS, or empty.
+    /// The YIELD_SCORE_AS names of the text, vector and combined scores. Empty if not specified.
     names: [Vec<u8>; 3],
-    /// The arguments of FT.AGGREGATE for all that follows COMBINE.
+    /// Everything after the COMBINE clause, translated into FT.AGGREGATE arguments.
     pipeline: ArgVec,
 }
 
@@ -75,7 +77,7 @@ impl Hybrid {
                 Request::parse(definition, &Vec::from_iter(search.as_argv().iter()))?.timeout_ms();
         }
         (hybrid.cursor, hybrid.pipeline) = (syntax.cursor, pipeline.iter().copied().collect());
-        // A wrong pipeline is refused before the searches run.
+        // Reject an invalid pipeline before running the searches.
         Aggregation::parse(
             definition,
             &Vec::from_iter(hybrid.fuse(&Default::default(), &|| false)?.as_argv().iter()),
@@ -83,7 +85,7 @@ impl Hybrid {
         Ok(hybrid)
     }
 
-    /// Lets both searches run with these options.
+    /// Adds `options` to both searches.
     pub fn with_options(mut self, options: NodeOptions) -> Hybrid {
         for word in options.to_args() {
             self.searches.iter_mut().for_each(|search| search.push(&word));
@@ -91,7 +93,7 @@ impl Hybrid {
         self
     }
 
-    /// Returns false if YIELD_SCORE_AS is not next.
+    /// Parses an optional YIELD_SCORE_AS clause. Returns whether it was present.
     fn parse_name(&mut self, score: usize, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
         let is_next = cursor.flag("YIELD_SCORE_AS");
         if is_next {
@@ -166,7 +168,7 @@ impl Hybrid {
                 "POLICY" if list.flag("ADHOC") || list.flag("ADHOC_BF") => {
                     *attributes += "$HYBRID_POLICY:ADHOC_BF;"
                 }
-                // The graph is searched once, and each shard sends K neighbors.
+                // These hints have no effect: the graph is searched once, and each shard sends K neighbors.
                 "POLICY" => list.only("POLICY", "BATCHES")?,
                 "BATCH_SIZE" => _ = list.count("BATCH_SIZE")?,
                 "SHARD_K_RATIO" => _ = list.number_in("SHARD_K_RATIO", 0.0..=1.0)?,
@@ -204,7 +206,7 @@ impl Hybrid {
         self.parse_name(COMBINED, cursor).map(drop)
     }
 
-    /// A distance becomes a similarity, which is 1 for equal vectors.
+    /// Returns a hit's score. A vector distance is converted to a similarity, which is 1 for equal vectors.
     fn score(&self, search: usize, hit: &Hit) -> f64 {
         match hit.distance(0).filter(|_| search == VECTOR) {
             None => hit.score,
@@ -256,7 +258,7 @@ impl Hybrid {
 struct Similarity<'a> {
     k: usize,
     radius: Option<f64>,
-    /// In the syntax of a query.
+    /// Query attributes, such as `$EF_RUNTIME:10;`.
     attributes: String,
     filter: Option<&'a [u8]>,
 }

@@ -1,4 +1,4 @@
-//! Makes the row of a match, from the index and from the key.
+//! Builds the row for a matching document, using values from the index and from the key itself.
 
 use super::needs::Need;
 use super::rows::work;
@@ -18,21 +18,24 @@ use crate::words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// Calls the function with the value of a key, if it exists, and with whether it may have changed since it was indexed.
+/// Looks up a key and, if it exists, passes its value to a callback. The flag is set if the key may have changed since
+/// it was indexed.
 pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(Source<'_>, bool)) -> Result<(), Error>;
 
+/// A column value that is available without reading the key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FromIndex {
     Key,
     Score,
-    /// A place among the similarities of the query.
+    /// The distance from the query's nth vector clause.
     Distance(usize),
-    /// A place in the schema.
+    /// The nth field of the schema.
     Field(usize),
-    /// A place in a row of [`Inputs::fused`].
+    /// The nth element of the key's entry in [`Inputs::fused`].
     Fused(usize),
 }
 
+/// A column value that must be read from the key.
 pub(super) enum FromKey {
     Field {
         location: Location,
@@ -55,9 +58,9 @@ pub(super) struct KeyInput {
 #[derive(Default)]
 pub(super) struct Inputs {
     pub from_index: Vec<(usize, FromIndex)>,
-    /// In the order of their needs.
+    /// Sorted by the point at which the pipeline first needs them.
     pub from_key: Vec<KeyInput>,
-    /// What the whole pipeline takes from the index, also in a round that runs only a part of it.
+    /// The indexed fields that the whole pipeline reads, even if this round runs only part of the pipeline.
     pub fields: FieldSet,
     pub has_score: bool,
     /// The three scores and the rank that FT.HYBRID has given each key.
@@ -65,7 +68,7 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    /// Drops the inputs that nothing needs, and tells the others when they are read.
+    /// Drops unused inputs, and records when each remaining input must be read.
     pub(super) fn schedule(&mut self, needs: &[Option<Need>]) {
         let need_of = |column: usize| needs.get(column).copied().flatten();
         self.from_index.retain(|&(column, _)| need_of(column).is_some());
@@ -87,12 +90,12 @@ impl Inputs {
     }
 }
 
-/// A document, with what the query has found out about it.
+/// A matching document, with its score and vector distances.
 pub(super) struct Found {
     pub doc: DocId,
     pub score: f64,
     pub distances: Vec<Option<f64>>,
-    /// The query has found another state of the document than the index has.
+    /// Whether the indexed document has changed since the query matched it.
     pub is_outdated: bool,
 }
 
@@ -109,7 +112,7 @@ impl Found {
 
 pub(super) struct Loader<'a> {
     pub inputs: &'a Inputs,
-    /// Those of the first stage.
+    /// The steps of the first stage.
     pub steps: &'a [Step],
     pub definition: &'a Definition,
     pub index: &'a Index,
@@ -120,7 +123,8 @@ pub(super) struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    /// Fills a row from one state of the key, and runs the steps. It reads each of `wanted` when it is needed.
+    /// Fills a row from a single version of the key, and runs the steps. Each input in `wanted` is read only when
+    /// needed.
     ///
     /// Returns false if a FILTER drops the row, or if the key is gone or does not match any more.
     #[inline]
@@ -143,8 +147,8 @@ impl Loader<'_> {
         run_steps(&self.steps[done..], row, self.deadline)
     }
 
-    /// Reads the `next` inputs. If the key has been written, it makes the whole row anew, and breaks with the result of
-    /// [`Loader::fill`].
+    /// Reads the `next` inputs. If the key has changed, rebuilds the whole row and returns `Break` with the final
+    /// result for [`Loader::fill`].
     fn fill_from_key(
         &self,
         row: &mut [Value],
@@ -167,7 +171,7 @@ impl Loader<'_> {
         ))
     }
 
-    /// Like [`Loader::read_index`], for a later content of the key. Returns false if that does not match.
+    /// Like [`Loader::read_index`], but for a newer version of the key. Returns false if that version does not match.
     fn read_later(&self, row: &mut [Value], found: &Found, later: Document) -> Result<bool, Error> {
         let (key, fields) = (found.key(self.index), &self.inputs.fields);
         self.deadline.spend(later.growth_bytes() / BYTES_PER_WORK + self.request.query.clauses)?;
@@ -200,7 +204,7 @@ impl Loader<'_> {
             }
             let rest = if let FromIndex::Field(place) = input { index.rest(found.doc, place) } else { None };
             match (value, &mut row[column]) {
-                // The memory of the last row is used again.
+                // Reuse the previous row's allocation.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),
                 (SortValue::Number(number), Value::Number(old)) if rest.is_none() => *old = number,
                 (SortValue::Text(text), old) => *old = Value::Text(text.to_vec()),

@@ -1,7 +1,7 @@
 //! FT.AGGREGATE and FT.HYBRID.
 //!
 //! ```text
-//!  on each shard                          on the node of the client
+//!  on each shard                          on the client's node
 //!  matches ─▶ inputs ─▶ first stage ─▶ Rows ─▶ merge ─▶ other stages ─▶ Table ─▶ reply
 //! ```
 //!
@@ -39,20 +39,22 @@ use stage::{Run, Stage};
 use syntax::{Round, Syntax};
 use table::Column;
 
+/// A planned FT.AGGREGATE command.
 pub struct Aggregation {
     request: Request,
     inputs: Inputs,
-    /// At least one.
+    /// Never empty.
     stages: Vec<Stage>,
     columns: Vec<Column>,
     /// Whether the total includes the matches after an unsorted LIMIT.
     is_counted: bool,
     pub cursor: Option<CursorOptions>,
-    /// The round that this is.
+    /// Set if this is one round of a two-round aggregation.
     round: Option<Round>,
-    /// How to split it for one reply.
+    /// How to split the aggregation into two rounds, if that saves work when no cursor is used.
     pub rounds: Option<Rounds>,
-    /// For shards without rounds, if a cursor can read its keys with INKEYS: the arguments that find these keys.
+    /// Arguments that fetch only the matching keys, so that a cursor can load each page with INKEYS. This is the
+    /// fallback for shards that do not support rounds. `None` if the pipeline cannot be paged that way.
     pub args_for_keys: Option<ArgVec>,
 }
 
@@ -67,12 +69,12 @@ impl Aggregation {
         &self.request
     }
 
-    /// Whether the first `count` fields of the schema are all that it takes from the index.
+    /// Whether the aggregation reads only the first `count` schema fields from the index.
     pub fn needs_only(&self, count: usize) -> bool {
         self.inputs.fields.last().is_none_or(|&last| last < count)
     }
 
-    /// Encodes the result of [`Aggregation::scan`] for the node that has asked.
+    /// Encodes the result of [`Aggregation::scan`] for the requesting node.
     pub fn encode(&self, part: &Rows) -> Vec<u8> {
         if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
     }
@@ -86,7 +88,7 @@ impl Aggregation {
     ) -> Result<Table, Error> {
         let deadline = &Deadline::new(is_late);
         let mut rows = if let (Some(selection), 1) = (self.stages[0].selection(), parts.len()) {
-            // A single part is in order already.
+            // A single shard's result is already sorted.
             parts.remove(0).skip(selection.start, deadline)?
         } else {
             let mut run = Run::new(&self.stages[0], seed, deadline);

@@ -3,16 +3,16 @@
 use super::stage::{End, Stage, Step};
 use std::collections::BTreeSet;
 
-/// A place in the pipeline. The reply is the stage behind the last one.
+/// The point in the pipeline at which a column is first needed. The reply counts as an extra, final stage.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Need {
     pub stage: usize,
-    /// A shard reads the column before this step of the first stage. That is the first one or follows a FILTER, because only
-    /// fewer rows are worth another look at the key.
+    /// The step of the first stage before which a shard reads the column. This is step 0 or a step right after a
+    /// FILTER, because a second key lookup pays off only if some rows have been dropped.
     pub step: usize,
 }
 
-/// Returns a need for each column, or `None` if nothing uses it.
+/// Returns the first use of each column, or `None` for an unused column.
 pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) -> Vec<Option<Need>> {
     let (mut needs, mut now) = (vec![None; stages[0].width], Need::default());
     let mut note =
@@ -42,13 +42,14 @@ pub(super) fn of_columns(stages: &[Stage], is_in_reply: impl Fn(usize) -> bool) 
     needs
 }
 
-/// Returns the columns on which it depends which rows remain, and in which order.
+/// Returns the columns that determine which rows are kept, and their order.
 ///
 /// Requires: no stage groups its rows.
 pub(super) fn for_selection(stages: &[Stage]) -> BTreeSet<usize> {
     let keys = stages.iter().filter_map(Stage::selection).flat_map(|selection| &selection.keys);
     let mut columns = BTreeSet::from_iter(keys.map(|key| key.column));
-    // An APPLY that follows the last use of its column counts too, so the column ends with the value that a reply shows.
+    // Also include an APPLY that follows its column's last use, so that the column ends up with the value for the
+    // reply.
     loop {
         let known = columns.len();
         for step in stages.iter().flat_map(|stage| &stage.steps).rev() {

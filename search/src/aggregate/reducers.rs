@@ -1,4 +1,4 @@
-//! The functions of REDUCE. Each has a state for each group, which shards send as a value.
+//! The REDUCE functions. Each keeps one state per group. Shards send their states as values, which are then merged.
 
 use super::rows::{Row, work, write_value};
 use super::top::{Selection, Top};
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 const SPARSE_MAX_BYTES: usize = 1000;
 
-/// A `usize` is the column that the reducer reads.
+/// A REDUCE function. The `usize` in a variant is its input column.
 pub(super) enum Reducer {
     Count,
     Sum(usize),
@@ -22,7 +22,7 @@ pub(super) enum Reducer {
     CountDistinct(usize),
     EstimateDistinct(usize),
     List(usize),
-    /// Selects among rows that have only these columns. A sample adds a random number to each.
+    /// Keeps the top rows of a group, projected to `columns`. RANDOM_SAMPLE appends a random sort key to each row.
     Pick {
         columns: Vec<usize>,
         selection: Selection,
@@ -30,7 +30,7 @@ pub(super) enum Reducer {
     },
 }
 
-/// What becomes of the picked rows.
+/// How the picked rows are converted to the reducer's result.
 pub(super) enum Shape {
     FirstValue,
     Sample,
@@ -38,15 +38,15 @@ pub(super) enum Shape {
     Maps(Vec<Vec<u8>>),
 }
 
-/// Describes some numbers.
+/// Running statistics for a numeric reducer.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Summary {
     count: f64,
-    /// Their sum, minimum, maximum or, for a deviation, their mean.
+    /// The sum, minimum or maximum, or the mean for STDDEV.
     value: f64,
-    /// The sum of the squares of their distances from the mean.
+    /// The sum of squared deviations from the mean.
     squares: f64,
-    /// The [rest](Value::rest) of the minimum or maximum.
+    /// The [rounding error](Value::rest) of the minimum or maximum.
     rest: Option<i16>,
 }
 
@@ -59,7 +59,7 @@ pub(super) enum State {
 }
 
 impl Reducer {
-    /// Returns the columns that it reads.
+    /// Returns the reducer's input columns.
     pub(super) fn columns(&self) -> &[usize] {
         use Reducer::*;
         match self {
@@ -91,7 +91,7 @@ impl Reducer {
         }
     }
 
-    /// Adds a row to a group, and returns the work that this was.
+    /// Adds a row to a group's state. Returns the work units to charge to the deadline.
     #[inline]
     pub(super) fn add(&self, state: &mut State, row: &[Value], rng: &mut Rng) -> usize {
         use Reducer::*;
@@ -177,7 +177,7 @@ impl Reducer {
         }
     }
 
-    /// Adds the state of another shard. Returns `None` if it is not one of this reducer.
+    /// Merges in another shard's state. Returns `None` if `part` is not a valid state for this reducer.
     pub(super) fn merge(&self, state: &mut State, part: Value) -> Option<()> {
         match (state, part) {
             (State::Summary(summary), Value::Text(bytes)) => {

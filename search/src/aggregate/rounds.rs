@@ -1,12 +1,12 @@
-//! Splits an aggregation, so that the shards load only the documents that remain after its first stages.
+//! Splits an aggregation into two rounds, so that shards load only the documents that survive the first stages.
 //!
 //! ```text
 //!  _SELECT   matches ─▶ first stages, with only their columns ─▶ references
 //!  _LOAD     references ─▶ all columns, and the steps of the first stages again ─▶ other stages
 //! ```
 //!
-//! A *reference* has a key, its score and distances, and a fingerprint of the fields that the query has read. While the
-//! fingerprint is right, the key still matches. So the second round does not run the query.
+//! A *reference* holds a key, its score and distances, and a fingerprint of the fields that the query read. If the
+//! fingerprint is unchanged, the key still matches, so the second round does not need to rerun the query.
 
 use super::inputs::Found;
 use super::rows::Rows;
@@ -35,7 +35,7 @@ impl Rounds {
         self.selecting > self.loading
     }
 
-    /// Returns the arguments of the first round, for those of the whole aggregation.
+    /// Returns the first round's arguments, given the arguments of the whole aggregation.
     pub fn select_args(self, args: &ArgVec) -> ArgVec {
         args.as_argv().iter().chain([b"_SELECT", self.selecting.to_string().as_bytes()]).collect()
     }
@@ -48,12 +48,13 @@ impl Rounds {
 }
 
 impl Aggregation {
-    /// Returns the ends of the stages before the first GROUPBY.
+    /// Returns the SORTBY or LIMIT of each stage before the first GROUPBY.
     fn selections(&self) -> Vec<&Selection> {
         self.stages.iter().map_while(Stage::selection).collect()
     }
 
-    /// Returns the rounds for one reply, if they load less than half of what the first stage keeps.
+    /// Plans two rounds for an aggregation without a cursor. Returns `None` unless that would load fewer than half of
+    /// the rows that the first stage keeps.
     pub(super) fn plan_rounds(&self) -> Option<Rounds> {
         let selections = self.selections();
         let stages = self.inputs.from_key.last()?.need.stage.min(selections.len());
@@ -63,8 +64,9 @@ impl Aggregation {
         (left < selections.first()?.end / 2).then_some(Rounds { selecting: stages, loading: stages })
     }
 
-    /// Returns the rounds for a cursor, if it can repeat the second one for each page. A cursor that groups its rows, limits them
-    /// without an order, or selects by all that it loads keeps them instead.
+    /// Plans two rounds for a cursor, which repeats the second round for each page. Returns `None` if the cursor must
+    /// store complete rows instead: when it groups rows, limits unsorted rows, or needs every loaded column to select
+    /// them.
     pub fn plan_pages(&self) -> Option<Rounds> {
         let (loading, selections) = (self.stages.len(), self.selections());
         if self.round.is_some() || self.cursor.is_none() || selections.len() < loading {
@@ -79,7 +81,8 @@ impl Aggregation {
         (is_sorted && has_late_input).then_some(Rounds { selecting: loading, loading: 0 })
     }
 
-    /// Turns the aggregation into one of its rounds. Its rows get a last column, for the reference or for its place.
+    /// Reduces the aggregation to one round. Rows get an extra column, which holds the reference in the first round and
+    /// the reference's position in the second.
     pub(super) fn narrow(&mut self, stages: usize, round: Round) {
         let (width, stages) = (self.stages[0].width, stages.min(self.selections().len()));
         let all = |keys| End::Select(Selection::first(usize::MAX, keys));
@@ -122,7 +125,7 @@ impl Aggregation {
         Value::Text(out.0)
     }
 
-    /// Returns `None` if the index lacks the key of a reference.
+    /// Decodes a reference. Returns `None` if it is malformed or its key is no longer indexed.
     pub(super) fn resolve(&self, index: &Index, reference: &[u8]) -> Option<Found> {
         let mut input = Reader(reference);
         let fingerprint = input.number()?;

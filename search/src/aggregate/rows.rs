@@ -1,4 +1,4 @@
-//! Rows in one buffer. They have this form between stages, between nodes and in cursors.
+//! Rows serialized into one buffer, for passing between stages and nodes and for storing in cursors.
 
 use crate::deadline::Deadline;
 use crate::error::Error;
@@ -6,23 +6,23 @@ use crate::expression::{BYTES_PER_WORK, Value};
 use crate::limits;
 use crate::wire::{Reader, Writer};
 
-/// The first byte of encoded rows. It changes with the encoding, with the places of columns and with the states of reducers.
+/// The format version. Increment it when the encoding, the column order or the reducer states change.
 const VERSION: u8 = 1;
-/// Stands for [`Value::Integer`], in place of its kind.
+/// The type tag for [`Value::Integer`], which [`Value::kind`] does not distinguish from other numbers.
 const INTEGER: u8 = 6;
-/// A stage can put values into a list of maps.
+/// The maximum nesting depth of a value. Each stage can add two levels: a list of maps.
 const DEPTH_MAX: usize = 2 * limits::STAGES + 4;
 
 pub(super) type Row = Vec<Value>;
 
-/// A queue.
+/// A FIFO queue of serialized rows.
 #[derive(Clone, Default)]
 pub struct Rows {
     /// The number of rows that there would be without LIMIT and MAX.
     pub(super) total: u64,
     pub(super) len: usize,
     buffer: Writer,
-    /// The bytes before this place have been popped.
+    /// The offset of the first row that has not been popped.
     start: usize,
 }
 
@@ -34,7 +34,7 @@ impl Rows {
         deadline.spend(1 + (self.buffer.0.len() - before) / BYTES_PER_WORK)
     }
 
-    /// Returns the first row, with so many columns.
+    /// Removes the first row and returns it, padded or truncated to `width` columns.
     pub(super) fn pop(&mut self, width: usize, deadline: &Deadline<'_>) -> Result<Option<Row>, Error> {
         let Some(len) = self.len.checked_sub(1) else { return Ok(None) };
         let mut input = Reader(&self.buffer.0[self.start..]);
@@ -53,7 +53,7 @@ impl Rows {
         Ok(self)
     }
 
-    /// Frees unused memory if that is worth a copy, and returns the size of the rest.
+    /// Frees unused memory if the saving justifies a copy. Returns the remaining size in bytes.
     pub(super) fn shrink(&mut self) -> usize {
         if self.start > self.buffer.0.len() / 2 {
             self.buffer.0.drain(..std::mem::take(&mut self.start));
@@ -70,7 +70,7 @@ impl Rows {
         out.0
     }
 
-    /// Returns the rows without [`Value::Integer`].
+    /// Returns a copy with every [`Value::Integer`] rounded to a double, for nodes that cannot decode that variant.
     pub(super) fn rounded(&self) -> Rows {
         let (mut input, mut buffer) = (Reader(&self.buffer.0[self.start..]), Writer::default());
         while let Ok(mut row) = read_row(&mut input) {
@@ -87,7 +87,7 @@ impl Rows {
     }
 }
 
-/// Equal values get equal bytes.
+/// Serializes a value. Equal values produce identical bytes.
 pub(super) fn write_value(out: &mut Writer, value: &Value) {
     out.0.push(if let Value::Integer(..) = value { INTEGER } else { value.kind() });
     match value {
@@ -124,7 +124,7 @@ fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
     })
 }
 
-/// Returns the work of copying values.
+/// Returns the cost of copying `values`, in deadline work units.
 pub(super) fn work(values: &[Value]) -> usize {
     1 + values.iter().map(Value::memory_bytes).sum::<usize>() / BYTES_PER_WORK
 }

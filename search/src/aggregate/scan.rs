@@ -18,10 +18,11 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// A sort keeps spare rows, which replace those whose keys change before they are loaded. A longer sort sees more changes.
+/// Extra rows that a sort keeps, to replace rows whose keys change before they are loaded. The number grows with the
+/// index, because more keys change during a longer sort.
 const SPARE_ROWS: usize = 16;
 const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
-/// If they were too few, it is repeated with so many times as many rows.
+/// If the spare rows run out, the sort is repeated with its row limit multiplied by this factor.
 const GROWTH: usize = 16;
 
 struct Scan<'a> {
@@ -82,7 +83,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Makes a row with all columns, and adds it to the run. Returns false if the document has none.
+    /// Builds a complete row and adds it to `run`. Returns false if the document is filtered out or no longer matches.
     #[inline]
     fn add(&self, run: &mut Run<'_>, row: &mut [Value], found: &Found) -> Result<bool, Error> {
         if !self.loader.fill(row, found, &self.loader.inputs.from_key)? {
@@ -126,7 +127,7 @@ impl<'a> Scan<'a> {
         Ok(rows)
     }
 
-    /// Sorts the matches without their late columns, and then loads the best.
+    /// Sorts the matches using only the first stage's columns, then loads the other columns for the top rows.
     fn best(&self, best: &Selection) -> Result<Rows, Error> {
         let len = best.end + SPARE_ROWS + self.loader.index.len() / DOCUMENTS_PER_SPARE_ROW;
         let mut with_spares = Selection::first(len, best.keys.clone());
@@ -142,7 +143,7 @@ impl<'a> Scan<'a> {
                 if !self.add(&mut run, &mut row, &found)? {
                     run.total -= 1;
                 } else if best.compare(&row, &candidate).is_le() {
-                    // Otherwise a write has moved the row back, and later candidates may be better.
+                    // Count the row only if no write has lowered its rank. Otherwise, later candidates may beat it.
                     lacking -= 1;
                 }
             }
@@ -153,7 +154,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Returns the best rows, each followed by its [`Found`], and the number of all.
+    /// Returns the top rows, each with its [`Found`] appended as extra columns, and the total row count.
     fn candidates(&self, best: &Selection) -> Result<(Top, u64), Error> {
         let (width, early) = (self.aggregation.stages[0].width, self.loader.inputs.early());
         let (mut top, mut total, mut row) = (Top::default(), 0, vec![Value::Missing; width]);

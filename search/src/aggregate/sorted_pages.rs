@@ -1,7 +1,8 @@
 //! The pages of a sorted cursor.
 //!
-//! The first round sorts and filters, and the cursor *keeps* the columns that this has needed. For each page, the shards only load
-//! the documents. The node of the client puts the kept values back, and runs the *late* steps, which make the other columns.
+//! The first round sorts and filters, and the cursor *keeps* the columns used for that. For each page, the shards only
+//! load the documents. The client's node then restores the kept values and runs the *late* steps, which compute the
+//! other columns.
 
 use super::rows::Rows;
 use super::stage::Step;
@@ -22,7 +23,8 @@ impl Aggregation {
 
     /// Makes rows from the results of both rounds. `selected` has the rows whose references were loaded.
     ///
-    /// Unless this `is_opening` the cursor, an APPLY that fails leaves its property out, because a write may have caused that.
+    /// A failing APPLY is an error only while the cursor is being opened (`is_opening`). Later, its property is omitted
+    /// instead, because a write may have caused the failure.
     pub fn finish_page(
         &self,
         [mut selected, mut loaded]: [Table; 2],
@@ -33,7 +35,8 @@ impl Aggregation {
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
             if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
-        // A kept value is the last one of its column. An APPLY that comes before it must see the earlier value.
+        // The cursor keeps only a column's final value. Restore it at the column's last APPLY, so that earlier steps
+        // see the earlier value.
         let last_applies =
             BTreeMap::from_iter(applies.iter().enumerate().map(|(at, &(_, column))| (column, at)));
         let (kept, mut next_place) = (needs::for_selection(&self.stages), 0);

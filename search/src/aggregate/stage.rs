@@ -1,4 +1,4 @@
-//! A part of a pipeline: steps that see one row at a time, and then one that collects the rows.
+//! A pipeline stage: per-row steps (APPLY and FILTER), followed by one GROUPBY, SORTBY or LIMIT.
 
 use super::groups::{Grouping, Groups};
 use super::reducers::Reducer;
@@ -14,13 +14,14 @@ pub(super) enum Step {
     Filter(Expression),
 }
 
+/// The final operation of a stage, which collects its rows.
 pub(super) enum End {
     Group(Grouping),
     Select(Selection),
 }
 
 pub(super) struct Stage {
-    /// The number of columns before the end.
+    /// The number of columns in the rows that `steps` operate on.
     pub width: usize,
     pub steps: Vec<Step>,
     pub end: End,
@@ -32,7 +33,7 @@ impl Stage {
     }
 }
 
-/// Returns false if a FILTER drops the row.
+/// Applies `steps` to a row. Returns false if a FILTER drops the row.
 #[inline]
 pub(super) fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'_>) -> Result<bool, Error> {
     for step in steps {
@@ -51,11 +52,11 @@ enum Collected<'a> {
     Unsorted(&'a Selection, Rows),
 }
 
-/// A stage while it runs.
+/// The state of a running stage.
 pub(super) struct Run<'a> {
     stage: &'a Stage,
     collected: Collected<'a>,
-    /// The total of the input. FILTER lowers it.
+    /// The total row count to report. Starts as the input's total, and decreases when FILTER drops a row.
     pub total: u64,
     deadline: &'a Deadline<'a>,
 }
@@ -100,7 +101,7 @@ impl<'a> Run<'a> {
         matches!(&self.collected, Collected::Unsorted(selection, rows) if rows.len == selection.end)
     }
 
-    /// Returns what a shard sends: the states of its groups, or its rows up to the end of the selection.
+    /// Returns a shard's partial result: its group states, or its rows up to the end of the selection.
     pub(super) fn into_part(self) -> Result<Rows, Error> {
         let mut part = Rows::default();
         match self.collected {

@@ -1,4 +1,5 @@
-//! The arguments of FT.AGGREGATE as they are written. Their meaning depends on options that can come last, such as PARAMS.
+//! Splits the FT.AGGREGATE arguments into clauses. They are interpreted later, because options such as PARAMS may come
+//! last.
 
 use crate::arguments::{Args, Cursor, keyword};
 use crate::error::Error;
@@ -27,17 +28,17 @@ pub struct CursorOptions {
     pub max_idle_ms: Option<u64>,
 }
 
-/// A part of an aggregation that asks the shards twice.
+/// One round of an aggregation that queries the shards twice.
 pub(super) enum Round {
     /// Adds a column with a reference to the document of each row.
     Select,
-    /// Makes the rows of these references, in their order.
+    /// Loads the rows for these references, in order.
     Load(Vec<Vec<u8>>),
 }
 
 #[derive(Default)]
 pub(super) struct Syntax<'a> {
-    /// The query, and the options that FT.SEARCH has too.
+    /// The query and the options shared with FT.SEARCH.
     pub search: Vec<&'a [u8]>,
     pub clauses: Vec<Clause<'a>>,
     pub adds_scores: bool,
@@ -87,7 +88,7 @@ impl<'a> Syntax<'a> {
                 self.round =
                     Some((stages, Round::Load(references.iter().map(|bytes| bytes.to_vec()).collect())));
             }
-            // Any order is right then.
+            // NOSORT allows any order, so it can be ignored.
             ("NOSORT", _) => {}
             ("EXPLAINSCORE" | "WITHSCHEMA", _) => return Err(Error::Unsupported(name.into())),
             _ => return Ok(false),

@@ -8,12 +8,12 @@ use crate::reply::reply_to;
 use protocol::{Reply, Resp};
 use std::collections::BTreeSet;
 
-/// How a reply shows a column.
+/// How a column appears in the reply.
 #[derive(Clone)]
 pub(super) enum Column {
     Named(Vec<u8>),
     Hidden,
-    /// A map, whose pairs are shown unless a column has their name.
+    /// A map (from `LOAD *`) whose entries become properties, unless a named column shadows them.
     Pairs,
 }
 
@@ -38,20 +38,20 @@ impl Table {
         self.len() == 0
     }
 
-    /// Frees unused memory, and returns the size of the rest.
+    /// Frees unused memory, and returns the remaining size in bytes.
     pub fn shrink(&mut self) -> usize {
         let name_bytes: usize = self.columns.iter().filter_map(Column::name).map(Vec::len).sum();
         self.rows.shrink() + size_of_val(&self.columns[..]) + name_bytes
     }
 
-    /// Returns a table without rows, which takes the total.
+    /// Returns an empty page, and moves the total row count to it.
     pub fn start_page(&mut self) -> Table {
         let mut page = Table::default();
         page.rows.total = std::mem::take(&mut self.rows.total);
         page
     }
 
-    /// Moves the first rows to a page, until that has so many.
+    /// Moves rows from the front of this table to `page`, until the page has `len` rows.
     pub fn fill(&mut self, page: &mut Table, len: usize, is_late: &dyn Fn() -> bool) -> Result<(), Error> {
         let deadline = &Deadline::new(is_late);
         page.columns.clone_from(&self.columns);
@@ -68,7 +68,7 @@ impl Table {
         Ok(())
     }
 
-    /// Removes up to so many rows, and returns the texts in their last column.
+    /// Removes up to `count` rows, and returns the strings in their last column.
     pub fn take_keys(&mut self, count: usize, is_late: &dyn Fn() -> bool) -> Result<Vec<Vec<u8>>, Error> {
         let (deadline, mut keys) = (&Deadline::new(is_late), Vec::new());
         while keys.len() < count

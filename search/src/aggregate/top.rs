@@ -1,4 +1,4 @@
-//! Keeps the first rows in an order, with memory for twice their number.
+//! Selects the top N rows, buffering about 2N rows at most.
 
 use super::rows::Row;
 use crate::expression::Value;
@@ -12,12 +12,12 @@ pub(super) struct SortKey {
     pub is_descending: bool,
 }
 
-/// An order, and the places in it that are wanted. Equal rows stay in the order of their arrival.
+/// A sort order and the range of sorted rows to keep. The sort is stable.
 pub(super) struct Selection {
     pub keys: Vec<SortKey>,
     pub start: usize,
     pub end: usize,
-    /// Of the rows that are equal in so many first columns, only the best counts.
+    /// For DISTINCT: the number of leading columns to compare. Only the top row of each set of duplicates is kept.
     pub distinct_columns: Option<usize>,
 }
 
@@ -40,12 +40,12 @@ impl Selection {
 #[derive(Default)]
 pub(super) struct Top {
     rows: Vec<Row>,
-    /// So many first rows are in order.
+    /// The length of the sorted prefix of `rows`.
     sorted: usize,
 }
 
 impl Top {
-    /// Returns false if the row is known to be behind the selection.
+    /// Returns false if the row is already known to sort after the selected range.
     pub(super) fn has_room_for(&self, selection: &Selection, row: &[Value]) -> bool {
         let is_before = |last: &Row| selection.compare(row, last).is_lt();
         self.sorted < selection.end || self.rows[..self.sorted].last().is_some_and(is_before)
@@ -56,7 +56,8 @@ impl Top {
             return;
         }
         self.rows.push(row.into_owned());
-        // Sorting at each doubling finds duplicates, and no single sort delays a timeout by much.
+        // Sort whenever the buffer doubles. This removes duplicates early, and keeps any one sort from delaying a
+        // timeout for long.
         if self.rows.len() > 2 * self.sorted {
             self.sort(selection);
         }
@@ -72,7 +73,7 @@ impl Top {
         self.sorted = self.rows.len();
     }
 
-    /// Also returns the rows before the start of the selection.
+    /// Returns the sorted rows, including those before `selection.start`.
     pub(super) fn into_sorted(mut self, selection: &Selection) -> std::vec::IntoIter<Row> {
         self.sort(selection);
         self.rows.into_iter()

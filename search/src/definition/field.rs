@@ -11,10 +11,10 @@ use std::sync::Arc;
 /// A set of TEXT fields, with a bit for each.
 pub(crate) type TextFields = u128;
 
-/// Where a value is in a key.
+/// The location of a value within a key: a hash field or a JSON path.
 #[derive(Clone, Debug)]
 pub(crate) struct Location {
-    /// The name of a field of a hash, or the text of a path.
+    /// The hash field's name, or the JSON path's source text.
     pub identifier: Vec<u8>,
     pub path: Option<Arc<json::Path>>,
 }
@@ -84,7 +84,7 @@ pub(crate) struct Field {
     pub is_indexed: bool,
     pub indexes_missing: bool,
     pub indexes_empty: bool,
-    /// WITHSUFFIXTRIE, which only FT.INFO shows. Suffixes are found without it.
+    /// WITHSUFFIXTRIE. This affects only FT.INFO, because suffix queries work without a trie.
     pub has_suffix_trie: bool,
     pub is_phonetic: bool,
     pub vamana: Option<Vamana>,
@@ -134,7 +134,7 @@ impl Field {
         Ok(field)
     }
 
-    /// Returns the set of only this field. It is empty unless the field is TEXT.
+    /// Returns this field's bit in a [`TextFields`] set, or 0 if it is not a TEXT field.
     pub(crate) fn text_bit(&self) -> TextFields {
         if let Kind::Text { number, .. } = self.kind { 1 << number } else { 0 }
     }

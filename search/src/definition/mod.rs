@@ -31,13 +31,13 @@ pub struct Definition {
     pub(crate) options: Vec<&'static str>,
     pub(crate) indexes_all: bool,
     pub(crate) rules: Rules,
-    /// The language and the score of a document that has none of its own.
+    /// The default language and score for documents that do not specify their own.
     pub(crate) language: Language,
     pub(crate) score: f64,
     pub(crate) stop_words: StopWords,
     pub(crate) fields: Vec<Field>,
     pub synonyms: Synonyms,
-    /// TEMPORARY: the index and its keys are removed when it was not used for this long.
+    /// TEMPORARY: the idle time after which the index and its keys are deleted.
     pub idle_max_ms: Option<i64>,
 }
 
@@ -133,7 +133,7 @@ impl Definition {
         self.rules.resolve(&self.fields, self.key_type)
     }
 
-    /// Returns the definition with more fields. `args` are those of FT.ALTER, from SCHEMA on.
+    /// Returns a copy with added fields. `args` are the FT.ALTER arguments, starting at SCHEMA.
     pub fn altered(&self, args: Args<'_>) -> Result<Definition, Error> {
         let mut cursor = Cursor(args);
         if !cursor.flag("SCHEMA") {
@@ -149,7 +149,8 @@ impl Definition {
         if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
             return Err(Error::AmbiguousField(cursor.0[0].into()));
         }
-        // A new field can change what FILTER reads. The keys that it has rejected so far must not be deleted.
+        // A new field can change which keys FILTER accepts. A TEMPORARY index must not delete keys that it previously
+        // rejected.
         let may_widen = self.rules.filter.is_some() && self.rules.inputs != altered.rules.inputs;
         if may_widen && self.idle_max_ms.is_some() && !self.skips_initial_scan {
             altered.arguments.insert(1, b"SKIPINITIALSCAN".into());
@@ -162,7 +163,7 @@ impl Definition {
         self.fields.len()
     }
 
-    /// Whether this is `earlier` with further fields.
+    /// Whether this definition is `earlier` plus additional fields.
     pub fn extends(&self, earlier: &Definition) -> bool {
         self.fields.len() > earlier.fields.len()
             && self.fields.starts_with(&earlier.fields)
@@ -195,7 +196,8 @@ impl Definition {
         self.skips_initial_scan
     }
 
-    /// Whether the index deletes only keys that clients have written during its life. A later scan also finds those that it has skipped.
+    /// Whether expiry of this TEMPORARY index deletes only keys written since its creation. Being indexed is not
+    /// enough, because a later scan also indexes the keys that SKIPINITIALSCAN skipped.
     pub fn deletes_only_written_keys(&self) -> bool {
         self.idle_max_ms.is_some() && self.skips_initial_scan
     }
@@ -212,12 +214,12 @@ impl Definition {
         self.text_fields(|field| matches!(field.kind, Kind::Text { is_stemmed: true, .. }))
     }
 
-    /// Returns `None` for an empty list.
+    /// Returns the set of TEXT fields with these names, or `None` if `names` is empty.
     pub(crate) fn text_fields_named(&self, names: Args<'_>) -> Option<TextFields> {
         (!names.is_empty()).then(|| self.text_fields(|field| names.contains(&&field.name[..])))
     }
 
-    /// Returns the field that queries call `name`, and its place in the schema.
+    /// Looks up a field by its name in queries. Also returns its position in the schema.
     pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }

@@ -1,4 +1,4 @@
-//! What a key's own values decide: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
+//! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
 use super::{Definition, Field, KeyType, Kind, Location};
 use crate::error::Error;
@@ -9,13 +9,13 @@ use crate::words::Language;
 /// A value that the rules read.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Input {
-    /// That of a field of the schema, or else an identifier.
+    /// The name of a schema field, or else a hash field or JSON path.
     pub name: Vec<u8>,
     pub location: Location,
     is_numeric: bool,
 }
 
-/// The numbers are places among the inputs.
+/// The per-document options. `language`, `score` and `payload` are indexes into `inputs`.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Rules {
     pub inputs: Vec<Input>,
@@ -33,7 +33,7 @@ pub(crate) struct Properties {
 }
 
 impl Rules {
-    /// Returns the place of an input, which it adds if that is new.
+    /// Returns the index of the named input, adding the input if necessary.
     pub(super) fn input(&mut self, name: &[u8]) -> Result<usize, Error> {
         if let Some(place) = self.inputs.iter().position(|input| input.name == name) {
             return Ok(place);

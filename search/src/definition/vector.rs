@@ -9,7 +9,7 @@ use crate::vector::{Element, Hnsw, Metric, Space};
 const COMPRESSIONS: [&str; 7] =
     ["NO_COMPRESSION", "LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
 
-/// What FT.INFO shows of SVS-VAMANA. Such a field has an HNSW graph of the whole vectors.
+/// SVS-VAMANA parameters, kept for FT.INFO. The field actually uses an HNSW graph of uncompressed vectors.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Vamana {
     pub max_degree: usize,
@@ -36,7 +36,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(Kind, Option<Vamana>), E
                 metric = Some(cursor.one_of("DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
             }
             ("DIM", _) => dimensions = Some(cursor.count_in("DIM", 1..=limits::DIMENSIONS)?),
-            // Hints for allocations.
+            // These allocation hints are ignored.
             ("INITIAL_CAP", _) => _ = cursor.count("INITIAL_CAP")?,
             ("BLOCK_SIZE", _) => _ = cursor.count("BLOCK_SIZE")?,
             ("M", "HNSW") => hnsw.m = cursor.count_in("M", 2..=limits::LINKS)?,

@@ -21,7 +21,8 @@ pub(super) fn format(seconds: f64, format: &[u8]) -> Option<Vec<u8>> {
     (!text.is_empty()).then(|| text.into_bytes())
 }
 
-/// Like strptime and timegm in C: the parts that the format lacks are those of day 0 of January 1900, and a zone is ignored.
+/// Like C's strptime followed by timegm. Missing date parts default to day 0 of January 1900, and time zones are
+/// ignored.
 pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<f64> {
     let mut parts = Parsed::new();
     parse_and_remainder(&mut parts, str::from_utf8(text).ok()?, items(format)?).ok()?;

@@ -1,4 +1,4 @@
-//! The functions that need the values of all their arguments.
+//! The built-in functions, except `exists` and `case`, which evaluate their arguments lazily.
 
 use super::{TOO_LARGE, Value, dates};
 use crate::error::Error;
@@ -66,7 +66,7 @@ impl Function {
         FUNCTIONS.iter().find(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))
     }
 
-    /// Requires: the values fit the arity.
+    /// Requires: the number of values is within `arity`.
     pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> Outcome {
         debug_assert!(self.arity.contains(&values.len()));
         (self.body)(&Call { name: self.name, values })
@@ -109,7 +109,8 @@ fn contains(call: &Call<'_>) -> Outcome {
     Ok(Value::Number(memchr::memmem::find_iter(call.text(0)?, call.text(1)?).count() as f64))
 }
 
-/// A negative offset counts from the end. A negative count leaves out so many bytes at the end.
+/// `substr(text, offset, count)`. A negative offset counts from the end. A negative count omits that many trailing
+/// bytes.
 fn substr(call: &Call<'_>) -> Outcome {
     let (text, offset, count) = (call.text(0)?, call.integer(1)?, call.integer(2)?);
     let place = |at: i64, text: &[u8]| usize::try_from(if at < 0 { at + text.len() as i64 } else { at }).ok();
@@ -171,7 +172,8 @@ fn midnight(date: DateTime<Utc>) -> i64 {
     date.timestamp() / DAY_SECONDS * DAY_SECONDS
 }
 
-/// Each of the two places is two numbers, or a text with both. The result is rounded to centimeters.
+/// Returns the distance between two points in meters, rounded to centimeters. Each point is two numbers, or one string
+/// that contains both.
 fn meters(call: &Call<'_>) -> Option<f64> {
     let mut degrees = Vec::new();
     for value in call.values {

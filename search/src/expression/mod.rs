@@ -14,12 +14,12 @@ use functions::Function;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// Reading or making so many bytes is a unit of work for a [`Deadline`].
+/// The number of bytes read or written per [`Deadline`] work unit.
 pub const BYTES_PER_WORK: usize = 64;
 const TOO_LARGE: Error =
     Error::Limit { what: "bytes in the values of an expression", limit: limits::EXPRESSION_BYTES };
 
-/// What an expression takes from outside.
+/// A name in an expression that the caller must resolve.
 #[derive(Clone, Copy)]
 pub enum Name<'a> {
     Property(&'a [u8]),
@@ -27,9 +27,9 @@ pub enum Name<'a> {
     MatchedTerms,
 }
 
-/// What a [`Name`] stands for.
+/// What a [`Name`] resolves to.
 pub enum Operand {
-    /// A place in the row.
+    /// An index into the row.
     Column(usize),
     Constant(Value),
 }
@@ -53,7 +53,7 @@ enum Node {
     Not(Box<Node>),
     /// Multiplies by 1 or -1.
     Sign(i16, Box<Node>),
-    /// Operators that apply from left to right. So a long sum is no deep tree.
+    /// Operators applied from left to right. The flat list keeps a long sum from becoming a deep tree.
     Chain(Box<Node>, Vec<(Operator, Node)>),
     Exists(Box<Node>),
     Case(Box<[Node; 3]>),
@@ -68,7 +68,7 @@ impl Expression {
         parser::parse(text, resolve).map(Expression)
     }
 
-    /// Returns the columns that it can read.
+    /// Returns the columns that the expression may read.
     pub fn columns(&self) -> Vec<usize> {
         let (mut nodes, mut columns) = (vec![&self.0], Vec::new());
         while let Some(node) = nodes.pop() {
@@ -158,7 +158,7 @@ fn number(value: &Value) -> Result<f64, Error> {
     value.number().ok_or_else(|| Error::NotANumber((&*value.shown()).into()))
 }
 
-/// A text that is compared with a number must be one. NaN has no order.
+/// Compares two values. A string compared with a number must parse as a number. Returns `None` for NaN.
 fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, Error> {
     let is_converted = |a: &Value, b: &Value| a.is_number() && (b.is_number() || b.text().is_some());
     if !is_converted(left, right) && !is_converted(right, left) {

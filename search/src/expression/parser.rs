@@ -6,13 +6,13 @@ use crate::error::Error;
 use crate::limits;
 use std::cmp::Ordering;
 
-/// `!` applies to all that binds at least as tightly.
+/// The precedence of comparisons. The operand of `!` extends over all operators with at least this precedence.
 const COMPARISON: u8 = 3;
-/// The only operator that applies from right to left.
+/// The precedence of `^`, the only right-associative operator.
 const POWER: u8 = 6;
 const SIGN: u8 = 7;
 
-/// The operators with their precedence. None comes after one with which it begins.
+/// The operators and their precedence. A token must be listed before its prefixes: `<=` before `<`.
 const OPERATORS: &[(&str, u8, Operator)] = &[
     ("||", 1, Operator::Or),
     ("&&", 2, Operator::And),
@@ -87,7 +87,7 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    /// Parses operands with operators of at least this precedence between them.
+    /// Parses an expression whose operators have a precedence of at least `weakest`.
     fn expression(&mut self, weakest: u8) -> Result<Node, Error> {
         if self.depth == limits::NESTING {
             return Err(self.error_at(self.at, "the expression is nested too deeply"));
@@ -155,7 +155,7 @@ impl<'a> Parser<'a, '_> {
         Value::parse_number(text).map(Node::Constant).ok_or_else(|| self.error_at(start, "expected a number"))
     }
 
-    /// Parses a constant with a name, or a call.
+    /// Parses a named constant or a function call.
     fn word(&mut self) -> Result<Node, Error> {
         let (start, name) = (self.at, self.take_while(is_name_byte).to_ascii_lowercase());
         if !self.token(b'(') {

@@ -4,7 +4,7 @@ use keyspace::types::number::parse_double;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// A double has each integer below this.
+/// Every integer below this is exactly representable as a double.
 const EXACT_END: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 #[derive(Clone, Default, Debug)]
@@ -14,7 +14,7 @@ pub enum Value {
     Missing,
     Null,
     Number(f64),
-    /// An integer of 64 bits that `Number` would not show exactly: the nearest double, and what must be added to that.
+    /// A 64-bit integer too large for `Number`, stored as the nearest double plus the rounding error.
     Integer(f64, i16),
     Text(Vec<u8>),
     List(Vec<Value>),
@@ -39,13 +39,14 @@ impl Value {
         Some(integer.map_or(Value::Number(number), Value::from_integer))
     }
 
-    /// The reverse of [`Value::number`] and [`Value::rest`].
+    /// Rebuilds a value from the results of [`Value::number`] and [`Value::rest`].
     #[inline]
     pub fn from_parts(nearest: f64, rest: Option<i16>) -> Value {
         rest.map_or(Value::Number(nearest), |rest| Value::Integer(nearest, rest))
     }
 
-    /// Returns what [`Value::number`] lacks of a large integer. Also converts a text.
+    /// Returns the rounding error of a large integer: its exact value minus [`Value::number`]. Strings are parsed
+    /// first.
     #[inline]
     pub fn rest(&self) -> Option<i16> {
         match self {
@@ -83,7 +84,7 @@ impl Value {
         }
     }
 
-    /// Also converts a text. The empty one is 0.
+    /// Returns the value as a number. Strings are parsed, and the empty string is 0.
     #[inline]
     pub fn number(&self) -> Option<f64> {
         match self {
@@ -103,7 +104,7 @@ impl Value {
         if let Value::List(items) = self { items } else { std::slice::from_ref(self) }
     }
 
-    /// Returns the value as text. Integers have all their digits, and other numbers twelve.
+    /// Formats the value. Integers are exact, and other numbers have 12 significant digits.
     pub fn shown(&self) -> Cow<'_, [u8]> {
         match *self {
             Value::Text(ref text) => text.into(),
@@ -129,7 +130,7 @@ impl Value {
         size_of::<Value>() + heap_bytes
     }
 
-    /// Returns the place of its kind in the order. Nodes send it to each other.
+    /// Returns the sort rank of the value's type. This is also its type tag in messages between nodes.
     pub fn kind(&self) -> u8 {
         match self {
             Value::Missing => 0,
@@ -148,7 +149,7 @@ impl From<bool> for Value {
     }
 }
 
-/// An array or object becomes its text.
+/// Arrays and objects are serialized as JSON text.
 impl From<json::View<'_>> for Value {
     fn from(value: json::View<'_>) -> Value {
         match value {

@@ -1,4 +1,5 @@
-//! Turns the values of a document into segments, numbers and vectors. It changes nothing, so it may fail and needs no lock.
+//! Converts a document's values to segments, numbers and vectors. Analysis does not modify the index, so it can fail
+//! safely and needs no lock.
 
 use super::Index;
 use super::summaries::{GAP, Head, Summary};
@@ -18,21 +19,21 @@ use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
 use std::hash::{BuildHasher, Hash, Hasher};
 
-/// The analysis of a text takes about so many times its size.
+/// The approximate memory needed to analyze a text, as a multiple of its size.
 const MEMORY_FACTOR: usize = 12;
 
 pub(super) enum Value {
     Missing,
     /// JSON's null, or an empty array.
     Null,
-    /// The strings that the index has already.
+    /// The same strings are already indexed.
     Unchanged,
     Strings {
         summary: Summary,
         segment: Segment,
         sort_text: Option<SmallBytes>,
     },
-    /// With the [rest](expression::Value::rest) of the first.
+    /// The numbers, and the [rounding error](expression::Value::rest) of the first one.
     Numbers(Vec<f64>, Option<i16>),
     /// Without duplicates.
     Vectors(Vec<Vector>),
@@ -47,7 +48,7 @@ pub(super) struct Content {
 
 /// A document that is ready for [`Index::apply`].
 pub struct Analysis {
-    /// The number that the document has, or will get.
+    /// The document's existing ID, or the ID that it will be assigned.
     pub(super) doc: DocId,
     /// `None` if the definition's FILTER rejects the document.
     pub(super) content: Result<Option<Content>, Misfit>,
@@ -59,7 +60,7 @@ impl Index {
         self.analyze_only(key, document, None)
     }
 
-    /// With `fields`, it skips the words and tags of all others.
+    /// Like [`Index::analyze`], but if `fields` is set, skips the TEXT and TAG fields that are not in it.
     pub(super) fn analyze_only(&self, key: &[u8], document: Document, fields: Option<&FieldSet>) -> Analysis {
         let doc = self.records.find(key).unwrap_or_else(|| self.records.next_number());
         let content = document.properties(&self.definition, key).map(|properties| {
@@ -95,7 +96,7 @@ impl Analyzer<'_> {
             Raw::Strings(strings) => strings,
         };
         match field.kind {
-            // Only a hash has a number as a string, and it has one.
+            // Numbers arrive as strings only from hashes, where a field has exactly one value.
             Kind::Numeric => {
                 let value = expression::Value::parse_number(&strings[0]);
                 let value = value.ok_or_else(|| Misfit::Number((&*strings[0]).into()))?;
@@ -114,7 +115,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Returns `None` if the value exceeds a limit. Requires: there is a string.
+    /// Analyzes a TEXT or TAG value. Returns `None` if it exceeds a limit. Requires: `strings` is not empty.
     fn strings(&self, place: usize, strings: &[SharedBytes]) -> Option<Value> {
         let (field, mut hasher) = (&self.index.definition.fields[place], self.index.hasher.build_hasher());
         strings.iter().for_each(|text| (self.language, &**text).hash(&mut hasher));

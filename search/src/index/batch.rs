@@ -1,4 +1,4 @@
-//! Some matches, for which posting lists are read together.
+//! Batches of matching documents. Each posting list is read once per batch.
 
 use super::Index;
 use crate::deadline::Deadline;
@@ -8,22 +8,23 @@ use crate::inverted::{Cursor, List, gallop};
 use crate::postings::DocId;
 use std::cell::OnceCell;
 
-/// The usual and the greatest number of documents.
+/// The default and maximum number of documents in a batch.
 const BATCH_LEN: usize = 4096;
 const MAX_BATCH_LEN: usize = 60_000;
-/// A batch gets a table of its documents if that covers at most so many numbers for each.
+/// A batch uses a lookup table if its ID range is at most this many times its length.
 const TABLE_FACTOR: usize = 2048;
-/// A list with more entries for each document of the batch is searched instead of read.
+/// If a posting list has more than this many entries per batch document, seek in it instead of scanning it.
 const SKIP_FACTOR: usize = 32;
-/// So many documents are tested between two looks at the deadline.
+/// The number of documents tested between deadline checks.
 const FILTER_STEP: usize = 256;
 
 pub(super) struct Batch<'a> {
-    /// Sorted, and not empty. The *place* of a document is its index in here.
+    /// Sorted and not empty. Callbacks identify a document by its index in this slice.
     pub docs: &'a [DocId],
-    /// The number of all documents that would be in a batch as dense as this one.
+    /// The number of matches that the whole index would have at this batch's density.
     density: usize,
-    /// For each 32 numbers from the first document on: a bit for each document, and the place behind the last one.
+    /// Maps IDs to indexes in `docs`. Each entry covers 32 IDs, starting at the first document, and holds a membership
+    /// bitmask and the index just past its last member.
     table: OnceCell<Vec<(u32, u32)>>,
     pub deadline: &'a Deadline<'a>,
 }
@@ -33,7 +34,7 @@ fn span(docs: &[DocId]) -> usize {
 }
 
 impl<'a> Batch<'a> {
-    /// All documents of the index are below `end`.
+    /// `end` is an exclusive upper bound on the index's document IDs.
     fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> Batch<'a> {
         debug_assert!(u16::try_from(docs.len()).is_ok(), "a place has 16 bits");
         debug_assert!(docs.is_sorted_by(|a, b| a < b));
@@ -51,7 +52,7 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Visits the documents that are also in a list, by their places.
+    /// Calls `visit` with the batch index of each document that is also in `list`.
     #[inline(always)]
     pub(super) fn join<'l>(
         &self,
@@ -88,7 +89,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// What the evaluation of a plan needs besides the plan.
+/// The index and deadline with which a plan is evaluated.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub index: &'a Index,
@@ -109,7 +110,8 @@ impl Context<'_> {
         Ok(kept.finish())
     }
 
-    /// Visits a set in batches. Each batch seeks in each of the `lists`, so many lists make the batches longer.
+    /// Visits `docs` in batches. `lists` is the number of posting lists. Every batch seeks in each list, so batches
+    /// grow with that number.
     pub(super) fn for_each_batch<E>(
         &self,
         docs: &DocSet,

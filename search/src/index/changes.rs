@@ -1,4 +1,4 @@
-//! Tells whether a key has changed in a way that matters to a query.
+//! Detects whether a key has changed in a way that affects a query.
 
 use super::Index;
 use super::analysis::Value;
@@ -20,7 +20,7 @@ impl Column {
         self.missing.as_ref().map(|missing| missing.contains(doc))
     }
 
-    /// Whether no query can tell a value from that of a document.
+    /// Whether `value` and the document's indexed value are indistinguishable to queries.
     fn agrees(&self, doc: DocId, value: &Value) -> bool {
         match value {
             Value::Missing | Value::Null => {
@@ -38,7 +38,7 @@ impl Column {
 }
 
 impl Index {
-    /// Whether the index would keep the key with this content, and already has its values of these fields.
+    /// Whether `document` is indexable, and its values for `fields` equal those already indexed for the key.
     pub(crate) fn is_current(&self, key: &[u8], document: &Document, fields: &FieldSet) -> bool {
         let analysis = self.analyze_only(key, document.clone(), Some(fields));
         let Ok(Some(content)) = analysis.content else { return false };
@@ -46,14 +46,14 @@ impl Index {
         values.all(|(place, (column, value))| !fields.contains(&place) || column.agrees(analysis.doc, value))
     }
 
-    /// Returns an index of only this key, for a query that reads only these fields.
+    /// Builds a temporary index that contains only this key, for a query that reads only `fields`.
     pub(crate) fn of_one(&self, key: &[u8], document: Document, fields: &FieldSet) -> Index {
         let mut alone = Index::new(self.definition.clone(), self.seed);
         alone.apply(key, alone.analyze_only(key, document, Some(fields)));
         alone
     }
 
-    /// Returns a hash of some fields of a document. Only snapshots of the same index agree on it.
+    /// Hashes the given fields of a document. Results are comparable only between snapshots of the same index.
     pub(crate) fn fingerprint(&self, doc: DocId, fields: &FieldSet) -> u64 {
         let mut hasher = self.hasher.build_hasher();
         for column in fields.iter().filter_map(|&place| self.columns.get(place)) {
@@ -66,7 +66,8 @@ impl Index {
         hasher.finish()
     }
 
-    /// Gives a hit of this index the order of a later content of its key. Returns false if that does not match.
+    /// Updates a hit's sort value and distances from a newer version of its key. Returns false if that version does not
+    /// match.
     pub fn update_hit(
         &self,
         request: &Request,
@@ -75,7 +76,7 @@ impl Index {
         is_late: &dyn Fn() -> bool,
     ) -> Result<bool, Error> {
         let fields = request.fields(&self.definition);
-        // The text for SORTBY may have been read from the key, in a state between the two.
+        // The SORTBY text may have been read from a version of the key between the indexed one and `later`.
         let is_stored = |field: usize| !self.definition.fields[field].is_sortable;
         let has_stored_text = matches!((&hit.sort_value, request.sort_key), (SortValue::Text(_), Some(SortKey::Field(field))) if is_stored(field));
         if !has_stored_text && self.is_current(hit.key(), later, &fields) {

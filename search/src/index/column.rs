@@ -50,21 +50,21 @@ impl<T: Copy + Default> Values<T> {
     }
 }
 
-/// Only the parts for the kind of the field are used.
+/// The index data for one schema field. Only the members that apply to the field's type are used.
 #[derive(Clone, Default)]
 pub(super) struct Column {
     pub terms: Inverted,
     pub summaries: Summaries,
-    /// The sums of all summaries.
+    /// Totals over all entries in `summaries`.
     pub words: u64,
     distinct_terms: usize,
     sort_texts: Slab<SmallBytes>,
     sort_text_bytes: usize,
-    /// A place is its score in GEOADD.
+    /// NUMERIC values, or GEO coordinates encoded as GEOADD scores.
     pub numbers: Values<f64>,
-    /// What the first number of a document lacks, if it is a large integer. Only aggregations use it.
+    /// The rounding error of a document's first number, if it is a large integer. Only aggregations use this.
     pub rests: Slab<i16>,
-    /// The documents by each of their numbers or by their sort text, and then by age.
+    /// The documents sorted by number (one entry per distinct number) or by sort text, then by insertion order.
     order: Sorted<Keyed>,
     pub vectors: Option<Box<Vectors>>,
     pub vector_ids: Values<VectorId>,
@@ -72,7 +72,7 @@ pub(super) struct Column {
     pub missing: Option<Shared<DocSet>>,
 }
 
-/// Returns a number with the same order. Both zeros are equal.
+/// Maps a double to an integer that sorts the same way. 0.0 and -0.0 map to the same integer.
 fn ordered(number: f64) -> u64 {
     let bits = (number + 0.0).to_bits();
     if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
@@ -95,26 +95,26 @@ impl Column {
         Column { vectors, missing, ..Column::default() }
     }
 
-    /// Returns the memory that finds documents by their values, without that for vectors.
+    /// Returns the memory used to look up documents by value, excluding vectors.
     pub(super) fn inverted_bytes(&self) -> usize {
         let missing = self.missing.as_deref().map_or(0, DocSet::memory_bytes);
         self.terms.memory_bytes() + self.order.memory_bytes() + missing
     }
 
-    /// Returns the memory that finds values by their documents.
+    /// Returns the memory used to look up values by document.
     pub(super) fn document_bytes(&self) -> usize {
         let strings = self.summaries.memory_bytes() + self.sort_texts.memory_bytes() + self.sort_text_bytes;
         strings + self.numbers.memory_bytes() + self.rests.memory_bytes() + self.vector_ids.memory_bytes()
     }
 
-    /// Returns the memory of a document's values that is outside of pages and segments.
+    /// Returns the size of a document's separately allocated values: its vectors and long sort text.
     pub(super) fn block_bytes(&self, doc: DocId) -> usize {
         let vector_bytes = self.vectors.as_ref().map_or(0, |vectors| vectors.space().vector_bytes());
         self.vector_ids.of(doc).len() * vector_bytes
             + self.sort_texts.get(doc).map_or(0, SmallBytes::heap_bytes)
     }
 
-    /// Returns the number of pairs of a document and one of its terms or numbers.
+    /// Returns the number of (document, term) and (document, number) pairs.
     pub(super) fn records(&self) -> usize {
         self.distinct_terms + self.order.len() - self.sort_texts.len()
     }
@@ -130,7 +130,8 @@ impl Column {
         }
     }
 
-    /// Replaces the value of a document. [`Value::Null`] leaves nothing of it. Requires: the column does not have the value.
+    /// Replaces a document's value. [`Value::Null`] removes the document. Requires: [`Column::has`] is false for this
+    /// value.
     pub(super) fn put(&mut self, doc: DocId, value: Value, records: &Records) {
         if let Some(missing) = &mut self.missing {
             missing.edit(DocSet::memory_bytes).set(doc, matches!(value, Value::Missing));
@@ -191,7 +192,7 @@ impl Column {
         self.vector_ids.set(doc, &ids);
     }
 
-    /// Returns a document once for each of its numbers in the range, in pieces.
+    /// Returns the entries in `range`, as slices. A document appears once for each of its matching numbers.
     pub(super) fn in_range<'a>(
         &'a self,
         range: &RangeInclusive<f64>,
@@ -203,7 +204,8 @@ impl Column {
         self.order.between(move |item| item.key < first, move |item| item.key <= last)
     }
 
-    /// Returns the documents that have a value for SORTBY, in its order. It may skip those without a number in `range`.
+    /// Returns the documents that have a sort value, in ascending order. Documents with no number in `range` may be
+    /// skipped.
     pub(super) fn sorted(
         &self,
         range: Option<RangeInclusive<f64>>,
@@ -216,7 +218,7 @@ impl Column {
         self.with_keys(first, last).flatten().filter(is_first).map(|item| item.id)
     }
 
-    /// Of a string that is not SORTABLE, this is only the start.
+    /// Returns a document's sort value. For a string that is not SORTABLE, this is only a prefix.
     #[inline]
     pub(super) fn sort_value(&self, doc: DocId) -> SortValue<&[u8]> {
         if let Some(text) = self.sort_texts.get(doc) {

@@ -26,7 +26,7 @@ impl<'a> Field<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The score of a word needs all TEXT fields.
+    /// With `is_scored`, includes every TEXT field, because a word's score also depends on fields outside the query.
     pub(super) fn new(index: &'a Index, of: Dictionary, is_scored: bool) -> Result<Fields<'a>, Error> {
         Ok(Fields(match of {
             Dictionary::Tags(field) => {
@@ -59,7 +59,7 @@ impl<'a> Fields<'a> {
         Term { is_disjoint: false, ..Term::new(self.lists(|column| column.terms.with_form(key))) }
     }
 
-    /// Visits the terms that match, in their order. It reads all that have the prefix of the pattern.
+    /// Visits the matching terms in sorted order. Scans every term that starts with the pattern's literal prefix.
     pub(super) fn expand(
         &self,
         pattern: Option<&Pattern>,
@@ -90,7 +90,7 @@ impl Index {
         self.columns.get(field).map(|column| &**column).ok_or(Error::Altered)
     }
 
-    /// Visits the words or tags that visible documents have, each with the number of those, up to `most`.
+    /// Visits each word or tag with the number of visible documents that contain it. Counting stops at `most`.
     pub(crate) fn for_each_term(
         &self,
         of: Dictionary,

@@ -1,4 +1,4 @@
-//! Saves and restores the graphs of an index.
+//! Saves and restores an index's HNSW graphs.
 
 use super::Index;
 use crate::definition::Kind;
@@ -6,8 +6,8 @@ use crate::vector::{Vectors, stable_hash};
 use std::sync::Arc;
 
 impl Index {
-    /// Returns each HNSW field by its place. Its name includes all that a graph depends on, because an AOF can define the
-    /// index anew.
+    /// Returns the schema position, graph ID and vectors of each HNSW field. The ID hashes the parameters that the
+    /// graph depends on, because the AOF may redefine the index.
     fn graphs(&self) -> impl Iterator<Item = (usize, u64, &Vectors)> {
         self.definition.fields.iter().enumerate().filter_map(|(at, field)| {
             let Kind::Vector { space, hnsw: Some(hnsw), .. } = &field.kind else { return None };
@@ -21,12 +21,13 @@ impl Index {
         })
     }
 
-    /// Returns the graphs in parts of a limited size.
+    /// Serializes the graphs in chunks of bounded size.
     pub fn save_graphs(&self) -> impl Iterator<Item = Vec<u8>> {
         self.graphs().flat_map(|(_, name, vectors)| vectors.save(name))
     }
 
-    /// Does the slow part of restoring graphs, from the parts of all indexes. The result gives them to a later state of this index.
+    /// Rebuilds this index's graphs from the saved chunks of all indexes, which is slow. The returned closure installs
+    /// the graphs in the index, which may have changed in the meantime.
     pub fn restore_graphs(&self, parts: &[Vec<u8>]) -> impl FnOnce(&mut Index) + use<> {
         let restored = Vec::from_iter(
             self.graphs().filter_map(|(at, name, vectors)| Some((at, vectors.restore(name, parts)?))),

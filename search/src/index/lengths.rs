@@ -1,18 +1,18 @@
-//! The weighted number of words of each document. A score needs it for each match, so most take only two bytes.
+//! The weighted word count of each document. Scoring reads it for every match, so most lengths are stored in two bytes.
 
 use crate::postings::DocId;
 use crate::shared::Shared;
 use crate::slab::Slab;
 
 const PAGE_LEN: usize = 4096;
-/// A code is a length in this unit.
+/// A length is encoded as a `u16` multiple of this unit.
 const UNIT: f64 = 0.5;
-/// The code of the lengths that have none.
+/// Marks a length that cannot be encoded, and is stored in `others` instead.
 const OTHER: u16 = u16::MAX;
 
 #[derive(Clone, Default)]
 pub(super) struct Lengths {
-    /// A page ends with its last code that is not 0.
+    /// The encoded lengths. Each page omits its trailing zeros.
     pages: Vec<Shared<Vec<u16>>>,
     others: Slab<f64>,
 }

@@ -19,14 +19,14 @@ pub(super) struct Search<'a> {
     pub cx: Context<'a>,
     pub request: &'a Request,
     pub plan: Plan<'a>,
-    /// Otherwise, all scores are 0.
+    /// Whether to compute scores. If false, all scores are 0.
     pub is_scored: bool,
-    /// For each similarity of the query, sorted by document.
+    /// The neighbors found for each vector clause, sorted by document ID.
     pub neighbors: Vec<Vec<Neighbor>>,
     pub is_visible: Visibility<'a>,
 }
 
-/// The matches, as a set and the tests that its members must still pass.
+/// Possible matches, and the range conditions that they must still satisfy.
 pub(super) struct Candidates<'a> {
     pub docs: Cow<'a, DocSet>,
     pub ranges: Vec<Ranges<'a>>,
@@ -62,7 +62,7 @@ impl<'a> Search<'a> {
     ) -> Result<Search<'a>, Error> {
         let query = &request.query;
         let lacks_text = request.scorer.is_bm25std() && cx.index.weigh(|field| field.column.words) == 0.0;
-        // Without a filter, the nearest neighbors are in the order of their distance.
+        // An unfiltered KNN query is ordered by distance, so it needs no scores.
         let is_scored =
             wants_scores && !lacks_text && !matches!((&query.filter, &query.knn), (Node::All, Some(_)));
         let neighbors = query.ranges.iter().map(|range| within(range, cx)).collect::<Result<Vec<_>, _>>()?;
@@ -72,7 +72,7 @@ impl<'a> Search<'a> {
         Ok(Search { cx, request, plan, is_scored, neighbors, is_visible })
     }
 
-    /// Runs the plan, except for the required ranges with at least `wide` values.
+    /// Runs the plan, but defers required range conditions that cover at least `wide` values.
     pub(super) fn candidates(&mut self, wide: usize) -> Result<Candidates<'a>, Error> {
         let ranges = self.plan.take_ranges(wide);
         let detail = if self.is_scored { Detail::Scores } else { Detail::None };
@@ -133,7 +133,7 @@ impl Match<'_> {
             .map(|at| neighbors[at].distance)
     }
 
-    /// Returns one for each similarity of the query.
+    /// Returns one distance per vector clause in the query.
     #[inline]
     pub(crate) fn distances(&self) -> Vec<Option<f64>> {
         (0..self.search.neighbors.len()).map(|place| self.distance(place)).collect()

@@ -1,25 +1,26 @@
-//! The merges of an index that are under way.
+//! Schedules the segment merges of an index.
 
 use super::Index;
 use crate::inverted::Merge;
 use std::sync::Arc;
 
-/// A merge interrupts one that is so many times as large. So new segments do not pile up behind a long merge, and all
-/// merges together need little more memory than the largest.
+/// A merge preempts one that is at least this many times larger. This keeps new segments from piling up behind a long
+/// merge, while all merges together need little more memory than the largest.
 const PRECEDENCE: usize = 4;
 
-/// An index may have only one of these at a time.
+/// The merges in progress. Only one instance may exist per index.
 #[derive(Default)]
 pub struct Merges {
-    /// Each with its field. The last one runs.
+    /// Each merge with its field's position. The last merge is running, and the others are suspended.
     stack: Vec<(usize, Merge)>,
-    /// The field that is asked first for its next merge.
+    /// The field to check first for a due merge, in round-robin order.
     turn: usize,
 }
 
 impl Merges {
-    /// Begins a merge if one is due. Returns whether one is under way. Both consider only merges of up to `limit_bytes`.
-    /// A merge needs twice the memory of its inputs, so it makes no segment grow beyond `join_bytes`.
+    /// Starts a merge if one is due, and returns whether one is running. Merges larger than `limit_bytes` are ignored.
+    ///
+    /// A merge needs twice the memory of its inputs, so segments are combined only up to a total of `join_bytes`.
     pub fn begin(&mut self, index: &Index, limit_bytes: usize, join_bytes: usize) -> bool {
         let max_bytes = self.running_bytes().map_or(limit_bytes, |bytes| limit_bytes.min(bytes / PRECEDENCE));
         let running = self.stack.iter().map(|(_, merge)| merge);
@@ -37,8 +38,8 @@ impl Merges {
         self.stack.last().map(|(_, merge)| merge.input_bytes())
     }
 
-    /// Merges about `budget` bytes, and subtracts them. If that ends a merge, returns the quick change that completes it,
-    /// which must precede the next [`Merges::begin`].
+    /// Merges about `budget` bytes, and deducts them from the budget. If the merge finishes, returns a cheap closure
+    /// that installs the result. Call it before the next [`Merges::begin`].
     pub fn advance(&mut self, budget: &mut usize) -> Option<impl FnOnce(&mut Index) + use<>> {
         let (field, merge) = self.stack.pop_if(|(_, merge)| merge.advance(budget))?;
         let merged = merge.finish();

@@ -40,10 +40,10 @@ use protocol::Slot;
 use records::Records;
 use std::sync::Arc;
 
-/// Decides by its key whether a client may find a document.
+/// An optional filter that decides, by key name, whether the client may see a document.
 pub type Visibility<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
 
-/// A clone is a snapshot. It shares the memory that neither side changes.
+/// A search index. Cloning it takes a copy-on-write snapshot.
 #[derive(Clone)]
 pub struct Index {
     definition: Arc<Definition>,
@@ -52,14 +52,14 @@ pub struct Index {
     records: Records,
     /// In the order of the schema.
     columns: Vec<Arc<Column>>,
-    /// The figures that outlast the documents: additions and failures.
+    /// The cumulative counters for additions and failures.
     history: Stats,
     released_bytes: u64,
 }
 
 struct TextField<'a> {
     column: &'a Column,
-    /// In the schema.
+    /// The field's position in the schema.
     place: usize,
     number: u8,
     weight: f64,
@@ -78,15 +78,17 @@ impl Index {
         }
     }
 
-    /// Adds empty fields. Each document must then be put again. Requires: the definition [extends](Definition::extends) this one.
+    /// Adds the new fields as empty columns. Every document must then be reindexed.
+    ///
+    /// Requires: `definition` [extends](Definition::extends) the current one.
     pub fn alter(&mut self, definition: Arc<Definition>) {
         let added = &definition.fields[self.columns.len()..];
         self.columns.extend(added.iter().map(|field| Arc::new(Column::new(field, self.seed))));
         (self.definition, self.history.failures) = (definition, 0);
     }
 
-    /// Inserts or replaces a document, and does the merges that are due. If a value does not fit its field, the whole
-    /// document is left out and counted.
+    /// Inserts or replaces a document, and runs any due merges. If a value is invalid for its field, the whole document
+    /// is left out and counted as a failure.
     pub fn put(&mut self, key: &[u8], document: Document) {
         self.apply(key, self.analyze(key, document));
         self.merge();
@@ -144,7 +146,7 @@ impl Index {
         })
     }
 
-    /// Adds a count for each TEXT field, with its weight.
+    /// Returns the sum of `count` over all TEXT fields, weighted by each field's WEIGHT.
     fn weigh(&self, count: impl Fn(&TextField<'_>) -> u64) -> f64 {
         self.text_fields().fold(0.0, |sum, field| sum + count(&field) as f64 * field.weight)
     }
@@ -158,8 +160,8 @@ impl Index {
         columns.filter_map(|column| Arc::make_mut(column).vectors.as_deref_mut())
     }
 
-    /// Adds one vector to its graph or removes one, which takes far longer than [`Index::put`]. Searches are right without it.
-    /// Returns false if there was none.
+    /// Applies one pending HNSW insertion or removal, which takes far longer than [`Index::put`]. Searches are correct
+    /// even while updates are pending. Returns false if none was pending.
     pub fn update_graph(&mut self) -> bool {
         self.all_vectors_mut().any(Vectors::update_graph)
     }
@@ -179,13 +181,13 @@ impl Index {
         self.columns.iter().map(|column| column.terms.wasted_bytes()).sum()
     }
 
-    /// Returns the memory of all vectors and long strings that the index has ever replaced or removed. A snapshot keeps
-    /// those that are released after it was taken.
+    /// Returns the cumulative size of the vectors and long strings that were replaced or removed. A snapshot keeps
+    /// alive any that are released after it was taken.
     pub fn released_bytes(&self) -> u64 {
         self.released_bytes
     }
 
-    /// Returns the number of vectors that [`Index::update_graph`] will add. Until then, each search measures them.
+    /// Returns the number of vectors waiting for [`Index::update_graph`]. Searches check these by brute force.
     pub fn unlinked_vectors(&self) -> usize {
         self.all_vectors().map(Vectors::unlinked).sum()
     }
@@ -207,7 +209,7 @@ impl Index {
         self.records.slab.iter().map(|(_, record)| &*record.key)
     }
 
-    /// Returns a range that has the numbers of all documents. A document keeps its number when it changes.
+    /// Returns a range that covers all document IDs. A document keeps its ID when it is updated.
     pub fn document_numbers(&self) -> std::ops::Range<u32> {
         0..self.records.slab.end() as u32
     }
@@ -220,19 +222,19 @@ impl Index {
         self.records.find(key)
     }
 
-    /// Of a string that is not SORTABLE, this is only the start.
+    /// Returns a document's sort value. For a string that is not SORTABLE, this is only a prefix.
     #[inline]
     pub(crate) fn sort_value(&self, doc: DocId, field: usize) -> SortValue<&[u8]> {
         self.columns.get(field).map_or(SortValue::Missing, |column| column.sort_value(doc))
     }
 
-    /// Returns what [`Index::sort_value`] lacks of a large integer.
+    /// Returns the rounding error of [`Index::sort_value`], if the value is a large integer.
     #[inline]
     pub(crate) fn rest(&self, doc: DocId, field: usize) -> Option<i16> {
         self.columns.get(field)?.rests.get(doc).copied()
     }
 
-    /// Whether all documents are in slots that pass the test. The time does not depend on their number.
+    /// Whether `has_slot` is true for every document's slot. The cost does not depend on the number of documents.
     pub fn is_within(&self, has_slot: impl Fn(Slot) -> bool) -> bool {
         let mut from = 0;
         loop {
@@ -244,7 +246,7 @@ impl Index {
         }
     }
 
-    /// Returns an estimate. Vectors that are shared with their hashes are not included.
+    /// Estimates the index's memory usage, excluding vectors that are shared with their hashes.
     pub fn memory_bytes(&self) -> usize {
         self.document_bytes() + self.inverted_bytes() + self.vector_bytes()
     }

@@ -11,7 +11,7 @@ impl Search<'_> {
     /// Returns the nearest matches, and keeps their distances.
     pub(super) fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
         let vectors = self.cx.index.vectors(&knn.to)?;
-        // A search of the graph tests only the documents that it meets.
+        // Defer wide range conditions, because a graph search tests only the documents that it visits.
         let wide = vectors.graph_plan(knn.k, knn.ef_runtime).map_or(usize::MAX, |(_, few)| few);
         let candidates = self.candidates(wide)?;
         let mut found = Nearest { search: self, knn, vectors, candidates }.find()?;
@@ -37,7 +37,7 @@ impl Nearest<'_> {
             if found.len() == self.knn.k {
                 return Ok(found);
             }
-            // Some of the vectors belong to the same documents.
+            // Several vectors belonged to the same document, so retry with more.
             wanted = wanted.saturating_mul(4);
         }
         self.among(&self.matching_vectors()?)
@@ -51,7 +51,7 @@ impl Nearest<'_> {
         self.candidates.contains(doc) && self.search.can_see(doc)
     }
 
-    /// A document counts with its nearest vector. Among equally near ones, the older comes first.
+    /// Returns the K nearest matching documents for these vectors. A document ranks by its nearest vector, then by age.
     fn among(&self, ids: &[VectorId]) -> Result<Vec<Neighbor>, Error> {
         let (cx, mut all) = (self.search.cx, Vec::with_capacity(ids.len()));
         self.vectors.measure(&self.knn.to.vector, ids, cx.deadline, |docs, distance| {
@@ -78,7 +78,7 @@ impl Nearest<'_> {
         Ok(found)
     }
 
-    /// Searches the graph for so many vectors. Returns `None` if it is better to measure all matching vectors.
+    /// Searches the graph for `wanted` vectors. Returns `None` if the caller should use brute force instead.
     fn approximate(&self, wanted: usize) -> Result<Option<Vec<VectorId>>, Error> {
         let (Nearest { knn, vectors, candidates, .. }, deadline) = (self, self.search.cx.deadline);
         let Some((width, few)) = vectors.graph_plan(wanted, knn.ef_runtime).filter(|_| !knn.is_exact) else {
@@ -90,9 +90,9 @@ impl Nearest<'_> {
         if candidates.docs.len() < few {
             return Ok(None);
         }
-        // A deadline that has passed also ends the search of the graph, soon after.
+        // The timeout error can be dropped here, because the graph search soon checks the deadline itself.
         let accepts = |doc| deadline.spend(1 + candidates.ranges.len()).is_ok() && self.accepts(doc);
-        // The filter may match far less than it has candidates, or nothing near the query.
+        // Limit the search: the filter may reject most candidates, or match nothing near the query vector.
         let found = vectors.approximate(&knn.to.vector, width, Some((&accepts, 2 * few)), deadline)?;
         deadline.spend(usize::MAX).map(|()| found)
     }

@@ -1,7 +1,7 @@
-//! A query with its words and tags looked up, and how it finds its matches.
+//! Query plans: trees of operations whose words and tags have been resolved to posting lists.
 //!
-//! Each part finds its matches *within* a set. An AND begins with its smallest part, and gives each further part what is
-//! left. So a wide condition next to a narrow one costs little.
+//! Each node searches *within* a set of candidates. An AND starts with its most selective child and passes the
+//! remaining documents to the next one, so a broad condition is cheap when combined with a narrow one.
 
 use super::batch::{Batch, Context};
 use super::ranges::Ranges;
@@ -14,13 +14,13 @@ use std::borrow::Cow;
 pub(super) enum Step<'a> {
     All,
     And,
-    /// An AND of terms that follow each other.
+    /// An AND of consecutive terms.
     Phrase,
     /// An AND whose words are near each other.
     Near(&'a Proximity),
-    /// Without parts, it matches nothing.
+    /// An OR without children matches nothing.
     Or,
-    /// An OR of the terms of a pattern. The best one gives the score.
+    /// An OR of the terms that match a pattern. The highest-scoring term determines the score.
     Expansions,
     Not,
     Optional,
@@ -30,7 +30,7 @@ pub(super) enum Step<'a> {
     Docs(Cow<'a, DocSet>),
 }
 
-/// What will be asked about the matches.
+/// The information that the caller will need about each match.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Detail {
     None,
@@ -41,15 +41,16 @@ pub(super) enum Detail {
 pub(super) struct Plan<'a> {
     pub step: Step<'a>,
     pub parts: Vec<Plan<'a>>,
-    /// It has at most so many matches.
+    /// An upper bound on the number of matches.
     pub size: usize,
-    /// The number of its posting lists.
+    /// The number of posting lists in this subtree.
     pub lists: usize,
-    /// Its matches, if details will be asked, and its lists have documents that match the query but not this part.
+    /// This node's own matches. Saved only if positions or scores are needed, and its posting lists may contain
+    /// documents that match the query but not this node.
     pub matches: Option<DocSet>,
-    /// The node without parts that it stands for.
+    /// The query leaf from which this node was built.
     pub condition: Option<&'a Node>,
-    /// For FT.PROFILE: the documents that it was given, and those that it has left.
+    /// For FT.PROFILE: the number of input and output documents.
     pub counts: Option<(usize, usize)>,
 }
 
@@ -73,7 +74,7 @@ impl<'a> Plan<'a> {
         Plan::new(step, Vec::new())
     }
 
-    /// Returns the conditions for numbers that each match meets.
+    /// Returns the range conditions that every match must satisfy.
     pub(super) fn required_ranges(&self) -> Vec<&Ranges<'a>> {
         match &self.step {
             Step::Ranges(ranges) => vec![ranges],
@@ -196,7 +197,8 @@ impl<'a> Plan<'a> {
         Ok(found.finish())
     }
 
-    /// Visits the place of each document, with the sorted positions of each part. They run on through all TEXT fields.
+    /// Calls `visit` with each document's batch index and the sorted word positions of each child. Positions are
+    /// numbered continuously across all TEXT fields.
     pub(super) fn for_each_arrangement(
         &self,
         batch: &Batch<'_>,
@@ -257,7 +259,7 @@ impl<'a> Plan<'a> {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Occurrence {
-    /// That of the document in its batch.
+    /// The document's index in its batch.
     place: u16,
     field: u8,
     position: u32,

@@ -13,7 +13,7 @@ use crate::vector::Neighbor;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The work of a lookup, in the units of a deadline.
+/// The cost of a term lookup, in deadline work units.
 const LOOKUP_WORK: usize = 32;
 
 pub(super) struct Planner<'a, 'r> {
@@ -22,7 +22,7 @@ pub(super) struct Planner<'a, 'r> {
     pub ranges: &'r [Vec<Neighbor>],
     pub is_scored: bool,
     pub expansions: usize,
-    /// A pattern stands for its first so many terms.
+    /// The maximum number of terms that a pattern expands to. Further terms are ignored.
     pub max_expansions: Option<usize>,
 }
 
@@ -30,7 +30,7 @@ fn term(term: Term<'_>) -> Plan<'_> {
     Plan::leaf(Step::Term(term))
 }
 
-/// Requires: the step is a kind of OR.
+/// Builds a union of the non-empty `parts`. Requires: `step` is `Or` or `Expansions`.
 fn any_of<'a>(step: Step<'a>, mut parts: Vec<Plan<'a>>) -> Plan<'a> {
     parts.retain(|part| part.size > 0);
     if parts.len() == 1 && parts[0].parts.is_empty() { parts.swap_remove(0) } else { Plan::new(step, parts) }
@@ -54,7 +54,7 @@ impl<'a> Planner<'a, '_> {
         Ok(Plan::new(step, parts))
     }
 
-    /// Makes one part of all ranges for a NUMERIC field.
+    /// Plans an OR, merging all ranges on the same NUMERIC field into one child.
     fn plan_or(&mut self, nodes: &'a [Node]) -> Result<Plan<'a>, Error> {
         let (mut parts, mut by_field) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for node in nodes {
@@ -116,11 +116,12 @@ impl<'a> Planner<'a, '_> {
         if let Pattern::Exact(text) = pattern {
             return self.exact(fields, text);
         }
-        // Without scores, all terms act as one.
+        // Without scoring, the lists of all expanded terms are combined into a single term.
         let (mut parts, mut lists) = (Vec::new(), Vec::new());
         let before = self.expansions;
         fields.expand(Some(pattern), self.cx.deadline, |_, found| {
-            // If the terms of removed documents counted, the result would depend on merges.
+            // Skip terms that occur only in removed documents. Otherwise, the result would depend on when segments are
+            // merged.
             let is_unused = || found.asked().all(|own| own.list.docs().next().is_none());
             if self.max_expansions.is_some_and(|max| self.expansions - before >= max || is_unused()) {
                 return Ok(());
@@ -155,7 +156,7 @@ impl<'a> Planner<'a, '_> {
     }
 }
 
-/// The word, its stem and the other words with this stem are scored separately. So the word itself ranks highest.
+/// Scores the word, its stem and other words with that stem separately, so that an exact match ranks highest.
 fn stemmed<'a>(fields: &Fields<'a>, word: &[u8], stem: &[u8]) -> Plan<'a> {
     let terms = [
         Some(fields.exact(word)),

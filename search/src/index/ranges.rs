@@ -9,15 +9,15 @@ use crate::sorted::Keyed;
 use keyspace::types::geo::{Area, Point, Shape};
 use std::ops::RangeInclusive;
 
-/// To test a document takes as long as to list so many.
+/// The cost of testing one document, relative to reading one entry of a range.
 const TEST_COST: usize = 4;
-/// The boxes around a larger circle do not cover it everywhere.
+/// Beyond this radius or latitude, the geohash boxes may not cover the whole circle.
 const MAX_BOXED_METERS: f64 = 500_000.0;
 const MAX_BOXED_LATITUDE: f64 = 75.0;
 
 pub(super) struct Ranges<'a> {
     column: &'a Column,
-    /// Sorted and disjoint. With a circle, the numbers are the scores of places.
+    /// Sorted and disjoint. For a circle, these are ranges of geohash scores.
     ranges: Vec<RangeInclusive<f64>>,
     circle: Option<(Point, f64)>,
     /// The number of values in the ranges.
@@ -48,12 +48,12 @@ impl<'a> Ranges<'a> {
         Ranges { circle: Some((center, meters)), ..Ranges::new(column, ranges) }
     }
 
-    /// Returns the number of matches, if that is known without a look at them.
+    /// Returns the number of matches, if it is known without visiting them.
     pub(super) fn count(&self) -> Option<usize> {
         (self.circle.is_none() && self.column.numbers.are_single()).then_some(self.size)
     }
 
-    /// Returns a range around all ranges, if they are for this column.
+    /// Returns the smallest range that contains all ranges, if this condition applies to `column`.
     pub(super) fn hull_in(&self, column: &Column) -> Option<RangeInclusive<f64>> {
         std::ptr::eq(self.column, column)
             .then_some(*self.ranges.first()?.start()..=*self.ranges.last()?.end())

@@ -1,4 +1,4 @@
-//! The documents of an index: their keys, and what belongs to no single field.
+//! The document table: keys, and other data that is not specific to a field.
 
 use super::lengths::Lengths;
 use crate::doc_set::DocSet;
@@ -9,13 +9,13 @@ use crate::sorted::Sorted;
 use protocol::{SLOT_COUNT, Slot};
 use std::hash::BuildHasher;
 
-/// The code of a key is its slot, followed by so many bits of a hash.
+/// The number of hash bits in a key's 32-bit lookup code. The upper bits hold the key's slot.
 const HASH_BITS: u32 = u32::BITS - SLOT_COUNT.ilog2();
 
 #[derive(Clone, Default)]
 pub(super) struct Record {
     pub key: SmallBytes,
-    /// Counts the documents that were added before this one. An update keeps it.
+    /// The document's insertion order. Updates do not change it.
     pub sequence: u64,
 }
 
@@ -23,12 +23,12 @@ pub(super) struct Record {
 pub(super) struct Records {
     pub slab: Slab<Record>,
     pub all: Shared<DocSet>,
-    /// By the code of the key, and then by the key.
+    /// The documents sorted by lookup code, then by key.
     by_key: Sorted<(u32, DocId)>,
     pub lengths: Lengths,
-    /// By length, and then by age. That is the order of the hits of `*`.
+    /// The documents sorted by length, then by age. The query `*` returns them in this order.
     pub by_length: Sorted<DocId>,
-    /// Those that differ from the definition's.
+    /// Document scores that differ from the index's default.
     pub scores: Slab<f64>,
     pub payloads: Slab<SmallBytes>,
     /// The memory of long keys and payloads.
@@ -78,7 +78,7 @@ impl Records {
         (other == code && *self.slab[doc].key == *key).then_some(doc)
     }
 
-    /// Returns the first slot from this one on that has a document.
+    /// Returns the first slot at or after `from` that has a document.
     pub(super) fn next_slot(&self, from: Slot) -> Option<Slot> {
         let (code, _) = self.by_key.at(|(code, _)| code >> HASH_BITS < from.get().into())?;
         Slot::new((code >> HASH_BITS) as u16)

@@ -1,4 +1,4 @@
-//! What a plan has done: FT.PROFILE and EXPLAINSCORE.
+//! Reports on plan execution, for FT.PROFILE and EXPLAINSCORE.
 
 use super::batch::{Batch, Context};
 use super::matches::Search;
@@ -13,7 +13,7 @@ use crate::request::Request;
 use protocol::Reply;
 
 impl<'a> Plan<'a> {
-    /// Returns the type, the term and the parts. The terms to which a condition has expanded are left out.
+    /// Returns the node's type name, term and children. The expansions of a single condition are omitted.
     fn label(&self, cx: Context<'_>) -> (&'static str, String, &[Plan<'a>]) {
         if let Some((kind, term)) = self.condition.map(|node| node.label(&cx.index.definition)) {
             return (kind, term, &[]);
@@ -23,7 +23,7 @@ impl<'a> Plan<'a> {
             Step::Not => "NOT",
             Step::Optional => "OPTIONAL",
             Step::Weighted(weight) => return ("WEIGHT", weight.to_string(), &self.parts),
-            // The joined ranges of an OR.
+            // Ranges that the planner merged from an OR.
             _ if self.parts.is_empty() => "NUMERIC",
             _ => "INTERSECT",
         };
@@ -51,7 +51,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Writes a step of a profile. Its `parts` must follow.
+/// Writes one profile entry. The caller must then write its `parts` children.
 fn write_step(kind: &str, term: &str, figures: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
     reply.map(1 + usize::from(!term.is_empty()) + figures.len() + usize::from(parts > 0));
     reply.simple("Type");

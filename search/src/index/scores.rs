@@ -12,12 +12,12 @@ pub(super) struct Scores<'a> {
     cx: Context<'a>,
     scorer: &'a Scorer,
     pub mean_length: f64,
-    /// These three have an entry for each document of the batch.
+    /// `lengths`, `totals` and `seen_at` have one entry per document in the batch.
     lengths: Vec<f64>,
     totals: Vec<f64>,
-    /// Where [`Scores::combine`] has last seen the document.
+    /// Scratch space for [`Scores::combine`]: the position of each document's merged summand.
     seen_at: Vec<u32>,
-    /// Places in the batch, each with a summand of its score. Each part of the plan appends its own.
+    /// Pairs of a batch index and a partial score. Each plan node appends its own.
     summands: Vec<(u32, f64)>,
 }
 
@@ -28,7 +28,7 @@ impl<'a> Scores<'a> {
         Scores { cx, scorer, mean_length, lengths, totals, seen_at, summands }
     }
 
-    /// Requires: the plan has found the documents with the details for scores.
+    /// Returns the score of each document in the batch. Requires: the plan was run with `Detail::Scores`.
     pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &Batch<'_>) -> Result<&[f64], Error> {
         let (index, len) = (self.cx.index, batch.docs.len());
         self.lengths.clear();
@@ -55,7 +55,8 @@ impl<'a> Scores<'a> {
         Ok(&self.totals)
     }
 
-    /// Returns what a part of the plan adds to all scores. Requires: the batch was the last one of [`Scores::of`].
+    /// Returns a plan node's total contribution to the scores. Requires: [`Scores::of`] was last called with this
+    /// batch.
     pub(super) fn sum_of_part(&mut self, part: &Plan<'_>, batch: &Batch<'_>) -> Result<f64, Error> {
         self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
     }
@@ -114,7 +115,7 @@ impl<'a> Scores<'a> {
                 self.combine(start, &both);
             }
         }
-        // Sums can wait for the end, unless a maximum is taken of them.
+        // Summing can be deferred to the end, unless a maximum is involved.
         if matches!(plan.step, Step::Expansions) || *self.scorer == Scorer::DisMax {
             self.combine(start, both);
         }
@@ -144,7 +145,7 @@ impl<'a> Scores<'a> {
         }
     }
 
-    /// Leaves one summand for each document from `start` on.
+    /// Merges the summands from `start` onward into one per document, using `both`.
     fn combine(&mut self, start: usize, both: impl Fn(f64, f64) -> f64) {
         let (summands, mut kept) = (&mut self.summands[start..], 0);
         summands.iter().for_each(|&(place, _)| self.seen_at[place as usize] = u32::MAX);
@@ -168,7 +169,7 @@ fn add_frequencies(own: FieldList<'_>, batch: &Batch<'_>, out: &mut Vec<(u32, f6
         .join(&own.list, |place, cursor| out.push((place as u32, own.weight * f64::from(cursor.frequency()))))
 }
 
-/// Copies the figures to arrays, so that the divisions are vectorized.
+/// Converts frequencies to BM25 scores. The inputs are copied to arrays so that the divisions are vectorized.
 #[multiversion(targets("x86_64+avx2"))]
 fn score_bm25(all: &mut [(u32, f64)], idf: f64, lengths: &[f64], mean_length: f64) {
     const STEP: usize = 64;

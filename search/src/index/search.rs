@@ -20,18 +20,19 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, RangeInclusive};
 
-/// To rank a match takes as long as to pass so many documents in a sorted list.
+/// The cost of ranking one match, relative to stepping over one document in a sorted list.
 const RANK_COST: usize = 4;
-/// The work of reading a key, in the units of a deadline.
+/// The cost of reading a key, in deadline work units.
 const READ_WORK: usize = 64;
 
 /// Reads a key. SORTBY needs that for strings that are not SORTABLE.
 pub type Stored<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 
 impl Index {
-    /// Returns the hits that [`Request::page`] needs: the best ones up to the end of the page, or those of KNN.
+    /// Returns the hits that [`Request::page`] needs: the top hits up to the end of the page, or all KNN results.
     ///
-    /// A document that is not visible does not count anywhere. `is_late` is called now and then, and ends the search.
+    /// Invisible documents are neither returned nor counted. `is_late` is polled periodically, and aborts the search if
+    /// it returns true.
     pub fn search(
         &self,
         request: &Request,
@@ -48,7 +49,7 @@ impl Index {
         Ok(hits)
     }
 
-    /// Visits all matches, or those of KNN. Without `wants_scores`, their scores are 0.
+    /// Visits all matches, or the K nearest for a KNN query. Without `wants_scores`, all scores are 0.
     pub(crate) fn for_each_match(
         &self,
         request: &Request,
@@ -59,7 +60,7 @@ impl Index {
     ) -> Result<(), Error> {
         let cx = Context { index: self, deadline: &Deadline::new(is_late) };
         let mut search = Search::new(cx, request, wants_scores, is_visible)?;
-        // The error `None` stands for a break.
+        // `Err(None)` means that the visitor stopped early.
         let mut visit = |found: Match<'_>| {
             cx.deadline.spend(1)?;
             visit(&found)?.continue_value().ok_or(None)
@@ -123,7 +124,8 @@ impl<'a> Search<'a> {
         if let Some(SortKey::Field(field)) = self.request.sort_key { Some(field) } else { None }
     }
 
-    /// Returns the matches up to the end of the page, if a list has them in their order, and early enough.
+    /// Tries to read the top matches from a presorted list. Returns `None` if no list has the requested order, or if
+    /// ranking all matches would be cheaper.
     fn first_in_order(
         &self,
         matches: &Candidates<'_>,
@@ -160,7 +162,7 @@ impl<'a> Search<'a> {
     /// Returns the first `len` matches, and the greatest score of all.
     fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Match<'_>>, f64), Error> {
         let mut top = Top::new(len, |a: &Match<'_>, b: &Match<'_>| {
-            // Most comparisons need no look at the document.
+            // The score decides most comparisons without a document lookup.
             let by_score =
                 if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
             by_score.then_with(|| order.compare(&a.rank(), &b.rank()))
@@ -195,7 +197,8 @@ impl<'a> Search<'a> {
         Ok(Hits { hits, max_score, ..Hits::default() })
     }
 
-    /// Corrects an order by the starts of strings. It reads the keys of `first`, and of the matches that start like its last.
+    /// Sorts by a string field for which the index stores only prefixes. Reads the full strings for `first`, and for
+    /// all matches that tie with its last element.
     fn by_stored_text(
         &self,
         docs: &DocSet,
@@ -225,7 +228,7 @@ impl<'a> Search<'a> {
             }
             Ok::<_, Error>(())
         })?;
-        // A key may have stayed unread because it was too late.
+        // Force a deadline check, because `stored` may have skipped a key after the timeout.
         self.cx.deadline.spend(usize::MAX).map(|()| top.into_sorted())
     }
 }

@@ -1,17 +1,18 @@
-//! What the index knows about each value of a TEXT or TAG field, besides its terms.
+//! Per-document statistics for a TEXT or TAG field.
 
 use crate::postings::DocId;
 use crate::slab::Slab;
 
-/// The unused positions between the strings of a JSON array, as in Redis.
+/// The gap in word positions between consecutive strings of a JSON array, as in Redis.
 pub(super) const GAP: u32 = 100;
 const _: () = assert!(crate::limits::WORDS * GAP < 1 << 31, "a position in a posting list has 31 bits");
-/// The index has so many bytes of a string that is not SORTABLE.
+/// The length of the prefix that is stored for a string that is not SORTABLE.
 pub(super) const START_BYTES: usize = 7;
 
+/// A string's hash and first bytes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Head {
-    /// Tells whether a change has left the value as it is.
+    /// Used to detect updates that leave the value unchanged.
     pub hash: u64,
     start: [u8; START_BYTES],
     start_len: u8,
@@ -40,7 +41,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Returns the position behind the last word.
+    /// Returns the position after the last word.
     pub(super) fn end(&self) -> u32 {
         self.words + self.gaps * GAP
     }
@@ -48,7 +49,7 @@ impl Summary {
 
 #[derive(Clone, Default)]
 pub(super) struct Summaries {
-    /// Those without gaps whose figures have 16 bits.
+    /// A compact form for summaries that have no gaps, and whose counts fit in 16 bits.
     small: Slab<(Head, [u16; 4])>,
     large: Slab<Summary>,
 }

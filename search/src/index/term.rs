@@ -1,11 +1,11 @@
-//! A word or tag of a query with its posting lists, and phrases of such words.
+//! Query terms with their posting lists, and phrase matching.
 
 use super::batch::{Batch, Context};
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::inverted::List;
 
-/// To seek a document in a list takes as long as to read so many.
+/// The cost of a seek in a posting list, relative to reading one entry.
 const SEEK_COST: usize = 32;
 
 #[derive(Clone, Copy)]
@@ -14,7 +14,8 @@ pub(super) struct FieldList<'a> {
     /// The number of the TEXT field. `None` for a tag.
     pub field: Option<u8>,
     pub weight: f64,
-    /// The asked fields decide whether a word matches. Its frequencies are those in all fields.
+    /// Whether the query names this field. Only those fields decide a match, but scoring uses the frequencies in all
+    /// fields.
     pub is_asked: bool,
 }
 
@@ -24,7 +25,7 @@ pub(super) struct Term<'a> {
     pub lists: Vec<FieldList<'a>>,
     /// No document is live in two of the lists.
     pub is_disjoint: bool,
-    /// The documents of the whole index that have the term. It is set when the term is found for a score.
+    /// The number of documents in the index that contain the term. Set by [`Term::find`] when scoring.
     pub doc_count: usize,
 }
 
@@ -80,7 +81,7 @@ impl<'a> Term<'a> {
     }
 }
 
-/// Visits the places of the documents that have the words in a row, in one field.
+/// Visits the batch index of each document that has `words` consecutively in one field.
 pub(super) fn find_phrase(
     words: &[&Term<'_>],
     batch: &Batch<'_>,
@@ -88,7 +89,8 @@ pub(super) fn find_phrase(
 ) -> Result<(), Error> {
     let Some(first) = words.first() else { return Ok(()) };
     for lists in first.lists.chunk_by(|a, b| a.field == b.field).filter(|lists| lists[0].is_asked) {
-        // For each document: how many words it has in a row, and the range of `starts` at which they begin.
+        // For each document: the number of words matched so far, and the range of `starts` that holds its candidate
+        // positions.
         let (mut rows, mut starts) = (vec![(0, 0..0); batch.docs.len()], Vec::new());
         for own in lists {
             batch.join(&own.list, |place, cursor| {
@@ -118,7 +120,7 @@ pub(super) fn find_phrase(
     Ok(())
 }
 
-/// Moves the starts that are `offset` before one of the positions to the front, and returns their number.
+/// Moves each start for which `start + offset` is in `positions` to the front of the slice. Returns their count.
 #[inline]
 fn keep_continued(starts: &mut [u32], offset: u32, positions: impl Iterator<Item = u32>) -> usize {
     let (mut at, mut kept) = (0, 0);

@@ -1,4 +1,4 @@
-//! Keeps the first few of any number of items.
+//! Selects the top N items of a stream.
 
 use std::cmp::Ordering;
 
@@ -6,7 +6,7 @@ pub(super) struct Top<T, C> {
     len: usize,
     compare: C,
     items: Vec<T>,
-    /// The item at `len - 1` is behind all before it.
+    /// Whether `items[len - 1]` is a valid cutoff: it sorts after all items before it.
     has_bar: bool,
 }
 
@@ -15,7 +15,7 @@ impl<T, C: Fn(&T, &T) -> Ordering> Top<T, C> {
         Top { len, compare, items: Vec::new(), has_bar: false }
     }
 
-    /// Returns an item behind which none is kept.
+    /// Returns the cutoff. Items that sort after it are discarded.
     #[inline]
     pub(super) fn bar(&self) -> Option<&T> {
         self.has_bar.then(|| &self.items[self.len - 1])

@@ -1,4 +1,4 @@
-//! A posting list: the documents of a term, each with the positions at which it has the term.
+//! Posting lists: the documents that contain a term, with the term's positions in each.
 //!
 //! ```text
 //!  list     count, [bitmap, skips]¹, blocks              ¹ if there are several blocks
@@ -14,11 +14,11 @@ use crate::postings::DocId;
 use tantivy_bitpacker::{BitPacker, BitUnpacker};
 
 const BLOCK_LEN: usize = 64;
-/// The bits of a width. All values are below 2^31.
+/// The number of bits that encode an array's bit width. All values are below 2^31.
 const WIDTH_BITS: u32 = 5;
-/// A list also has a bitmap if that takes at most so many bits for each document.
+/// A list also gets a bitmap if that costs at most this many bits per document.
 const BITMAP_BITS: usize = 24;
-/// The document of a cursor behind the last one.
+/// The document ID of an exhausted cursor.
 pub(super) const END: DocId = DocId::MAX;
 
 pub(super) fn write_varint(out: &mut Vec<u8>, mut number: usize) {
@@ -57,7 +57,7 @@ fn pack(values: impl Iterator<Item = u32> + Clone, out: &mut Vec<u8>) -> u16 {
 #[derive(Default)]
 pub(crate) struct ListWriter {
     docs: Vec<DocId>,
-    /// Those of the open block.
+    /// The frequencies and positions of the block being built.
     frequencies: Vec<u32>,
     positions: Vec<u32>,
     skips: Vec<u8>,
@@ -69,7 +69,7 @@ impl ListWriter {
         self.docs.is_empty()
     }
 
-    /// Requires: the documents ascend, and each has positions, which ascend.
+    /// Appends a document. Requires: IDs are pushed in ascending order, and `positions` is ascending and not empty.
     #[inline]
     pub(crate) fn push(&mut self, doc: DocId, positions: impl ExactSizeIterator<Item = u32>) {
         debug_assert!(self.docs.last().is_none_or(|&last| last < doc) && doc < END);
@@ -98,7 +98,7 @@ impl ListWriter {
         self.positions.clear();
     }
 
-    /// Appends the list, and begins the next one. Requires: it is not empty.
+    /// Appends the encoded list to `out`, and resets the writer. Requires: the list is not empty.
     pub(crate) fn finish(&mut self, out: &mut Vec<u8>) {
         self.close_block();
         let len = self.docs.len();
@@ -123,11 +123,11 @@ impl ListWriter {
 
 #[derive(Clone, Copy)]
 pub(crate) struct List<'a> {
-    /// What follows the count. It goes on beyond the list, so that values are read as whole words.
+    /// The bytes after the count. The slice extends past the list, so that values can be read with word-sized loads.
     bytes: &'a [u8],
-    /// Includes the removed documents.
+    /// The number of documents, including removed ones.
     pub len: usize,
-    /// The documents that the segment still has. `None` if it has lost none.
+    /// The segment's live documents, or `None` if none has been removed.
     live: Option<&'a DocSet>,
 }
 
@@ -172,7 +172,7 @@ impl<'a> List<'a> {
         if words == 0 { self.len } else { words }
     }
 
-    /// The cursor also stops at removed documents.
+    /// Returns a cursor at the first document. The cursor does not skip removed documents.
     #[inline]
     pub(crate) fn cursor(&self) -> Cursor<'a> {
         let Layout { skips, blocks, .. } = self.layout();
@@ -228,12 +228,12 @@ pub(crate) struct Cursor<'a> {
     list_len: usize,
     block: usize,
     block_len: u32,
-    /// The place of the document in its block.
+    /// The current document's index in its block.
     at: u32,
     gaps: Packed<'a>,
     frequencies: Packed<'a>,
     positions: Packed<'a>,
-    /// A place in the block, and the number of positions before it.
+    /// A cached prefix sum: an index in the block, and the number of positions stored before that document.
     counted: (u32, u32),
 }
 
@@ -281,7 +281,7 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     pub(crate) fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
         while self.doc < end {
-            // These stay in registers.
+            // Copy to locals, so that these stay in registers.
             let (gaps, last, mut doc, mut at) = (self.gaps, self.block_len - 1, self.doc, self.at);
             loop {
                 visit(doc, self);
@@ -299,7 +299,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Goes on to the first document that is not below `target`.
+    /// Advances to the first document whose ID is at least `target`.
     #[inline]
     pub(crate) fn seek(&mut self, target: DocId) {
         let later = self.skips.get(self.block + 1..).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Makes one segment of several, without their removed documents. It works in steps, and needs no access to the index.
+//! Merges segments into one, dropping removed documents. A merge runs incrementally, without access to the index.
 
 use super::list::{Cursor, END, List, ListWriter};
 use super::part::Part;
@@ -7,12 +7,12 @@ use crate::shared::Transient;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The new number of a term that has no document left.
+/// Marks a term that was dropped because it has no live documents.
 const DROPPED: u32 = u32::MAX;
 
 pub(crate) struct Merge {
     pub(super) inputs: Vec<Part>,
-    /// For each input, the new numbers of the terms that have been merged.
+    /// For each input, maps the terms merged so far to their numbers in the output.
     numbers: Vec<Vec<u32>>,
     writer: SegmentWriter,
     memory: Transient,
@@ -43,7 +43,7 @@ impl Merge {
         bytes_of(&self.inputs)
     }
 
-    /// Reads about `budget` bytes, and subtracts them. Returns whether all terms have been merged.
+    /// Merges about `budget` bytes, and deducts them from the budget. Returns whether all terms have been merged.
     pub(crate) fn advance(&mut self, budget: &mut usize) -> bool {
         let Merge { inputs, numbers, writer, .. } = self;
         let head = |input: usize, number: usize| {
@@ -83,7 +83,7 @@ impl Merge {
 
     /// Requires: all terms have been merged.
     pub(crate) fn finish(mut self) -> Merged {
-        // The result is copied to blocks of its size.
+        // Account for the temporary copy made when the result is shrunk to fit.
         let _copy = Transient::new(self.input_bytes());
         for (part, numbers) in self.inputs.iter().zip(self.numbers) {
             debug_assert_eq!(numbers.len(), part.segment.len());

@@ -1,6 +1,7 @@
 //! The inverted index of a TEXT or TAG field.
 //!
-//! A new value is a segment of its own, and segments of similar size are merged. A removal only clears a bit.
+//! Each new value starts as its own segment, and segments of similar size are merged. Removing a document only clears a
+//! bit.
 //!
 //! **Invariant:** a document is live in at most one segment.
 
@@ -18,12 +19,13 @@ use crate::postings::DocId;
 use crate::shared::Shared;
 use part::Part;
 
-/// A segment is merged with all smaller ones when together they have so many percent of its size. Small segments wait
-/// longer, because most of the work for a write is in their merges, and most of the work for a search is in the others.
+/// A segment is merged with all smaller ones when the combined size reaches this percentage of its own. Small segments
+/// use a higher threshold, because their merges dominate the cost of writes, while large segments dominate the cost of
+/// searches.
 const GROWTH_PERCENT: usize = 150;
 const SMALL_GROWTH_PERCENT: usize = 400;
 const SMALL_BYTES: usize = 32 << 10;
-/// The limits of the inputs of one merge. They bound its memory.
+/// Limits on the total size and number of a merge's inputs, which bound its memory usage.
 const MERGE_BYTES: usize = 64 << 20;
 const MERGE_PARTS: usize = 64;
 /// The number of entries that [`count_terms`] looks at.
@@ -50,13 +52,13 @@ impl Inverted {
         self.parts.iter().filter(|part| part.is_wasteful()).map(Part::dead_bytes).sum()
     }
 
-    /// Returns the lists of a term.
+    /// Returns a term's posting lists from all segments.
     pub(crate) fn lists<'a>(&'a self, text: &[u8]) -> impl Iterator<Item = List<'a>> {
         let of = move |part: &'a Part| part.entries_from(text).take_while(move |(own, _)| *own == text);
         self.parts.iter().flat_map(of).map(|(_, list)| list)
     }
 
-    /// Returns a term once for each of its lists.
+    /// Returns the terms that start with `prefix`. A term appears once per posting list.
     pub(crate) fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a [u8], List<'a>)> {
         let of = move |part: &'a Part| {
             part.entries_from(prefix).take_while(move |(own, _)| own.starts_with(prefix))
@@ -64,7 +66,7 @@ impl Inverted {
         self.parts.iter().flat_map(of)
     }
 
-    /// Returns the lists of the words that have the form with this key.
+    /// Returns the posting lists of all words whose stem or phonetic code hashes to `key`.
     pub(crate) fn with_form(&self, key: u64) -> impl Iterator<Item = List<'_>> {
         self.parts.iter().flat_map(move |part| part.segment.with_form(key).map(|number| part.entry(number).1))
     }
@@ -91,7 +93,7 @@ impl Inverted {
         self.add_part(segment, DocSet::List(vec![doc]), weight, weight);
     }
 
-    /// `weight` is the memory of the segment with which the document was inserted.
+    /// Marks a document as removed. `weight` is the size of the segment that it was inserted with.
     pub(crate) fn remove(&mut self, doc: DocId, weight: usize) {
         let Some(at) = self.parts.iter().rposition(|part| part.live.contains(doc)) else { return };
         let part = &mut self.parts[at];
@@ -103,8 +105,8 @@ impl Inverted {
         }
     }
 
-    /// Returns a merge of at most `max_bytes` that is due, without the inputs of those that run. One of several
-    /// segments also has at most `join_bytes`.
+    /// Returns a due merge of at most `max_bytes`, skipping segments that `running` merges use. A merge of several
+    /// segments is also limited to `join_bytes`.
     pub(crate) fn next_merge<'m>(
         &self,
         max_bytes: usize,
@@ -131,7 +133,8 @@ impl Inverted {
         free.find(|part| part.is_wasteful()).map(|part| Merge::new(vec![part.clone()]))
     }
 
-    /// Replaces the inputs of a merge, which may have lost documents meanwhile. All documents are below `end`.
+    /// Replaces a merge's inputs with its output, preserving removals made during the merge. All document IDs are below
+    /// `end`.
     pub(crate) fn install(&mut self, merged: Merged, end: usize) {
         let (mut live, mut weight, mut live_weight) = (Union::new(end), 0, 0);
         let mut count = 0;

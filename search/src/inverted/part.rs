@@ -1,4 +1,4 @@
-//! A segment with the documents that it still has.
+//! An immutable segment, paired with the set of its live documents.
 
 use super::list::List;
 use super::segment::Segment;
@@ -7,21 +7,21 @@ use crate::shared::Shared;
 
 /// A segment is rewritten when more than 1/8 of it belongs to removed documents.
 const WASTE_DIVISOR: usize = 8;
-/// The memory of a part and of the headers of its blocks.
+/// The fixed overhead of a [`Part`], including allocation headers.
 const PART_BYTES: usize = 176;
 
-/// The *weight* of a document is the size of a segment with only this document.
+/// A segment and its live documents. A document's *weight* is the size of a segment that holds only that document.
 #[derive(Clone)]
 pub(super) struct Part {
     pub segment: Shared<Segment>,
     pub live: Shared<DocSet>,
-    /// That of all documents in the segment.
+    /// The total weight of the segment's documents, including removed ones.
     pub weight: usize,
     pub live_weight: usize,
 }
 
 impl Part {
-    /// Whether the segment has lost no document.
+    /// Whether all of the segment's documents are live.
     pub(super) fn is_whole(&self) -> bool {
         self.live_weight == self.weight
     }

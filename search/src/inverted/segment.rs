@@ -1,25 +1,25 @@
-//! A sorted dictionary of terms with their posting lists. It never changes.
+//! Segments: immutable, sorted dictionaries of terms and their posting lists.
 
 use super::list::{ListWriter, gallop, read_varint, write_varint};
 use crate::sorted::{Keyed, trim};
 use std::hash::BuildHasher;
 
-/// The number of terms for each guide.
+/// The number of terms per entry in a segment's `guides`.
 const GUIDE_STEP: usize = 8;
 
-/// Returns a number whose order does not contradict that of the texts.
+/// Returns the first eight bytes as a big-endian integer, which sorts like the text except for ties.
 pub(crate) fn leading_bytes(text: &[u8]) -> u64 {
     text.iter().take(8).enumerate().fold(0, |all, (at, &byte)| all | u64::from(byte) << (56 - 8 * at))
 }
 
-/// A word or a tag. A word has an entry for each language of its documents, because its stem depends on that.
+/// A word or a tag. A word has a separate entry per document language, because its stem depends on the language.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term<'a> {
     pub text: &'a [u8],
     pub language: u8,
 }
 
-/// What several words have in common.
+/// A stem or phonetic code, which several words may share.
 #[derive(Hash)]
 pub(crate) enum Form<'a> {
     Stem(&'a [u8]),
@@ -34,12 +34,14 @@ impl Form<'_> {
 
 #[derive(Default)]
 pub(crate) struct Segment {
-    /// For each term: twice its length, its text and its list. A language other than 0 adds 1 to the first, and follows it.
+    /// For each term: the varint `2 * text.len() + has_language`, the language byte unless it is 0, the text, and the
+    /// posting list.
     entries: Vec<u8>,
     offsets: Vec<u32>,
-    /// The [`leading_bytes`] of the last term of each full step. A lookup reads few entries, which are far apart.
+    /// A sparse index: the [`leading_bytes`] of every `GUIDE_STEP`th term. It narrows a lookup to a few entries, which
+    /// matters because entries are far apart in memory.
     guides: Box<[u64]>,
-    /// The keys of forms, each with the number of a term. Sorted.
+    /// Sorted pairs of a [`Form`] hash and a term number.
     pub(super) forms: Vec<Keyed>,
 }
 
@@ -65,7 +67,7 @@ impl Segment {
         (Term { text, language: language.first().copied().unwrap_or(0) }, list)
     }
 
-    /// Returns a term, and the bytes from its list on.
+    /// Returns a term, and a slice that starts at its posting list.
     #[inline]
     pub(super) fn entry(&self, number: usize) -> (Term<'_>, &[u8]) {
         self.entry_at(self.offsets[number])
@@ -76,7 +78,7 @@ impl Segment {
         &self.entries[self.offsets[number] as usize..end]
     }
 
-    /// Returns the number of terms before a text.
+    /// Returns the number of terms that sort before `text`.
     pub(super) fn rank(&self, text: &[u8]) -> usize {
         let key = leading_bytes(text);
         let first = self.guides.partition_point(|&guide| guide < key);
@@ -84,7 +86,8 @@ impl Segment {
         let near = &self.offsets[first * GUIDE_STEP..self.len().min((first + steps) * GUIDE_STEP)];
         // Most terms differ in their first bytes, which a loop compares faster than `memcmp`.
         let is_before = |&offset: &u32| self.entry_at(offset).0.text.iter().lt(text);
-        // This loads the entries at once, and the binary search would load one after the other.
+        // Touch the entries first, so that their cache misses overlap. The binary search would incur them one at a
+        // time.
         std::hint::black_box(
             near.iter().take(GUIDE_STEP).fold(0, |all, &offset| all | self.entries[offset as usize]),
         );
@@ -97,7 +100,7 @@ impl Segment {
     }
 }
 
-/// Requires: the terms are added in their order.
+/// Builds a segment. Terms must be added in sorted order.
 #[derive(Default)]
 pub(crate) struct SegmentWriter {
     segment: Segment,
@@ -113,7 +116,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Adds an entry of another segment, or the start of a new one. Returns its number.
+    /// Copies an encoded entry from another segment, or starts a new entry. Returns its term number.
     pub(super) fn add_entry(&mut self, bytes: &[u8]) -> u32 {
         let Segment { entries, offsets, .. } = &mut self.segment;
         offsets.push(u32::try_from(entries.len()).expect("fields and merges have limits"));

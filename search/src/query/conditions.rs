@@ -10,9 +10,9 @@ use crate::words::lower_case;
 use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
 
-/// A field as a query names it.
+/// An `@field` reference in a query.
 pub(super) struct Named<'a> {
-    /// The place of the `@`.
+    /// The position of the `@`.
     start: Scanner<'a>,
     name: Vec<u8>,
 }
@@ -26,7 +26,7 @@ impl<'a> Parser<'a> {
         if name.is_empty() { Err(start.syntax_error()) } else { Ok(Named { start, name }) }
     }
 
-    /// Returns the field, which must be of the kind.
+    /// Looks up the field, and fails unless its type is `kind`.
     pub(super) fn field(&self, named: &Named<'a>, kind: &'static str) -> Result<(usize, &'a Field), Error> {
         match self.definition.field(&named.name) {
             Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
@@ -35,7 +35,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Returns `None` if a condition on the field matches nothing. In dialect 1, that includes a wrong field.
+    /// Looks up the field. Returns `None` if it cannot match: it is NOINDEX or, in dialect 1, unknown or of the wrong
+    /// type.
     fn searchable(&self, named: &Named<'a>, kind: &'static str) -> Result<Option<(usize, &'a Field)>, Error> {
         match self.field(named, kind) {
             Ok(found) => Ok(found.1.is_indexed.then_some(found)),
@@ -76,7 +77,7 @@ impl<'a> Parser<'a> {
             .map(Some)
     }
 
-    /// Parses the rest of `@title|body:clause`. An error in the clause comes before one about a field.
+    /// Parses the rest of `@title|body:clause`. An error in the clause takes precedence over an invalid field.
     fn text_condition(&mut self, mut named: Named<'a>) -> Parsed {
         let mut fields = Ok(0);
         loop {
@@ -152,7 +153,7 @@ impl<'a> Parser<'a> {
         ))
     }
 
-    /// Reads a tag without quotes, and without the white space behind it.
+    /// Reads an unquoted tag, and trims trailing whitespace.
     fn bare_tag(&mut self) -> Result<Vec<u8>, Error> {
         let (mut tag, mut len) = (Vec::new(), 0);
         loop {
@@ -183,7 +184,7 @@ impl<'a> Parser<'a> {
         Ok(sign * parse_double(text).ok_or_else(error)?)
     }
 
-    /// Reads a number, and returns whether `(` excludes it.
+    /// Reads a range bound. The flag is true if a `(` makes it exclusive.
     fn bound(&mut self) -> Result<(f64, bool), Error> {
         let is_exclusive = self.input.token("(");
         let number = self.number()?;
@@ -222,7 +223,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Returns the condition for two bounds, each with whether it is exclusive. Without a field, it matches nothing.
+/// Builds a numeric range from two `(value, is_exclusive)` bounds. If `field` is `None`, it matches nothing.
 pub(crate) fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> Node {
     let range = if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
     let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);

@@ -1,4 +1,4 @@
-//! The precedences of dialect 1, from the weakest to the strongest:
+//! Parsing for dialect 1. Its operators, from lowest to highest precedence:
 //!
 //! ```text
 //!  ~ …        reaches to the next ~            ~a -b ~c      ~(a -b) ~c
@@ -28,7 +28,8 @@ impl Parser<'_> {
         }
     }
 
-    /// The alternatives of a field end before the next field, because no word is in both.
+    /// Parses clauses separated by `|`. Inside a field modifier, stops before `| @other`, because no word is in both
+    /// fields.
     pub(super) fn alternatives(&mut self, are_of_field: bool) -> Parsed {
         let mut parts = Vec::new();
         loop {

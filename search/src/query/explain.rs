@@ -34,7 +34,7 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 impl Node {
-    /// Returns the type and the term of a condition without parts, for FT.PROFILE and EXPLAINSCORE.
+    /// Returns a leaf node's type name and term, for FT.PROFILE and EXPLAINSCORE.
     pub(crate) fn label(&self, definition: &Definition) -> (&'static str, String) {
         let name = |field: &usize| format!("@{}", text(&definition.fields[*field].name));
         match self {
@@ -174,7 +174,7 @@ impl Printer<'_> {
     }
 }
 
-/// Returns the shorter way to write a bound: with the last number inside of the range, or with the first one outside.
+/// Returns a bound and its operator in the shorter of two forms: inclusive (`inside`) or exclusive (`outside`).
 fn bound(inside: f64, outside: f64) -> (f64, &'static str) {
     if outside.to_string().len() < inside.to_string().len() { (outside + 0.0, "<") } else { (inside, "<=") }
 }

@@ -24,17 +24,17 @@ use keyspace::types::geo::Point;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-/// Places in the schema.
+/// A set of fields, identified by their positions in the schema.
 pub(crate) type FieldSet = BTreeSet<usize>;
 
-/// The words of some TEXT fields, or the tags of a field.
+/// Where to look up terms: in a set of TEXT fields, or in one TAG field.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Dictionary {
     Words(TextFields),
     Tags(usize),
 }
 
-/// `field` is a place in the schema.
+/// A node of the query's syntax tree. `field` is a position in the schema.
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     All,
@@ -60,7 +60,7 @@ pub(crate) enum Node {
         word: Vec<u8>,
         stem: Vec<u8>,
     },
-    /// The words with a phonetic code.
+    /// All words with the given phonetic code.
     Sounds {
         fields: TextFields,
         sound: Vec<u8>,
@@ -85,7 +85,7 @@ pub(crate) enum Node {
     Missing {
         field: usize,
     },
-    /// The place of a VECTOR_RANGE in [`Query::ranges`].
+    /// A VECTOR_RANGE, as an index into [`Query::ranges`].
     Range(usize),
     /// INKEYS: sorted, and without duplicates.
     Keys(Vec<Vec<u8>>),
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Visits all nodes, each after its parts.
+    /// Visits all nodes, children first.
     pub(crate) fn walk(
         &mut self,
         visit: &mut dyn FnMut(&mut Node) -> Result<(), Error>,
@@ -115,7 +115,7 @@ impl Node {
         visit(self)
     }
 
-    /// Returns the fields of a condition on words.
+    /// Returns the fields that this node searches, if it is a text condition.
     fn text_fields(&self) -> Option<TextFields> {
         match *self {
             Node::Words { fields, .. }
@@ -136,7 +136,7 @@ impl Node {
             _ => *texts |= self.text_fields().unwrap_or(0),
         }
         self.parts().iter().for_each(|part| part.add_fields(others, texts));
-        // Positions run on through the TEXT fields, so the lengths of the earlier ones count.
+        // Word positions continue across TEXT fields, so the lengths of earlier fields also affect the match.
         if let Node::Near { .. } = self {
             *texts |= TextFields::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
         }
@@ -156,7 +156,7 @@ impl Node {
     }
 }
 
-/// What KNN and VECTOR_RANGE have in common.
+/// The parameters shared by the two vector clauses, KNN and VECTOR_RANGE.
 #[derive(Clone, Debug)]
 pub(crate) struct Similarity {
     pub field: usize,
@@ -187,7 +187,7 @@ pub(crate) struct Query {
     pub filter: Node,
     pub knn: Option<Knn>,
     pub ranges: Vec<VectorRange>,
-    /// A measure of the work for one document.
+    /// The number of clauses, used to estimate the work per document.
     pub clauses: usize,
 }
 
@@ -199,7 +199,7 @@ impl Query {
         }
         self.clauses += conditions.len();
         match std::mem::replace(&mut self.filter, Node::Nothing) {
-            // Before KNN, the asterisk has no score.
+            // The `*` in `*=>[KNN …]` does not contribute to the score.
             Node::All if self.knn.is_some() => {}
             Node::And(parts) => conditions.extend(parts),
             filter => conditions.push(filter),
@@ -207,7 +207,7 @@ impl Query {
         self.filter = Node::And(conditions);
     }
 
-    /// Returns everything that gives a hit a distance, in the order of a hit's distances. KNN is the first.
+    /// Returns the vector clauses in the same order as a hit's distances: KNN first, then each VECTOR_RANGE.
     pub(crate) fn similarities(&self) -> impl Iterator<Item = &Similarity> {
         self.knn.iter().map(|knn| &knn.to).chain(self.ranges.iter().map(|range| &range.to))
     }

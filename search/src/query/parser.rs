@@ -1,4 +1,4 @@
-//! The structure of a query.
+//! The query parser. Its grammar is:
 //!
 //! ```text
 //!  query     union [ "=>" "[" KNN … "]" [ attributes ] ]
@@ -8,7 +8,7 @@
 //!  atom      "(" union ")"  |  "*"  |  words  |  "@" field ":" ( unary | "{" … "}" | "[" … "]" )  |  ismissing(@field)
 //! ```
 //!
-//! Dialect 1 has the same atoms, and other precedences.
+//! Dialect 1 has the same atoms, but different operator precedence.
 
 use super::scanner::Scanner;
 use super::{Node, Proximity, Query, TextFields, VectorRange};
@@ -26,7 +26,7 @@ pub(crate) struct Context<'a> {
     pub is_dialect_1: bool,
     pub is_verbatim: bool,
     pub keeps_stop_words: bool,
-    /// In FT.HYBRID, tags only filter.
+    /// Set by FT.HYBRID, where tags filter documents without affecting scores.
     pub has_unscored_tags: bool,
     pub language: Option<Language>,
     /// INFIELDS.
@@ -40,18 +40,18 @@ pub(super) struct Parser<'a> {
     pub context: &'a Context<'a>,
     pub input: Scanner<'a>,
     pub ranges: Vec<VectorRange>,
-    /// The fields that a name before the current position has selected.
+    /// The fields selected by the enclosing `@field:` modifiers.
     pub scope: Option<TextFields>,
     pub stemmed: TextFields,
     pub phonetic: TextFields,
-    /// Those of the words so far. A lookup reads all groups of a word, which can be far more than its result.
+    /// Caches synonym lookups. A lookup reads all of a word's groups, which can be far larger than its result.
     pub synonyms: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
     depth: usize,
     clauses: usize,
     parameter_bytes: usize,
 }
 
-/// `None` stands for stop words, which are left out of the query.
+/// The result of parsing a clause. `None` means that it had only stop words, and is omitted.
 pub(super) type Parsed = Result<Option<Node>, Error>;
 
 pub(crate) fn parse(text: &[u8], definition: &Definition, context: &Context<'_>) -> Result<Query, Error> {
@@ -157,12 +157,13 @@ impl<'a> Parser<'a> {
         if self.context.is_dialect_1 && self.is_at_plain_word() { self.plain_words() } else { self.words() }
     }
 
-    /// Whether `$name` is an error. Redis has no PARAMS in dialect 1; with them, a query for KNN works in any dialect.
+    /// Whether `$name` is a syntax error. Redis has no PARAMS in dialect 1. Here they are accepted if present, so that
+    /// KNN queries work in any dialect.
     fn is_pure_dialect_1(&self) -> bool {
         self.context.is_dialect_1 && self.context.parameters.is_empty()
     }
 
-    /// Whether `*` can stand for all documents here.
+    /// Whether the match-all `*` is allowed here.
     pub(super) fn allows_asterisk(&self) -> bool {
         self.scope.is_none()
     }
@@ -192,7 +193,7 @@ impl<'a> Parser<'a> {
         self.count_copy(value).map(|()| value)
     }
 
-    /// Counts bytes that are not in the text of the query.
+    /// Counts a substituted parameter or synonym against the size limit.
     pub(super) fn count_copy(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.parameter_bytes += bytes.len();
         if self.parameter_bytes > limits::PARAMETER_BYTES {

@@ -16,12 +16,12 @@ pub(crate) enum Pattern {
     },
     /// The text of `w'…'`, with its escapes.
     Wildcard(Vec<u8>),
-    /// A prefix, suffix or infix that matches nothing, as in Redis.
+    /// A prefix, suffix or infix below the minimum length. As in Redis, it matches nothing.
     TooShort(Box<Pattern>),
 }
 
 impl Pattern {
-    /// Returns the pattern for a text with an asterisk before it, behind it, both or neither.
+    /// Returns the pattern for `text`, `text*`, `*text` or `*text*`.
     pub(super) fn affix(
         text: Vec<u8>,
         is_open_before: bool,
@@ -68,12 +68,13 @@ impl Pattern {
     }
 }
 
-/// Unlike in the patterns of KEYS, `?` is a character of UTF-8, and brackets mean nothing.
+/// Matches a wildcard pattern. Unlike in KEYS, `?` matches one UTF-8 character, and brackets are literal.
 fn matches_wildcard(mut pattern: &[u8], mut term: &[u8]) -> bool {
     fn after_char(text: &[u8]) -> &[u8] {
         &text[1 + text[1..].iter().take_while(|&&byte| byte & 0xc0 == 0x80).count()..]
     }
-    // Both rests behind the last asterisk. After a mismatch, it takes one more character.
+    // The backtracking point: the remaining pattern and term after the last `*`. On a mismatch, that `*` consumes one
+    // more character.
     let mut retry = None;
     while let Some(byte) = term.first() {
         (pattern, term) = match (pattern, retry) {

@@ -3,16 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The default asks for nothing.
+/// Constraints on word distance and order. The default is unconstrained.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Proximity {
-    /// The most other words between the first and the last part.
+    /// The maximum number of other words between the first and last matched words.
     pub slop: Option<usize>,
     pub is_in_order: bool,
 }
 
 impl Proximity {
-    /// Tests the sorted positions of each part of an AND. A part without positions does not count.
+    /// Checks the constraints, given the sorted positions of each AND operand. Operands without positions are ignored.
     pub(crate) fn holds(&self, parts: &[impl AsRef<[u32]>]) -> bool {
         let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));
         if parts.len() < 2 {
@@ -23,7 +23,7 @@ impl Proximity {
     }
 }
 
-/// Whether the parts have rising positions, of which the last is at most `width` behind the first.
+/// Whether the parts occur in order, with the last at most `width` positions after the first.
 fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
     for &first in parts[0] {
         let mut last = first;
@@ -39,10 +39,10 @@ fn fit_in_order(mut parts: Vec<&[u32]>, width: usize) -> bool {
     false
 }
 
-/// Like [`fit_in_order`], in any order. One word cannot stand for all parts.
+/// Like [`fit_in_order`], but in any order. A single word cannot satisfy all parts.
 fn fit(mut parts: Vec<&[u32]>, width: usize) -> bool {
     let mut last = parts.iter().fold(0, |last, part| part[0].max(last));
-    // Of parts at the same word, the one that occurs again first moves on.
+    // If several parts are at the same position, advance the one whose next occurrence is earliest.
     let head =
         |(at, part): (usize, &&[u32])| Reverse((part[0], part.get(1).copied().unwrap_or(u32::MAX), at));
     let mut heads = BinaryHeap::from_iter(parts.iter().enumerate().map(head));

@@ -1,4 +1,4 @@
-//! Reads the pieces of a query.
+//! The query tokenizer.
 
 use crate::error::{Error, Excerpt};
 use crate::words::is_word_byte;
@@ -7,7 +7,7 @@ use crate::words::is_word_byte;
 pub(super) struct Scanner<'a> {
     text: &'a [u8],
     pub at: usize,
-    /// Single quotes around words are separators.
+    /// In dialect 1, single quotes around words are treated as separators.
     is_dialect_1: bool,
 }
 
@@ -28,7 +28,7 @@ impl<'a> Scanner<'a> {
         self.text[..self.at].last().is_some_and(|&byte| is_word_byte(byte))
     }
 
-    /// Reads `token` if it comes next, in any case.
+    /// Consumes `token` if it comes next, ignoring case.
     pub(super) fn eat(&mut self, token: &str) -> bool {
         let is_next =
             self.rest().get(..token.len()).is_some_and(|next| next.eq_ignore_ascii_case(token.as_bytes()));
@@ -36,13 +36,13 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    /// Like [`Scanner::eat`], after white space. The white space is skipped in any case.
+    /// Like [`Scanner::eat`], but first skips whitespace, even if the token does not match.
     pub(super) fn token(&mut self, token: &str) -> bool {
         self.skip_space();
         self.eat(token)
     }
 
-    /// Reads the name of a function and the parenthesis behind it, or nothing.
+    /// Consumes `name(` if it comes next. Otherwise consumes nothing.
     pub(super) fn call(&mut self, name: &str) -> bool {
         let mut ahead = *self;
         let is_next = ahead.eat(name) && ahead.token("(");
@@ -83,7 +83,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Returns the byte that the next two bytes stand for, if they are an escape.
+    /// Returns the escaped byte, if a backslash escape comes next.
     pub(super) fn escaped(&self) -> Option<u8> {
         match *self.rest() {
             [b'\\', byte, ..] if is_escapable(byte) => Some(byte),

@@ -11,7 +11,7 @@ use crate::limits;
 use keyspace::thin::SharedBytes;
 
 impl<'a> Parser<'a> {
-    /// Parses what follows the arrow.
+    /// Parses the `[KNN …]` clause after `=>`.
     pub(super) fn knn(&mut self) -> Result<Knn, Error> {
         self.input.expect("[")?;
         self.input.expect("KNN")?;
@@ -39,9 +39,9 @@ impl<'a> Parser<'a> {
                 "BATCHES" => knn.is_exact = false,
                 _ => return Err(Error::Value("HYBRID_POLICY", value.into())),
             },
-            // The graph is searched once, with the filter.
+            // Ignored: the graph is searched once, with the filter applied.
             "BATCH_SIZE" => _ = count("BATCH_SIZE", value, 1)?,
-            // Each shard returns K hits, and no vector is compressed.
+            // Ignored: each shard returns K hits, and vectors are not compressed.
             "SHARD_K_RATIO" => _ = amount("SHARD_K_RATIO", value)?,
             "SEARCH_BUFFER_CAPACITY" | "USE_SEARCH_HISTORY" if self.has_graph(&knn.to) => {}
             _ => return Err(Error::VectorOption(name.into())),
@@ -78,7 +78,7 @@ impl<'a> Parser<'a> {
         matches!(self.definition.fields[to.field].kind, Kind::Vector { hnsw: Some(_), .. })
     }
 
-    /// Applies an attribute to the VECTOR_RANGE at a place.
+    /// Applies an attribute to the VECTOR_RANGE with index `at`.
     pub(super) fn range_option(&mut self, at: usize, name: &[u8], value: &[u8]) -> Result<(), Error> {
         match keyword(name).as_str() {
             "YIELD_DISTANCE_AS" => self.ranges[at].to.alias = Some(value.to_vec()),

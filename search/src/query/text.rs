@@ -9,7 +9,7 @@ use crate::words::{self, lower_case};
 impl<'a> Parser<'a> {
     pub(super) fn words(&mut self) -> Parsed {
         let fields = self.scope.unwrap_or(TextFields::MAX) & self.context.fields.unwrap_or(TextFields::MAX);
-        // Two apostrophes in words are not quotes around what is between them.
+        // An apostrophe inside a word must not start a quoted phrase.
         if self.input.peek() == Some(b'\'') && self.input.follows_word() {
             return Err(self.input.syntax_error());
         }
@@ -46,7 +46,7 @@ impl<'a> Parser<'a> {
         Ok(word.map(lower_case))
     }
 
-    /// Returns a word with its other forms, the words that sound like it, and its synonyms.
+    /// Expands a word to also match words with the same stem or sound, and its synonyms.
     fn expanded(&mut self, fields: TextFields, word: Vec<u8>) -> Parsed {
         let exact = |word| Node::Words { fields, pattern: Pattern::Exact(word) };
         let mut parts = Vec::new();

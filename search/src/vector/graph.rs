@@ -1,7 +1,7 @@
 //! HNSW, the hierarchical navigable small world graph of Malkov and Yashunin.
 //!
-//! When a node is removed, its neighbors are linked with each other. So the graph keeps its quality, and the next node takes
-//! the number and the memory.
+//! When a node is removed, its neighbors are linked to each other. This preserves the graph's quality, and lets the
+//! next node reuse the ID and the memory.
 
 use super::links::Links;
 use super::space::{Space, Vector};
@@ -14,14 +14,15 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 pub(super) const MAX_LEVEL: usize = 16;
-/// While a distance is computed, the vector this many places later is prefetched.
+/// How many vectors ahead to prefetch while computing a distance.
 const LOOKAHEAD: usize = 2;
-/// The number of vectors that are looked up and prefetched at once.
+/// The number of vectors that are looked up and prefetched together.
 pub(super) const BATCH: usize = 32;
-/// So many bytes of the first vectors are prefetched at once.
+/// The number of bytes to prefetch for each of a batch's first vectors.
 const PREFETCH_BYTES: usize = 2048;
 
-/// A vector, and all documents that have it. Equal vectors as separate nodes would use all links for each other.
+/// A vector and all documents that contain it. Duplicates share a node, because separate nodes would spend all their
+/// links on each other.
 #[derive(Clone, Default)]
 pub(super) struct Point {
     pub vector: Vector,
@@ -41,7 +42,7 @@ impl Points {
         Near::new(self.space.distance(query, &self.slab[node].vector, None), node)
     }
 
-    /// Visits the nodes with their distances. Waiting for memory takes longer than computing, so it prefetches.
+    /// Visits each node with its distance from `query`. Memory latency dominates, so vectors are prefetched.
     #[inline]
     pub(super) fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
         let len = self.space.vector_bytes();
@@ -53,7 +54,7 @@ impl Points {
             let vectors = &vectors[..nodes.len()];
             for vector in vectors {
                 vector.bytes.prefetch_header();
-                // The end can be in another page, whose address must be translated too.
+                // The end may be on another page, so warm the TLB for that page too.
                 vector.bytes.prefetch(len - 1, 1);
             }
             vectors
@@ -93,7 +94,7 @@ impl Points {
     }
 }
 
-/// A node and its distance in single precision, as one number that sorts by the distance.
+/// A single-precision distance and a node ID, packed into one integer that sorts by distance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Near(u64);
 
@@ -114,16 +115,16 @@ impl Near {
     }
 }
 
-/// What a search looks for.
+/// The parameters of a graph search.
 pub(super) struct Beam<'a> {
     pub query: &'a Vector,
     /// The number of nearest nodes to keep: EF.
     pub width: usize,
     /// The nodes within this distance are kept in addition.
     pub radius: Option<f64>,
-    /// Other nodes are passed through, but not kept.
+    /// An optional filter. Rejected nodes are traversed, but not returned.
     pub accepts: Option<&'a dyn Fn(u32) -> bool>,
-    /// The search gives up after this many distances.
+    /// The maximum number of distance computations before the search gives up.
     pub budget: usize,
     pub deadline: &'a Deadline<'a>,
 }
@@ -131,7 +132,7 @@ pub(super) struct Beam<'a> {
 #[derive(Clone)]
 pub(super) struct Graph {
     links: Links,
-    /// The nodes by their top level, without those of level 0.
+    /// The nodes above level 0, sorted by their top level.
     tall: Sorted<(usize, u32)>,
     /// Where searches begin: a node of the highest level.
     entry: Option<u32>,
@@ -158,7 +159,7 @@ impl Graph {
         self.links.node_bytes()
     }
 
-    /// Allocates a node, which must happen before [`Graph::insert`]. So a vector counts for `maxmemory` while it waits.
+    /// Allocates a node before [`Graph::insert`], so that it counts toward `maxmemory` while its insertion is pending.
     pub(super) fn reserve(&mut self, node: u32) {
         self.links.add_node(node);
     }
@@ -192,7 +193,7 @@ impl Graph {
         best
     }
 
-    /// Returns the nodes in order, or `None` if the budget was too small.
+    /// Searches one level. Returns the nodes sorted by distance, or `None` if the budget runs out.
     fn search_level(
         &self,
         points: &Points,
@@ -210,7 +211,7 @@ impl Graph {
         let mut fresh = Vec::with_capacity(self.links.capacity(level));
         let mut spent = 0;
         while let Some(node) = frontier.next() {
-            // The links of the likely next node are loaded at the same time.
+            // Prefetch the links of the likely next node.
             std::hint::black_box(
                 frontier
                     .open
@@ -266,7 +267,7 @@ impl Graph {
         }
     }
 
-    /// Adds a link. If there is no room, the links of `from` are chosen anew, with or without this one.
+    /// Adds a link. If `from` is full, its neighbors are reselected, and may not include `to`.
     fn connect(&mut self, points: &Points, from: u32, to: u32, level: usize) {
         let (targets, capacity) = (self.links.targets(from, level), self.links.capacity(level));
         if targets.len() < capacity {
@@ -275,7 +276,7 @@ impl Graph {
         let candidates = points.sorted(from, &[targets, &[to]].concat());
         let chosen = points.diverse(&candidates, capacity);
         for target in candidates.iter().map(|near| near.node()) {
-            // The last link to a node stays, or no search would find it.
+            // Keep a node's last incoming link, or the node would become unreachable.
             if target != to && !chosen.contains(&target) && self.links.sources(target, level).len() > 1 {
                 self.links.unlink(from, target, level);
             }
@@ -323,7 +324,7 @@ impl Graph {
         }
     }
 
-    /// Links a node to one of the targets of a node that it has lost.
+    /// Links `source` to one of `targets`, the neighbors of a removed node that `source` linked to.
     pub(super) fn bridge(&mut self, points: &Points, source: u32, targets: &[u32], level: usize) {
         let own = self.links.targets(source, level);
         let mut others = targets.to_vec();
@@ -363,7 +364,8 @@ impl Graph {
         }
     }
 
-    /// Replaces the paths that led through a removed node: each source gets a way on, and each target a way in.
+    /// Replaces the paths through a removed node, by adding outgoing links to its sources and incoming links to its
+    /// targets.
     fn repair(&mut self, points: &Points, sources: &[u32], targets: &[u32], level: usize) {
         sources.iter().for_each(|&source| self.bridge(points, source, targets, level));
         let mut around = [sources, targets].concat();
@@ -392,7 +394,7 @@ struct Frontier<'a> {
     open: BinaryHeap<Reverse<Near>>,
     kept: BinaryHeap<Near>,
     radius: Near,
-    /// A node beyond this is of no use.
+    /// Nodes farther away than this are discarded.
     bound: Near,
 }
 

@@ -1,8 +1,8 @@
-//! The links of a graph with several levels. Each link is also known at its target, so that a node can be removed.
+//! The adjacency lists of an HNSW graph. Incoming links are stored too, so that nodes can be removed.
 
 use crate::slab::Slab;
 
-/// A list of sources grows by so many.
+/// The minimum number of entries by which a `sources` list grows.
 const GROWTH: usize = 8;
 
 /// The links of a node on one level.
@@ -22,7 +22,7 @@ impl Level {
     }
 }
 
-/// Keeps the capacities.
+/// Unlike a derived `Clone`, this preserves the capacities.
 impl Clone for Level {
     fn clone(&self) -> Level {
         let mut copy = Level::with_capacity(self.targets.capacity(), self.sources.capacity());
@@ -44,11 +44,11 @@ pub(super) struct Links {
     /// The maximum number of targets on an upper level. Level 0 has twice as many.
     m: usize,
     nodes: Slab<Node>,
-    /// The memory that nodes have got after they were added.
+    /// The memory allocated for nodes beyond their initial size.
     grown_bytes: usize,
 }
 
-/// Returns level 0 of a new node, with the memory for a usual number of links.
+/// Returns level 0 of a new node, with capacity for a typical number of links.
 fn base_level(m: usize) -> Level {
     Level::with_capacity(2 * m, m * 3 / 2)
 }
@@ -58,7 +58,7 @@ impl Links {
         Links { m, nodes: Slab::with_heap_bytes(base_level(m).heap_bytes()), grown_bytes: 0 }
     }
 
-    /// Returns a number above those of all nodes.
+    /// Returns an exclusive upper bound on node IDs.
     pub(super) fn end(&self) -> usize {
         self.nodes.end()
     }

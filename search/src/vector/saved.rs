@@ -1,4 +1,5 @@
-//! Graphs in snapshots. A node is named by the hash of its vector, so a graph need not be of the same moment as the keys.
+//! The snapshot format for HNSW graphs. Nodes are identified by the hash of their vector, so the graph and the keys can
+//! be saved at different times.
 //!
 //! ```text
 //!  part   0 (1 byte) │ name of the graph (8) │ node … │ XXH3 of the bytes before (8)
@@ -11,9 +12,9 @@ use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
 const VERSION: u8 = 0;
-/// A server that skips a part must still read it into memory.
+/// The target size of a part. It is bounded because a server that skips a part must still read it into memory.
 const PART_BYTES: usize = 256 << 10;
-/// A graph is built anew if more than one of so many vectors is gone.
+/// A saved graph is discarded and rebuilt if more than `1 / GONE_ONE_IN` of its vectors no longer exist.
 const GONE_ONE_IN: usize = 4;
 
 pub(crate) fn hash(bytes: &[u8]) -> u64 {
@@ -24,7 +25,7 @@ fn head(name: u64) -> Vec<u8> {
     [&[VERSION][..], &name.to_le_bytes()].concat()
 }
 
-/// Returns the parts of a graph.
+/// Serializes a graph as a sequence of parts.
 pub(super) fn save<'a>(
     name: u64,
     graph: &'a Graph,
@@ -50,7 +51,7 @@ pub(super) fn save<'a>(
 }
 
 struct SavedNode<'a> {
-    /// Its new number, unless its vector is gone.
+    /// The node's current ID, or `None` if its vector no longer exists.
     id: Option<u32>,
     levels: Vec<&'a [[u8; 4]]>,
 }
@@ -59,7 +60,7 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     input.split_off(..N)?.try_into().ok()
 }
 
-/// Returns the nodes by their saved numbers.
+/// Parses the saved nodes, keyed by their saved IDs.
 fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &Points) -> Option<HashMap<[u8; 4], SavedNode<'a>>> {
     let mut ids: HashMap<u64, u32> =
         points.slab.iter().map(|(id, point)| (hash(&point.vector.bytes), id)).collect();
@@ -80,7 +81,8 @@ fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &Points) -> Option<HashMap<
     Some(nodes)
 }
 
-/// Gives a graph without links the saved ones, and returns it with its nodes. `None` if it is damaged or too old.
+/// Adds the saved links to an unlinked graph. Returns the graph and the restored nodes, or `None` if the data is
+/// corrupt or too stale.
 pub(super) fn restore(
     name: u64,
     parts: &[Vec<u8>],

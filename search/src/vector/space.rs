@@ -1,11 +1,11 @@
-//! The types of components, and the distances. A vector is little-endian bytes at any address, as a hash stores them.
+//! Vector element types and distance metrics. Vectors are unaligned little-endian bytes, as stored in a hash.
 
 use half::{bf16, f16};
 use keyspace::thin::SharedBytes;
 use multiversion::multiversion;
 use std::ops::Range;
 
-/// The squared lengths of the vectors whose products are accurate in single precision.
+/// The range of squared norms for which single-precision inner products are accurate.
 const ORDINARY_SQUARES: Range<f64> = 1e-30..1e30;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,7 +70,8 @@ impl Element {
         }
     }
 
-    /// Returns the inner product in double precision, for the vectors that are too long or too short for single precision.
+    /// Returns the inner product in double precision, for vectors whose norm is too large or too small for single
+    /// precision.
     #[cold]
     fn wide_product(self, a: &[u8], b: &[u8]) -> f64 {
         fn sum<const SIZE: usize>(a: &[u8], b: &[u8], read: fn([u8; SIZE]) -> f32) -> f64 {
@@ -119,11 +120,11 @@ impl Metric {
     }
 }
 
-/// Bytes that fit a [`Space`].
+/// A vector that has been validated for a [`Space`].
 #[derive(Clone, Debug)]
 pub(crate) struct Vector {
     pub bytes: SharedBytes,
-    /// The inner product with itself. The bytes are shared with a hash, so they cannot be normalized.
+    /// The squared norm. The bytes are shared with a hash, so they cannot be normalized in place.
     square: f64,
 }
 
@@ -159,7 +160,7 @@ impl Space {
 
     /// Returns the distance, which is never NaN. Only FLOAT64 has double precision.
     ///
-    /// Meanwhile it prefetches `later` piece by piece. A whole vector is more than a processor can request at once.
+    /// Also prefetches `later` incrementally, because a whole vector exceeds the CPU's limit on outstanding loads.
     #[inline]
     pub(crate) fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {
@@ -219,7 +220,7 @@ sum!(sum_bf16, f32, 2, 32, read_bf16);
 sum!(sum_i8, f32, 1, 32, read_i8);
 sum!(sum_u8, f32, 1, 32, read_u8);
 
-/// Adds the lanes. If this is inlined, the compiler shapes the loop before it for these additions, with narrow registers.
+/// Sums the lanes. Inlining this makes the compiler use narrow registers for the caller's main loop.
 #[inline(never)]
 fn total<T: Copy + std::ops::Add<Output = T>, const LANES: usize>(sums: &[T; LANES]) -> T {
     let mut four = [sums[0], sums[1], sums[2], sums[3]];
@@ -229,7 +230,7 @@ fn total<T: Copy + std::ops::Add<Output = T>, const LANES: usize>(sums: &[T; LAN
     (four[0] + four[2]) + (four[1] + four[3])
 }
 
-/// Converts a finite number. The conversion of `half` has branches, which keep a loop from being vectorized.
+/// Converts a finite `f16`. The `half` crate's conversion has branches, which prevent vectorization.
 #[inline(always)]
 fn read_f16(bytes: [u8; 2]) -> f32 {
     const SMALLEST: f32 = 1.0 / (1 << 24) as f32;

@@ -13,10 +13,10 @@ use keyspace::types::allocated;
 use roaring::RoaringBitmap;
 use std::hash::BuildHasher;
 
-/// The number of a distinct vector in its field.
+/// Identifies a distinct vector within its field.
 pub(crate) type VectorId = u32;
 
-/// The width of the search that finds the way into a range.
+/// The beam width (EF) that a range search uses to reach the range.
 const RANGE_WIDTH: usize = 64;
 
 /// The parameters of an HNSW field.
@@ -25,7 +25,7 @@ pub(crate) struct Hnsw {
     pub m: usize,
     pub ef_construction: usize,
     pub ef_runtime: usize,
-    /// A search for a range also passes through the nodes that are farther by this share.
+    /// A range search also traverses nodes up to `radius * (1 + epsilon)` away.
     pub epsilon: f64,
 }
 
@@ -45,11 +45,11 @@ pub(crate) struct Neighbor {
 pub(crate) struct Vectors {
     points: Points,
     graph: Option<(Graph, Hnsw)>,
-    /// The vectors that are not in the graph yet. Each search measures them all.
+    /// The vectors that are not in the graph yet. Every search checks them by brute force.
     unlinked: RoaringBitmap,
     /// The vectors without documents that are still in the graph. Searches pass through them.
     orphans: RoaringBitmap,
-    /// Finds an equal vector.
+    /// The vectors sorted by content hash, for finding duplicates.
     by_hash: Sorted<Keyed>,
     hasher: FixedState,
     /// The memory of lists of documents, and of the vectors that are not shared with a hash.
@@ -114,7 +114,7 @@ impl Vectors {
         self.unlinked.remove(id)
     }
 
-    /// Returns the parts of the graph for a snapshot.
+    /// Serializes the graph for a snapshot.
     pub(crate) fn save(&self, name: u64) -> impl Iterator<Item = Vec<u8>> {
         self.graph.iter().flat_map(move |(graph, _)| saved::save(name, graph, &self.points, &self.unlinked))
     }
@@ -123,7 +123,8 @@ impl Vectors {
         self.unlinked() < self.points.slab.len()
     }
 
-    /// Does the slow part of restoring a saved graph. The result gives it to a later state of these vectors.
+    /// Rebuilds a saved graph, which is slow. The returned closure installs it, allowing for vectors that changed in
+    /// the meantime.
     pub(crate) fn restore(&self, name: u64, parts: &[Vec<u8>]) -> Option<impl FnOnce(&mut Vectors) + use<>> {
         let (graph, hnsw) = self.graph.clone().filter(|_| !self.has_links())?;
         let ((mut graph, mut linked), earlier) =
@@ -150,7 +151,7 @@ impl Vectors {
         })
     }
 
-    /// Gives a document a vector. The graph changes only if it has no equal vector, not even as an orphan.
+    /// Adds a vector for a document. An equal vector's node is reused, even if it is an orphan.
     pub(crate) fn put(&mut self, doc: DocId, vector: Vector) -> VectorId {
         let is_equal = |id: &VectorId| *self.points.slab[*id].vector.bytes == *vector.bytes;
         let key = self.hash(&vector);
@@ -163,7 +164,7 @@ impl Vectors {
         self.owned_bytes += copied_bytes(&vector);
         self.shared += usize::from(!vector.bytes.is_copy());
         if let Some(id) = equal {
-            // The hash may have a new block, and the old one would stay alive only for this.
+            // Switch to the new bytes. Otherwise, the index could keep the hash's old allocation alive.
             let point = &mut self.points.slab[id];
             let replaced = std::mem::replace(&mut point.vector, vector);
             self.owned_bytes -= copied_bytes(&replaced);
@@ -207,10 +208,11 @@ impl Vectors {
         self.hasher.hash_one(&*vector.bytes)
     }
 
-    /// Returns the width of a search for `k` neighbors, and the number of candidates up to which it is cheaper to
-    /// measure them all. `None` if that is always cheaper.
+    /// Returns the beam width for finding `k` neighbors, and the candidate count below which brute force is cheaper.
+    /// Returns `None` if brute force is always cheaper.
     ///
-    /// Without a filter, a search measures about `cost` vectors. If `c` of `n` are candidates, it measures `cost · n / c`.
+    /// An unfiltered search computes about `cost` distances. With `c` candidates out of `n`, it computes `cost · n /
+    /// c`.
     pub(crate) fn graph_plan(&self, k: usize, ef_runtime: Option<usize>) -> Option<(usize, usize)> {
         let (_, hnsw) = self.graph.as_ref()?;
         let width = ef_runtime.unwrap_or(hnsw.ef_runtime).max(k);

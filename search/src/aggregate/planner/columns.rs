@@ -1,4 +1,4 @@
-//! Gives each property a column, and each column of a document its source.
+//! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
 use crate::aggregate::inputs::{FromIndex, FromKey, Inputs, KeyInput};
 use crate::aggregate::needs::Need;
@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 
 pub(super) struct Columns<'a> {
     definition: &'a Definition,
-    /// From dialect 3, a reply shows all matches of a path. The pipeline uses the first.
+    /// In dialect 3 and later, the reply has all matches of a JSON path. The pipeline still uses only the first.
     shows_arrays: bool,
     /// The columns of the properties that come from the index in lower case.
     normalized: BTreeMap<Vec<u8>, usize>,
     pub inputs: Inputs,
     pub list: Vec<Column>,
     by_name: BTreeMap<Vec<u8>, usize>,
-    /// The properties that are no fields, such as `__key`.
+    /// Properties that are not schema fields, such as `__key`.
     pub special: BTreeMap<&'a [u8], FromIndex>,
     loads_all: bool,
-    /// Whether the rows are groups, and no documents.
+    /// Whether the rows represent groups rather than documents.
     is_grouped: bool,
     /// The number of fields of all COLLECT reducers.
     pub collected: usize,
@@ -112,7 +112,8 @@ impl<'a> Columns<'a> {
         self.add_from_key(Column::Pairs, FromKey::All).map(drop)
     }
 
-    /// With `wants_original`, the value of a SORTABLE field comes from the index only if it is the same there.
+    /// Adds a column that is read from the document. With `wants_original`, a SORTABLE field is read from the index
+    /// only if the index stores it unmodified.
     fn add_input(&mut self, identifier: &[u8], name: &[u8], wants_original: bool) -> Result<usize, Error> {
         let (column, key_type) = (Column::Named(name.to_vec()), self.definition.key_type());
         if let Some(&input) = self.special.get(identifier) {
@@ -138,7 +139,7 @@ impl<'a> Columns<'a> {
                 Ok(location) if key_type == KeyType::Hash || identifier.starts_with(b"$") => {
                     (location, false)
                 }
-                // Like a field that no document has, a wrong path returns nothing.
+                // An invalid path yields no value, like a missing field.
                 _ => (Location { identifier: Vec::new(), path: None }, false),
             },
         };
@@ -151,7 +152,7 @@ impl<'a> Columns<'a> {
         Ok(first)
     }
 
-    /// Replaces all columns with those of groups.
+    /// Replaces all columns with the output columns of a GROUPBY.
     pub(super) fn group(&mut self, names: impl Iterator<Item = Vec<u8>>) -> Result<(), Error> {
         (self.list, self.by_name, self.is_grouped) = (Vec::new(), BTreeMap::new(), true);
         for name in names {
@@ -163,7 +164,7 @@ impl<'a> Columns<'a> {
         Ok(())
     }
 
-    /// Parses properties, each of which ASC or DESC can follow.
+    /// Parses a list of properties, each optionally followed by ASC or DESC.
     pub(super) fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
         let (mut cursor, mut keys) = (Cursor(args), Vec::new());
         while let Some(name) = cursor.next() {

@@ -22,7 +22,7 @@ use crate::scoring::Scorer;
 use columns::Columns;
 use std::collections::BTreeMap;
 
-/// FT.HYBRID and SORTBY return so many rows, unless MAX, LIMIT or a cursor ask for more.
+/// The number of rows that FT.HYBRID and SORTBY return when there is no MAX, LIMIT or cursor.
 const DEFAULT_LIMIT: usize = 10;
 
 struct Planner<'a> {
@@ -32,7 +32,7 @@ struct Planner<'a> {
     expression_bytes: usize,
     max_results: usize,
     stages: Vec<Stage>,
-    /// Those of the stage that has no end yet.
+    /// The steps of the stage being built.
     steps: Vec<Step>,
 }
 
@@ -49,7 +49,8 @@ pub(super) fn plan(definition: &Definition, mut syntax: Syntax<'_>) -> Result<Ag
     };
     planner.begin(&request, syntax)?;
     let mut clauses = Vec::from_iter(&syntax.clauses);
-    // A LIMIT right before the first SORTBY applies to the sorted rows, although KNN or a fusion has given them an order.
+    // A LIMIT right before the first SORTBY applies after the sort, even if KNN or FT.HYBRID has already ordered the
+    // rows.
     if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, Clause::Sort(..)))
         && matches!(clauses[at - 1], Clause::Limit { .. })
         && !planner.stages.is_empty()
@@ -99,7 +100,7 @@ fn has_default_limit(syntax: &Syntax<'_>) -> bool {
 }
 
 impl<'a> Planner<'a> {
-    /// Adds the columns and the stage that follow from the query.
+    /// Adds the implicit columns (scores and distances) and the implicit sort for KNN or FT.HYBRID.
     fn begin(&mut self, request: &'a Request, syntax: &Syntax<'a>) -> Result<(), Error> {
         for (place, to) in request.query.similarities().enumerate() {
             to.alias.iter().try_for_each(|name| self.show(name, FromIndex::Distance(place)))?;
@@ -107,7 +108,7 @@ impl<'a> Planner<'a> {
         if syntax.adds_scores {
             self.show(b"__score", FromIndex::Score)?;
         }
-        // Each shard has its own neighbors, so the nearest of all are chosen before any other step.
+        // Each shard finds its own K neighbors, so select the global top K before any other step.
         if let Some(knn) = &request.query.knn {
             self.sort_by(FromIndex::Distance(0), knn.k)?;
         }
@@ -214,7 +215,7 @@ impl<'a> Planner<'a> {
     fn sort(&mut self, keys: Args<'_>, max: usize) -> Result<(), Error> {
         let keys = self.columns.sort_keys(keys)?;
         match &mut self.stages[..] {
-            // A LIMIT of rows without an order may choose any, so it chooses the best.
+            // A LIMIT on unordered rows may keep any of them, so merge the sort into it and keep the top rows.
             [Stage { end: End::Select(limit), .. }]
             | [.., Stage { end: End::Group(_), .. }, Stage { end: End::Select(limit), .. }]
                 if limit.keys.is_empty() && self.steps.is_empty() =>
@@ -227,7 +228,7 @@ impl<'a> Planner<'a> {
     }
 
     fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
-        // The stage before need not keep more rows than this one.
+        // The previous stage does not need to keep more rows than this one uses.
         if let Some(Stage { end: End::Select(before), .. }) = self.stages.last_mut()
             && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
         {
@@ -244,7 +245,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Gives the stages since the last GROUPBY all columns, because a later one can use another field of the documents.
+    /// Sets the row width of all stages since the last GROUPBY. They share one width, because a later stage may add a
+    /// column that the first stage must load.
     fn set_widths(&mut self) {
         for stage in self.stages.iter_mut().filter(|stage| stage.width == 0) {
             stage.width = self.columns.list.len().max(1);

@@ -1,4 +1,4 @@
-//! The arguments of each reducer.
+//! Parses the arguments of a REDUCE clause.
 
 use super::columns::Columns;
 use crate::aggregate::reducers::{Reducer, Shape};
@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeSet;
 
-/// COLLECT copies the names into each entry.
+/// The maximum length of a COLLECT field name. Names are copied into every entry.
 const COLLECTED_NAME_MAX_BYTES: usize = 256;
 
 impl Reduce<'_> {
@@ -56,7 +56,7 @@ impl Reduce<'_> {
     }
 }
 
-/// Appends the columns of the order to those that are picked.
+/// Creates a [`Reducer::Pick`], appending the sort columns to the picked columns.
 fn pick(mut columns: Vec<usize>, mut selection: Selection, shape: Shape) -> Reducer {
     for key in &mut selection.keys {
         columns.push(std::mem::replace(&mut key.column, columns.len()));
