@@ -1,4 +1,5 @@
-//! The pause in which `balas backup` begins the snapshots of all shards, so that they are of one moment.
+//! The write pause during which `balas backup` starts the snapshots of all shards, so that they capture the same point
+//! in time.
 //!
 //! **Invariant:** the pause ends with its connection, and at the latest after [`BACKUP_PAUSE_MAX_MS`].
 
@@ -16,7 +17,7 @@ pub(crate) struct Pause {
 }
 
 impl Replication {
-    /// Holds writes for a client. Returns false during another such pause.
+    /// Pauses writes on behalf of a client. Returns false if a backup pause is already active.
     pub fn begin_backup_pause(&self, _: ExclusiveProof<'_>, client: u64, timeout_ms: i64) -> bool {
         let (mut pause, now_ms) = (self.backup_pause.lock(), clock::steady_ms());
         if pause.as_ref().is_some_and(|pause| now_ms < pause.until_ms) {
@@ -28,7 +29,7 @@ impl Replication {
         true
     }
 
-    /// Ends the pause of a client. Returns whether writes have been held until now.
+    /// Ends a client's pause. Returns whether the pause was still in effect.
     pub fn end_backup_pause(&self, client: u64) -> bool {
         if !self.data.holds().has(HoldOwner::Backup) {
             return false;

@@ -1,22 +1,23 @@
-//! Replicas that cannot read everything that this node has.
+//! Handles replicas that do not support all of this node's data or commands. A *dialect* is the set of formats and
+//! commands that a range of Redis or Valkey versions can read.
 //!
 //! | the replica cannot read | what happens |
 //! |---|---|
-//! | a value, and has told its version | the full sync is refused with an error that names the key |
-//! | a value, and has not told it | it gets the snapshot. If it fails repeatedly, it must pause between attempts |
-//! | a command of this node's master | it is disconnected before the command, and continues with a full sync |
+//! | a value, and has reported its version | the full sync is refused with an error that names the key |
+//! | a value, and its version is unknown | it gets the snapshot. If it fails repeatedly, its retries are delayed |
+//! | a command from this node's master | it is disconnected before the command, and continues with a full sync |
 //! | a command in the backlog | it gets a full sync instead of a partial resync |
-//! | the type of a module | Balas names its modules, and is treated as if it had told its version. Stock does not |
-//! | the expiry of fields or members | this node logs it [in a script](persistence::aof::wrapped), which the replica ignores |
+//! | a module's data type | as in row 1 for Balas, which reports its modules, and as in row 2 for other servers |
+//! | field or member expiry | this node logs it [in a script](persistence::aof::wrapped), which the replica ignores |
 //!
-//! The third case exists because a replica passes on the stream of its master unchanged, to keep the offsets.
+//! The third case exists because a replica forwards its master's stream unchanged, to preserve the offsets.
 //!
-//! A dialect is *present* while one of its replicas is connected or can still continue from the backlog. Only then is the
+//! A dialect is *present* while one of its replicas is connected or can still resume from the backlog. Only then is the
 //! log checked or wrapped for it.
 //!
-//! Redis 7.0 to 7.4 do not tell their version. Such a replica counts as Redis 7.2, unless its last snapshot had fields
-//! that expire. Redis 8.0 to 8.12 cannot be told apart either, and count as Redis 8.8. They get a newer snapshot only
-//! if that is the dialect of the folder.
+//! Redis 7.0 to 7.4 do not report their version. Such a replica counts as Redis 7.2, unless its last snapshot had
+//! expiring fields. Redis 8.0 to 8.12 are also indistinguishable, and count as Redis 8.8. They get a newer snapshot
+//! only if this node's data directory uses that dialect.
 
 use crate::json_marks::JsonReaders;
 use crate::log_entries::{LogEntry, all_entries, all_logged};
@@ -33,14 +34,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU16, Ordering};
 use threads::ExclusiveProof;
 
-/// The number of full syncs in vain after which a replica must pause.
+/// The number of failed full syncs after which a replica's retries are delayed.
 const FREE_ATTEMPTS: u32 = 2;
-/// The first pause. It doubles with each further attempt.
+/// The initial retry delay. It doubles with each further attempt.
 const FIRST_PAUSE_MS: i64 = 2_000;
 const LONGEST_PAUSE_MS: i64 = 60_000;
-/// Attempts are forgotten after this time without another one.
+/// How long a replica's failed attempts are remembered after the last one.
 const MEMORY_MS: i64 = 5 * LONGEST_PAUSE_MS;
-/// The maximum number of addresses that are remembered as those of Redis 7.4.
+/// The maximum number of replica addresses remembered as running Redis 7.4.
 const PROVEN_MAX: usize = 1024;
 
 /// Why a replica does not get a full sync now.
@@ -58,7 +59,7 @@ pub enum Unreadable {
     ProbablyModule(ModuleKey),
 }
 
-/// A key with the type of a module.
+/// A key whose data type requires a module.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("key '{}' needs the module '{}'", log::key(.key), .module.name())]
 pub struct ModuleKey {
@@ -73,28 +74,28 @@ fn describe(unfit: &UnfitKey) -> String {
 /// What this node knows about the dialects of its replicas.
 #[derive(Default)]
 pub(crate) struct ReplicaDialects {
-    /// A bit for each dialect that is present. It changes while `logs` is locked.
+    /// One bit for each present dialect. Modified only while `logs` is locked.
     present: AtomicU16,
     logs: Mutex<[LogForDialect; Dialect::ALL.len()]>,
-    /// The full syncs that may have been in vain, by the address of the replica.
+    /// The full syncs that may have failed, by replica address.
     attempts: Mutex<HashMap<String, Attempts>>,
-    /// The addresses of replicas that have not told their version, but have loaded a snapshot for Redis 7.4.
+    /// The addresses of replicas that did not report a version, but have loaded a Redis 7.4 snapshot.
     proven: Mutex<HashSet<String>>,
     pub(crate) json: JsonReaders,
 }
 
-/// What is known about the log for the replicas of one dialect.
+/// Tracks which part of the log is compatible with one dialect.
 #[derive(Default)]
 struct LogForDialect {
     /// The offset from which the dialect has been present.
     present_from: u64,
-    /// The end of the log when the last replica has disconnected.
+    /// The log's end offset when a replica of this dialect last disconnected.
     left_at: Option<u64>,
-    /// The last known offset from which the replicas cannot apply the log.
+    /// The greatest offset from which these replicas are known to be unable to resume.
     barrier: Option<u64>,
 }
 
-/// The recent full syncs of a replica that were, or may have been, in vain.
+/// A replica's recent full syncs that failed, or may have failed.
 struct Attempts {
     count: u32,
     last_ms: i64,
@@ -107,18 +108,20 @@ fn is_stock(said: &ReplicaHandshake) -> bool {
 }
 
 impl ReplicaDialects {
-    /// Returns the dialect whose commands the replica at an address has, or `None` if it is not a stock server.
+    /// Returns the command dialect of the replica at an address, or `None` if it is not Redis or Valkey.
     pub(crate) fn of_stream(&self, said: &ReplicaHandshake, replica: &str) -> Option<Dialect> {
         let guess = || if self.proven.lock().contains(replica) { Dialect::Redis74 } else { Dialect::Redis72 };
         is_stock(said).then(|| said.dialect.unwrap_or_else(guess))
     }
 
-    /// Forgets the version of a replica that begins a full sync, because it may be another server.
+    /// Forgets a replica's inferred version at the start of a full sync, because a different server may now use its
+    /// address.
     pub(crate) fn forget_version(&self, replica: &str) {
         self.proven.lock().remove(replica);
     }
 
-    /// Makes a dialect present. Requires: exclusive access, its replica is listed, and `log_end` is the end of the log.
+    /// Marks a dialect as present. Requires: exclusive access, the replica is registered, and `log_end` is the end of
+    /// the log.
     pub(crate) fn note_replica(&self, dialect: Option<Dialect>, log_end: u64) {
         if let Some(dialect) = dialect.filter(|&dialect| !self.is_present(dialect)) {
             let mut logs = self.logs.lock();
@@ -163,13 +166,13 @@ impl ReplicaDialects {
         }
     }
 
-    /// Forgets all offsets, because another history begins.
+    /// Clears all offsets, because a new replication history begins.
     pub(crate) fn forget_history(&self) {
         *self.logs.lock() = Default::default();
         self.json.forget_history();
     }
 
-    /// Counts a full sync that is, or may be, in vain. Returns whether it is the first one.
+    /// Records a full sync that has failed or may fail. Returns whether it is the replica's first.
     fn count(&self, replica: &str, why: Unreadable) -> bool {
         let (mut attempts, now_ms) = (self.attempts.lock(), clock::steady_ms());
         attempts.retain(|_, attempts| now_ms - attempts.last_ms < MEMORY_MS);
@@ -178,7 +181,8 @@ impl ReplicaDialects {
         count == 1
     }
 
-    /// Fails while a replica must pause. `has_unfit_key`: the dataset still has a key that it may be unable to hold.
+    /// Fails during a replica's retry delay. `has_unfit_key` means that the dataset still has a key that the replica
+    /// may not support.
     fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), Unreadable> {
         let attempts = self.attempts.lock();
         let Some(Attempts { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
@@ -204,8 +208,8 @@ fn applies(dialect: Dialect, entry: LogEntry<'_>) -> bool {
         && (if is_harmless { Dialect::Redis74 } else { dialect }).applies(entry.argv.iter())
 }
 
-/// Whether stock replicas can run wrapped commands. If `rename-command` has removed EVAL here, it has probably done so
-/// there, too.
+/// Whether Redis and Valkey replicas can run commands wrapped in EVAL. If `rename-command` has removed EVAL on this
+/// node, it probably has on the replicas too.
 fn can_wrap() -> bool {
     table().find(b"eval").is_some()
 }
@@ -214,7 +218,7 @@ impl Replication {
     /// Fails if a replica of this dialect cannot read the dataset.
     pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), Unreadable> {
         let Some(dialect) = dialect else { return Ok(()) };
-        // Redis 8 does not tell its version, and deletes its keys before it refuses a newer snapshot.
+        // Redis 8 does not report its version, and flushes its keys before rejecting a newer snapshot.
         let own = self.disk.saves().dialect().get(&self.settings());
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect
@@ -251,7 +255,7 @@ impl Replication {
         Ok(())
     }
 
-    /// Returns a key that needs another module than these.
+    /// Returns a key that needs a module that is not in `modules`.
     fn first_key_beyond(&self, modules: Modules) -> Option<ModuleKey> {
         let keyspace = self.data.keyspace();
         modules
@@ -259,7 +263,8 @@ impl Replication {
             .find_map(|module| Some(ModuleKey { key: keyspace.first_of_module(module)?, module }))
     }
 
-    /// Whether a replica can apply the log from `offset` on. Reads the part from before its dialect was present.
+    /// Whether a replica can apply the log starting at `offset`. Scans the part that was written before its dialect was
+    /// present.
     ///
     /// Requires: exclusive access.
     pub(crate) fn can_continue(&self, dialect: Option<Dialect>, offset: u64) -> bool {
@@ -279,7 +284,8 @@ impl Replication {
 
     /// Forgets the dialects whose replicas have disconnected, and cannot continue from the backlog any more.
     pub(crate) fn forget_absent_dialects(&self) {
-        // A replica forgets none: its former replicas may follow its master, and come back when this node is promoted.
+        // A replica keeps all dialects: its former replicas may follow its master, and return when this node is
+        // promoted.
         if self.is_replica() {
             return;
         }
@@ -294,8 +300,7 @@ impl Replication {
         }
     }
 
-    /// Takes replicas that have not told their version for Redis 7.4, if older servers cannot load the snapshot that
-    /// begins now.
+    /// Treats replicas of unknown version as Redis 7.4, if older servers could not load the snapshot that is starting.
     pub(crate) fn note_snapshot_for(&self, _: ExclusiveProof<'_>, clients: impl Iterator<Item = u64>) {
         if Dialect::Redis72.first_unfit_key(self.data.keyspace()).is_none() {
             return;

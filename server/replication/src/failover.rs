@@ -21,7 +21,7 @@ use threads::{Bell, ExclusiveProof};
 #[derive(Default)]
 pub struct Failover {
     state: Mutex<State>,
-    /// Rings when the next step may have become possible.
+    /// Signaled when the next step may have become possible.
     bell: Bell,
 }
 
@@ -60,7 +60,7 @@ enum Phase {
 }
 
 impl Failover {
-    /// Returns the name in INFO.
+    /// Returns the state as shown in INFO.
     pub fn state_name(&self) -> &'static str {
         match self.state.lock().phase {
             Phase::None => "no-failover",
@@ -130,7 +130,7 @@ impl Replication {
         state.phase == Phase::WaitsForSync && self.replicas().iter().any(|replica| state.plan.allows(replica))
     }
 
-    /// Lets a time pass, and meanwhile takes each step of a failover as soon as it is possible.
+    /// Blocks for `time`, and meanwhile runs each failover step as soon as it becomes possible.
     pub fn drive_failover_for(&self, time: Duration) {
         let began = clock::monotonic();
         loop {

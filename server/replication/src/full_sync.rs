@@ -1,20 +1,20 @@
-//! Full syncs, on the side of the master. Replicas that wait at the same time share one snapshot.
+//! The master's side of a full sync. Replicas that wait at the same time share one snapshot.
 //!
-//! There are two ways, as in Redis:
+//! There are two modes, as in Redis:
 //!
-//! - **Diskless** (`repl-diskless-sync yes`, the default): the snapshot is sent to the replicas while it is created.
-//!   It ends with an *EOF mark*, a random text that the master has told the replicas before. The snapshot begins
-//!   when a replica has waited for `repl-diskless-sync-delay`, or when `repl-diskless-sync-max-replicas` wait.
-//! - **With a file**: the snapshot is written to a file, and then sent. It begins at once. More replicas can
-//!   join until the file is complete. Replicas that do not know EOF marks (`REPLCONF capa eof`) need this way.
+//! - **Diskless** (`repl-diskless-sync yes`, the default): the snapshot is streamed to the replicas as it is created.
+//!   It ends with an *EOF mark*, a random string that the master announces in advance. The snapshot begins when a
+//!   replica has waited for `repl-diskless-sync-delay`, or when `repl-diskless-sync-max-replicas` are waiting.
+//! - **Disk-based**: the snapshot is written to a file, and then sent. It begins immediately, and more replicas can
+//!   join until the file is complete. Replicas that do not support EOF marks (`REPLCONF capa eof`) need this mode.
 //!
 //! ```text
 //!  diskless   waiting ──▶ snapshot is created and sent ──▶ EOF mark is sent ──first REPLCONF ACK──▶ online
 //!  file       waiting ──▶ snapshot is written to a file ──▶ file is sent ─────────────────────────▶ online
 //! ```
 //!
-//! An online replica receives the write log, from the offset of the snapshot on. A tool that wants only the snapshot
-//! (`REPLCONF rdb-only 1`) gets a new one at once, and no log is kept for it.
+//! An online replica receives the write log, starting at the snapshot's offset. A tool that wants only the snapshot
+//! (`REPLCONF rdb-only 1`) gets a new one immediately, and no log is kept for it.
 //!
 //! **Invariant:** while a snapshot is being sent, only the `snapshot` thread writes to the sockets of its replicas.
 //! Before that, the [`Feed`] of each replica sends empty lines, to show that the master is alive. After that, it sends
@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 /// The maximum size of one write to the sockets.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What a replica needs. Replicas share a snapshot if it is sent in the same way, and has the same encoding.
+/// The kind of snapshot that a replica needs. Replicas share a snapshot if its transfer mode and encoding match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Kind {
     /// The snapshot is sent while it is created, and ends with an EOF mark. Otherwise, it is first written to a
@@ -57,7 +57,7 @@ impl Kind {
         (self.diskless, self.functions_only) == (other.diskless, other.functions_only)
     }
 
-    /// Returns the newest dialect that the replica may have. `None` if it reads all.
+    /// Returns the newest dialect that the replica may support, or `None` if it supports all.
     fn newest_dialect(self) -> Option<Dialect> {
         match self.recipient {
             Recipient::OwnFiles | Recipient::Balas => None,
@@ -78,14 +78,14 @@ pub(crate) struct Waiting {
     pub expects_fullresync: bool,
     /// The client is a tool that does not want the writes after the snapshot.
     pub snapshot_only: bool,
-    /// Its address in the log file.
+    /// The replica's address, for log messages.
     pub label: String,
     /// When it began to wait, by [`clock::steady_ms`].
     pub since_ms: i64,
 }
 
 impl Waiting {
-    /// Whether it waits for more replicas, up to `repl-diskless-sync-delay`.
+    /// Whether the snapshot may be delayed by up to `repl-diskless-sync-delay`, so that more replicas can join.
     fn may_be_delayed(&self) -> bool {
         self.kind.diskless && !self.snapshot_only
     }
@@ -125,7 +125,7 @@ impl FullSyncs {
         self.running.lock().is_some()
     }
 
-    /// Whether tools alone determine the speed of the running snapshot.
+    /// Whether the running snapshot is streamed only to tools, which therefore determine its speed.
     pub fn is_streaming_to_tools(&self) -> bool {
         self.running.lock().as_ref().is_some_and(|running| running.kind.diskless && running.snapshot_only)
     }
@@ -139,8 +139,8 @@ impl FullSyncs {
     /// disconnected, and request another full sync.
     pub(crate) fn cancel(&self) {
         if let Some(running) = &mut *self.running.lock() {
-            // Without an offset, the snapshot has not begun, so it will not contain the deleted keys. Or its file is
-            // complete: then it is still sent, and the replicas receive FLUSHALL after it.
+            // There is no offset in two cases. Either the snapshot has not begun, and will not contain the deleted
+            // keys, or its file is complete, and the replicas receive the file followed by FLUSHALL.
             running.cancelled |= running.offset.is_some();
         }
     }
@@ -203,8 +203,8 @@ impl Replication {
         }
     }
 
-    /// Whether the running snapshot is still needed: it was not cancelled or given up, and one of its replicas is connected, or
-    /// its file will be the RDB file of this node.
+    /// Whether the running snapshot is still needed. It must not have been canceled or aborted, and must either have a
+    /// connected replica or be kept as this node's RDB file.
     fn is_full_sync_wanted(&self) -> bool {
         let is_given_up = self.disk.snapshots().is_given_up();
         let running = self.full_syncs.running.lock();
@@ -213,10 +213,10 @@ impl Replication {
         !running.cancelled && (is_kept || running.clients.iter().any(|&client| self.has_replica(client)))
     }
 
-    /// Moves the waiting replicas that can share a snapshot to `group`. An empty one begins with the replica that has
-    /// waited longest.
+    /// Moves the waiting replicas that can share a snapshot into `group`. An empty group starts with the replica that
+    /// has waited longest.
     fn fill_group(&self, group: &mut Vec<Waiting>) {
-        // Choosing an encoding locks slots, so it comes before the lock of the replicas.
+        // Choosing an encoding locks slots, so it must happen before `waiting` is locked.
         let kinds: Vec<Kind> =
             self.full_syncs.waiting.lock().iter().chain(&*group).map(|replica| replica.kind).collect();
         let encodings: Vec<_> = kinds.into_iter().map(|kind| (kind, self.encoding_for(kind))).collect();
@@ -241,7 +241,7 @@ impl Replication {
         *self.full_syncs.running.lock() = Some(running);
     }
 
-    /// Returns the encoding in which a replica would get the present dataset.
+    /// Returns the encoding in which a replica would receive the current dataset.
     fn encoding_for(&self, kind: Kind) -> Encoding {
         self.disk.snapshots().encoding_for(&snapshot_format(kind))
     }
@@ -281,16 +281,16 @@ impl Replication {
         self.start_full_sync_if_due();
     }
 
-    /// Runs with exclusive access at the moment of the snapshot. Starts the write log if nothing has read it so far,
-    /// and makes it keep all writes from now on for the replicas of `group`. Removes replicas that have disconnected.
-    /// Returns the replication offset of the snapshot.
+    /// Runs with exclusive access at the snapshot's point in time. Activates the write log if needed, and makes it
+    /// retain all later writes for the replicas in `group`. Removes disconnected replicas, and returns the snapshot's
+    /// replication offset.
     fn begin_snapshot(
         &self,
         exclusive: &mut Exclusive<'_>,
         group: &mut Vec<Waiting>,
         state: FeedState,
     ) -> io::Result<u64> {
-        // Replicas that have asked while this thread waited for exclusive access could not join yet.
+        // Add the replicas that requested a sync while this thread was waiting for exclusive access.
         self.fill_group(group);
         // The dataset may have changed since the replicas were accepted and grouped.
         let encoding = group.first().map(|replica| self.encoding_for(replica.kind));
@@ -327,7 +327,8 @@ impl Replication {
         if group.is_empty() { Err(io::Error::other("the replicas are gone")) } else { result }
     }
 
-    /// Searches the feeds, not the connections: while PSYNC runs, its connection is taken out of the state of its IO thread.
+    /// Returns a client's feed. Searches the feeds rather than the connections, because a connection is detached from
+    /// its IO thread while PSYNC runs.
     fn feed_of(&self, client: u64) -> Option<Arc<Feed>> {
         self.feeds.load().iter().find(|feed| feed.client() == client).cloned()
     }

@@ -1,12 +1,12 @@
-//! The acknowledgements of synchronous replication: a master asks for them and [commits](store) what they
-//! confirm, and a replica sends them when its disk allows that.
+//! Acknowledgments for synchronous replication. A master requests them, and [commits](store) the writes that they
+//! cover. A replica confirms writes once they are as durable as its fsync policy requires.
 //!
 //! ```text
 //!  master: a batch of writes, REPLCONF GETACK ──▶ replica: applies them
 //!                      commits, sends replies ◀── REPLCONF ACK offset [SAFE offset], and again after its sync
 //! ```
 //!
-//! In a cluster, the state machine of the bus says whom to wait for. Otherwise, this master decides alone.
+//! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
 use cluster_bus::{Peer, Roster, RosterChange, Round};
@@ -22,7 +22,7 @@ use threads::{Bell, ExclusiveProof};
 
 const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
-/// When a synchronous master may send a reply.
+/// The conditions under which a synchronous master may send a reply.
 #[derive(PartialEq, Eq)]
 pub struct CommitRule {
     /// The [names](super::Replica::name) of the replicas that must have the writes.
@@ -39,11 +39,11 @@ pub(crate) struct InSync {
     awaits_replicas: AtomicBool,
     /// The offset after the last GETACK.
     asked_offset: AtomicU64,
-    /// On a replica: the master has asked for this offset, which was not on disk then. 0 for none.
+    /// On a replica: an offset to acknowledge again, because it was not on disk when the master asked. 0 if none.
     owed_offset: AtomicU64,
-    /// On a replica: until when it counts as busy with a write of its master, by the steady clock.
+    /// On a replica: the monotonic time until which it counts as busy applying a write from its master.
     pub(crate) applies_until_ms: AtomicI64,
-    /// The thread that runs these writes.
+    /// The thread that applies the master's writes.
     pub(crate) applying_thread: AtomicU32,
     /// On a replica: acknowledgements may contain SAFE, because the master is Balas.
     pub(crate) tells_safe_offset: AtomicBool,
@@ -62,8 +62,8 @@ impl Replication {
         self.in_sync.asked_offset.fetch_max(self.data.log().append_transient(GETACK), Relaxed);
     }
 
-    /// Like [`Replication::request_acks`], for a thread outside the gate. Does nothing on a replica. `may_append` is called
-    /// while exclusive access is prevented.
+    /// Like [`Replication::request_acks`], but for background threads. Does nothing on a replica. `may_append` is
+    /// called while no thread can have exclusive access.
     pub fn request_acks_if(&self, may_append: impl FnOnce() -> bool) {
         // Prevents a change of role: a replica must not append to its master's stream.
         let _no_exclusive = self.gate.enter_background();
@@ -73,7 +73,7 @@ impl Replication {
         }
     }
 
-    /// Whether this is a synchronous master whose log has grown since it has asked its replicas.
+    /// Whether this is a synchronous master with replicas, and the log has grown since the last GETACK.
     pub fn has_unasked_writes(&self) -> bool {
         self.data.commits().term().is_some() && self.has_replicas() && self.has_grown_since_asking()
     }
@@ -94,7 +94,8 @@ impl Replication {
         is_needed
     }
 
-    /// Returns up to where a replica that has confirmed `offset` has all writes. Its answer to GETACK excludes that GETACK.
+    /// Returns the log offset that an acknowledgment of `offset` covers. A response to GETACK does not count the GETACK
+    /// itself, so this adds it.
     pub fn confirmed_by(&self, offset: u64) -> u64 {
         let asked = self.in_sync.asked_offset.load(Relaxed);
         debug_assert!(
@@ -123,7 +124,7 @@ impl Replication {
         self.mailboxes.post_all(|| Mail::LogMoved);
     }
 
-    /// Commits what all awaited replicas have. The caller must wake the IO threads.
+    /// Commits the writes that all awaited replicas have. The caller must wake the IO threads.
     pub(crate) fn commit(&self) {
         self.commit_by(&self.in_sync.rule.lock());
     }
@@ -143,7 +144,7 @@ impl Replication {
         self.data.commits().advance(self.data.log(), progress);
     }
 
-    /// Sets the role, at the start or when it changes. What was not committed before is not committed afterwards.
+    /// Sets the role, at startup or on a role change. Writes that are uncommitted at this point are never committed.
     pub(crate) fn begin_role(&self, proof: ExclusiveProof<'_>, is_replica: bool) {
         let (rule, commits) = (self.in_sync.rule.lock(), self.data.commits());
         commits.end_term(proof);
@@ -170,7 +171,8 @@ impl Replication {
         self.in_sync.bell.wait(at_most);
     }
 
-    /// Returns the state of this master, and the names and offsets of the replicas that acknowledge.
+    /// Returns the input for a roster review: this master's state, and the names and acknowledged offsets of the online
+    /// replicas.
     pub fn round(&self, is_busy: bool) -> (Round, Vec<(String, u64)>) {
         let round = Round {
             now_ms: clock::steady_ms(),
@@ -184,7 +186,8 @@ impl Replication {
         (round, acked.filter_map(|replica| Some((replica.name.clone(), replica.safe_offset?))).collect())
     }
 
-    /// Updates the in-sync set outside a cluster. No other node stores the set, so the removal of a replica counts at once.
+    /// Updates a standalone master's in-sync set. No other node stores the set, so removing a replica takes effect
+    /// immediately.
     ///
     /// Requires: the role cannot change.
     pub fn review_alone(&self, is_busy: bool) {
@@ -258,7 +261,7 @@ impl Replication {
         self.acknowledgement()
     }
 
-    /// Returns an acknowledgement if the master waits for the sync of the AOF. Requires: called by the thread of the link.
+    /// Returns an acknowledgment if the master is waiting for an AOF fsync. Must be called by the master link's thread.
     #[inline]
     pub fn owed_acknowledgement(&self) -> Option<Vec<u8>> {
         let owed = Some(self.in_sync.owed_offset.load(Relaxed)).filter(|owed| *owed > 0)?;
@@ -269,7 +272,7 @@ impl Replication {
         Some(self.acknowledgement())
     }
 
-    /// Takes over what the state machine of the bus says about this node.
+    /// Copies this node's in-sync status from the bus state machine.
     pub fn set_standing_in_shard(&self, machine: &cluster_bus::Machine) {
         self.in_sync.must_keep_data.store(machine.must_keep_data(), SeqCst);
         if self.in_sync.is_intact.swap(machine.is_intact(), Relaxed) != machine.is_intact() {

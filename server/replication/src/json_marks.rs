@@ -1,8 +1,9 @@
-//! Keeps JSON writes from readers of the log that would get [other documents](protocol::json_rules) from them.
+//! Keeps JSON writes away from log readers that would [interpret them differently](protocol::json_rules).
 //!
-//! A master logs a write in a form that all its readers understand. A replica cannot, because it passes on its master's stream. It
-//! marks the stream, and disconnects the replicas that have the other rules. `dialects.rs` does that for stock
-//! servers, and this file for releases of Balas that know no marks.
+//! A master logs each write in a form that all its readers understand. A replica cannot, because it forwards its
+//! master's stream. Instead, it *marks* each write with its semantics (Redis or Valkey), and disconnects sub-replicas
+//! that would apply the wrong ones. `dialects.rs` handles Redis and Valkey sub-replicas, and this file handles Balas
+//! releases that do not support marks.
 
 use crate::Replication;
 use os::log;
@@ -15,18 +16,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// The capability of a replica that reads marks.
+/// The capability that a replica announces if it supports marks.
 pub const READS_JSON_MARKS: &str = "balas-json-marks";
 
 #[derive(Default)]
 pub(crate) struct JsonReaders {
-    /// The number of each [`ValkeyReader`].
+    /// The number of live [`ValkeyReader`] handles.
     of_valkey: Arc<AtomicUsize>,
-    /// The offset of the last write that only the rules of Valkey repeat, plus 1. 0 if there is none.
+    /// One more than the offset of the last write that requires Valkey semantics, or 0 if there is none.
     valkey_only_end: AtomicU64,
 }
 
-/// Stands for a reader of the log that may be Valkey, and is no replica.
+/// Registers, until dropped, a log reader that may be Valkey and is not a replica.
 pub struct ValkeyReader(Arc<AtomicUsize>);
 
 impl Drop for ValkeyReader {
@@ -36,7 +37,7 @@ impl Drop for ValkeyReader {
 }
 
 impl JsonReaders {
-    /// Whether the log has a write from `offset` on that only the rules of Valkey repeat.
+    /// Whether a write at or after `offset` requires Valkey semantics.
     pub(crate) fn has_valkey_only_from(&self, offset: u64) -> bool {
         offset < self.valkey_only_end.load(Relaxed)
     }
@@ -46,13 +47,13 @@ impl JsonReaders {
     }
 }
 
-/// Whether a replica is Balas, but gives all JSON writes the rules of Redis.
+/// Whether a replica runs an older Balas that applies Redis semantics to all JSON writes.
 pub(crate) fn ignores_marks(said: &ReplicaHandshake) -> bool {
     said.is_balas && !said.reads_json_marks && said.listening_port != 0
 }
 
 impl Replication {
-    /// Whether JSON writes must be logged in a form that Valkey repeats.
+    /// Whether JSON writes must be logged in a form that Valkey replays correctly.
     #[inline]
     pub fn has_valkey_reader(&self) -> bool {
         self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(Fork::Valkey)
@@ -63,7 +64,7 @@ impl Replication {
         ValkeyReader(self.dialects.json.of_valkey.clone())
     }
 
-    /// Returns the writer of the stream of a stock master, or of a stock source of slots.
+    /// Returns which server's JSON semantics to assume for the stream of a Redis or Valkey master or migration source.
     pub fn stock_writer(&self, is_valkey: bool) -> Writer {
         match (self.settings().json_log_rules, is_valkey) {
             (Some(Rules::Valkey), _) | (None, true) => Writer::Valkey,
@@ -72,8 +73,8 @@ impl Replication {
         }
     }
 
-    /// Puts the marks of the JSON writes that have just run into the held part of their transaction. Returns the name and the bytes of
-    /// the last command, if it is such a write itself, and gets a mark.
+    /// Marks the JSON writes that have just run. In a transaction, the buffered commands are marked in place. If `argv`
+    /// is itself a JSON write that needs a mark, returns its marked name and bytes.
     ///
     /// Requires: the transaction is complete, and not in the log yet.
     #[cold]

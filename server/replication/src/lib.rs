@@ -1,4 +1,9 @@
-//! Replication: the master and the replicas of this node.
+//! Replication: this node's links to its master and its replicas.
+//!
+//! [`Replication`] holds the state for both roles. [`Master`] identifies the server to follow, and [`Replica`]
+//! describes a connected replica. Start with [`Replication::run_link`] for the replica's side, and
+//! [`Replication::serve_request`] for the master's. `docs/internals/newest-data.md` explains how nodes find the newest
+//! copy after restarts.
 //!
 //! ```text
 //!  master                                      replica
@@ -10,11 +15,11 @@
 //!  └──────────────┘ ◀── REPLCONF ACK ───── └──────────────────┘
 //! ```
 //!
-//! A replica appends its master's stream unchanged to its own write log. So its offset is that of the master,
-//! and it can serve partial resyncs after a failover.
+//! A replica appends its master's stream unchanged to its own write log. Its offsets therefore match the master's, and
+//! it can serve partial resyncs after a failover.
 //!
-//! After the start, only [`Replication::follow`] and [`Replication::promote`] change the role. Both need exclusive access, so no
-//! command runs meanwhile. Their callers are REPLICAOF, FAILOVER with its PSYNC, and the cluster, for the decisions of its bus.
+//! After startup, only [`Replication::follow`] and [`Replication::promote`] change the role. Both need exclusive
+//! access, so no command runs meanwhile. They are called by REPLICAOF, FAILOVER, PSYNC FAILOVER and the cluster.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup_pause;
@@ -101,16 +106,16 @@ pub struct Replication {
     unapplied_bytes: AtomicU64,
     /// The time when the link to the master went down, by [`clock::steady_ms`]. 0 if it has never been up.
     link_down_since_ms: AtomicI64,
-    /// This process has been connected to the current master, and still has the dataset of that time.
+    /// This process has synced with the current master, and has not discarded that dataset since.
     ever_synced: AtomicBool,
     /// The offset at which [`Replication::is_catching_up_after_start`] becomes false.
     catches_up_at: AtomicU64,
     /// The time from which `repl-backlog-ttl` counts, by [`clock::steady_ms`].
     backlog_used_ms: AtomicI64,
-    /// The end of [`Replication::awaits_balancer`], by [`clock::steady_ms`].
+    /// When [`Replication::awaits_balancer`] stops being true, by [`clock::steady_ms`].
     balancer_due_ms: AtomicI64,
     watched: Option<Mutex<sentinel::Watch>>,
-    /// Since when writes have been held for the Sentinels, by [`clock::steady_ms`].
+    /// When writes began waiting for the Sentinels' confirmation, by [`clock::steady_ms`].
     held_since_ms: AtomicI64,
     /// The `roll-call` thread is running.
     is_in_roll_call: AtomicBool,
@@ -242,8 +247,8 @@ impl Replication {
         self.replicas.lock().values().cloned().collect()
     }
 
-    /// Forgets a connection that is closed or killed, if it belongs to a replica, to the master, to a Sentinel or to a
-    /// backup or restore.
+    /// Cleans up after a closed or killed connection that belonged to a replica, the master, a Sentinel, a backup or a
+    /// restore.
     pub fn connection_ended(self: &Arc<Self>, conn: &Conn) {
         self.end_backup_pause(conn.session().id());
         if conn.session().is(session::SessionFlags::RESTORES) {
@@ -336,12 +341,13 @@ impl Replication {
         self.good_replicas.store(good, Ordering::Relaxed);
     }
 
-    /// Gives a sandbox the good replicas of the real server, so that `min-replicas-to-write` treats both alike.
+    /// Copies the real server's count of good replicas into a sandbox, so that `min-replicas-to-write` behaves the same
+    /// in both.
     pub fn copy_good_replicas(&self, original: &Replication) {
         self.good_replicas.store(original.good_replicas(), Ordering::Relaxed);
     }
 
-    /// Notes the Unix time of a complete backup, unless a newer one is known.
+    /// Records the Unix time of a completed backup, unless a newer one is known.
     pub fn note_backup(&self, unix_ms: i64) {
         let mut last_ms = self.last_backup_ms.lock();
         *last_ms = (*last_ms).max(Some(unix_ms));
@@ -351,7 +357,7 @@ impl Replication {
         *self.last_backup_ms.lock()
     }
 
-    /// Closes a connection, whichever thread has it.
+    /// Closes a client connection, on whichever thread owns it.
     fn kill(&self, client: u64) {
         self.mailboxes.post_all(|| Mail::Kill { client });
     }

@@ -23,15 +23,16 @@ use std::time::Duration;
 
 /// The delay between attempts.
 const RETRY: Duration = Duration::from_millis(500);
-/// The delay soon after the link was lost. A master that restarts without its data must be noticed before it serves.
+/// The delay between attempts just after the link is lost. A master that restarts without its data must be detected
+/// before it serves clients.
 const RETRY_SOON: Duration = Duration::from_millis(100);
-/// The delay after an attempt for which the master has created a snapshot in vain.
+/// The delay after a failed attempt for which the master had already created a snapshot.
 const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
 /// The newest version of Valkey whose snapshots and commands Balas understands.
 const VALKEY_VERSION: &[u8] = b"9.1.0";
 
 impl Replication {
-    /// Runs the `replication` thread: connects to the master whenever there is one without a connection.
+    /// Runs the `replication` thread, which connects to the configured master whenever the link is down.
     pub fn run_link(self: &Arc<Self>) {
         let stats = self.stats.thread();
         loop {
@@ -48,12 +49,12 @@ impl Replication {
         }
     }
 
-    /// Waits until there is a master without a connection, and the pause after a failure is over.
+    /// Waits until a master is configured, the link is down, and any backoff has elapsed.
     fn wait_for_work(&self) -> (u64, Master) {
         let mut target = self.target.lock();
         loop {
             let pause = target.pause_after_failure();
-            // A node of a cluster can have a master without an address.
+            // In a cluster, the master's address may be unknown.
             match target.master.clone().filter(|master| self.is_link(0) && !master.host.is_empty()) {
                 Some(master) if pause.is_zero() => return (target.generation, master),
                 Some(_) => target.wait_for(&self.target_changed, pause),
@@ -62,7 +63,7 @@ impl Replication {
         }
     }
 
-    /// Returns the delay before the next attempt: a tenth of the time without a link, within limits.
+    /// Returns the delay before the next attempt: a tenth of the link's downtime, clamped to a range.
     fn retry_delay(&self) -> Duration {
         if !self.ever_synced.load(Ordering::Relaxed) || self.master_lost_data() {
             return RETRY;
@@ -112,7 +113,8 @@ pub(crate) fn announce_address(wire: &mut Peer<'_>, settings: &Settings) -> io::
 }
 
 impl LinkAttempt<'_> {
-    /// Logs a step that each attempt takes. While the master is refused, a single warning stands for all attempts.
+    /// Logs a routine step. While this replica refuses its master, the level is lowered, because one warning covers all
+    /// attempts.
     fn log_step(&self, text: &str) {
         if self.replication.master_lost_data() { log::verbose(text) } else { log::notice(text) }
     }
@@ -176,7 +178,8 @@ impl LinkAttempt<'_> {
         };
         keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
-        // A candidate sets `must_keep_data` before it reads the link state. So either its election or this sync gives up.
+        // A candidate sets `must_keep_data` before reading the link state, so either the election or this sync backs
+        // off.
         std::sync::atomic::fence(Ordering::SeqCst);
         if replication.in_sync.must_keep_data.load(Ordering::SeqCst) {
             return Err(fault("This replica is a failover candidate, so it keeps its data."));
@@ -189,10 +192,10 @@ impl LinkAttempt<'_> {
         self.hand_over(wire, leftover, writer())
     }
 
-    /// Checks that the server is the master, and that its dataset may replace that of this node.
+    /// Checks that the server is the expected master, and that its dataset may replace this node's.
     fn check_master(&self, wire: &mut Peer<'_>, is_balas: bool) -> io::Result<Verdict> {
         let data = &self.replication.data;
-        // The transaction that has changed the master or killed the link may still be running, and add to the log.
+        // The transaction that changed the master or killed the link may still be running and appending to the log.
         let exclusive = self.enter_exclusive()?;
         if self.replication.failover.asks_target() {
             return Ok(Verdict::Acceptable(Lineage::default()));
@@ -202,7 +205,7 @@ impl LinkAttempt<'_> {
         if is_balas { self.check_balas(wire) } else { self.check_other(wire) }
     }
 
-    /// Introduces this node to the master. Returns whether the master is Balas, and whether it is Valkey.
+    /// Performs the replication handshake. Returns whether the master is Balas, and whether it is Valkey.
     fn handshake(&self, wire: &mut Peer<'_>) -> io::Result<(bool, bool)> {
         let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
@@ -230,7 +233,7 @@ impl LinkAttempt<'_> {
         let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.tells_safe_offset.store(is_balas, Ordering::Relaxed);
-        // Valkey sends fields that expire only to a replica that has this version. Redis replies with an error.
+        // Valkey sends expiring hash fields only to replicas that report a recent version. Redis replies with an error.
         let is_valkey = !is_balas && wire.ask(&[b"REPLCONF", b"version", VALKEY_VERSION])?.starts_with('+');
         if let Some(id) = self.master.own_node_id.as_ref().filter(|_| is_balas || is_valkey) {
             // Balas needs the ID for its in-sync set, and Valkey to hand over before a shutdown.
@@ -315,7 +318,7 @@ impl LinkAttempt<'_> {
         Ok(())
     }
 
-    /// Takes over the lineage of the master after a sync.
+    /// Adopts the master's lineage (its sequence of replication IDs) after a sync.
     pub(crate) fn adopt_lineage(&self, verdict: &Verdict) {
         let history = self.replication.data.history();
         match verdict {

@@ -51,7 +51,7 @@ pub fn all_entries(stream: &[u8], mut test: impl FnMut(LogEntry<'_>) -> bool) ->
     test_whole_entries(stream, &mut false, &mut test) == Some(stream.len())
 }
 
-/// Like [`all_entries`], for a part of the log as replicas get it. False if the log does not have that part.
+/// Like [`all_entries`], for a range of the replication stream. Returns false if the log does not contain that range.
 pub(crate) fn all_logged(
     log: &WriteLog,
     mut offsets: Range<u64>,

@@ -27,7 +27,7 @@ impl Replication {
                 // Clients on all threads can be waiting for acknowledgements.
                 self.mailboxes.post_all(|| Mail::LogMoved);
             }
-            // The answer bypasses the buffer for replies, which is emptied after each command of the master.
+            // Bypass the reply buffer, which is discarded after each command from the master.
             Request::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
             // Not about replication.
             Request::Debug
@@ -109,14 +109,14 @@ impl Replication {
             if self.watched.is_some() {
                 self.target.lock().remember_peer(sentinel::Address::parse(&address));
             }
-            // A failover leaves a replica behind if no Sentinel knows it yet.
+            // Let the Sentinels discover this replica now, because a failover does not reconfigure unknown replicas.
             self.watched().filter(Watched::is_watched).inspect(Watched::ask_for_info);
         }
         self.recorder.ring();
         conn.become_replica(feed);
     }
 
-    /// Tells the replicas that have the whole log that this process ends in order.
+    /// Notifies fully caught-up replicas that this process is shutting down cleanly.
     pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
         for feed in self.feeds.load().iter() {
             if self.replicas.lock().get(&feed.client()).is_some_and(|replica| replica.knows_stop_mark) {

@@ -1,9 +1,11 @@
-//! The checks of a replica before it gives up its data: is the server its master, and who has the newest data?
+//! Before a replica discards its data, it checks that the server really is its master, and which of them has the newer
+//! data. To do so, they compare *lineages*: the sequences of *terms* (replication IDs with end offsets) that their
+//! datasets have gone through.
 //!
 //! ```text
 //!  replica                            master
 //!  REPLCONF capa balas          ──▶   +OK balas                       other servers reply +OK
-//!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    a `-` stands for no ID or no offset
+//!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    `-` means no ID or no offset
 //! ```
 //!
 //! A master whose shard persists nothing adds the word `balas-no-files`, and one that was [recovered](crate::recovery) says when.
@@ -22,25 +24,26 @@ use protocol::lineage::{Lineage, Start, Term};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 
-/// The capability of a replica that can ask for the lineage.
+/// The capability announced by a replica that supports REPLCONF HISTORY.
 pub const CAPABILITY: &str = "balas";
-/// Follows [`CAPABILITY`] if the replica reads the dialect of Redis 8.12.
+/// Announced after [`CAPABILITY`] by a replica that can read Redis 8.12 snapshots.
 pub const READS_RDB_17: &str = "balas-rdb-17";
-/// The capability of a replica that tells an orderly stop of its master from a crash.
+/// The capability announced by a replica that can distinguish its master's clean shutdown from a crash.
 pub const KNOWS_STOP_MARK: &str = "balas-stop";
 /// A replica without save points and without an AOF sends this as a capability.
 pub const PERSISTS_NOTHING: &str = "balas-no-files";
 /// The reply of a master that knows [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
-/// The maximum length of a reply to a question about the master.
+/// The maximum length of the master's reply to INFO or CLUSTER MYID.
 const REPLY_MAX: u64 = 64 * 1024;
 
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The master's dataset may replace that of this node. The lineage is empty if the master has not told it.
+    /// The master's dataset may replace this node's. The lineage is empty if the master did not report one.
     Acceptable(Lineage),
-    /// The master's dataset is acceptable only if its snapshot has keys, or the master has the history of this node.
+    /// The master's dataset is acceptable only if its snapshot has keys, or it continues this node's replication
+    /// history.
     Unknown,
 }
 
@@ -79,7 +82,7 @@ impl Replication {
         format!("{} {loss} {left_at} {lineage}{cache}{}", node_id.unwrap_or("-"), self.recovery_age_text())
     }
 
-    /// Whether this replica refuses its master, because it has newer data.
+    /// Whether this replica refuses to sync, because its data is newer than its master's.
     pub fn master_lost_data(&self) -> bool {
         self.standing().master_lost_data
     }
@@ -108,8 +111,8 @@ impl Replication {
 }
 
 impl LinkAttempt<'_> {
-    /// Checks a master that is Balas. If this node is ahead of it by nothing but pings, gives these up, so that a partial
-    /// resync is possible.
+    /// Checks a Balas master. If this node is ahead only by pings, it rewinds its log so that a partial resync is
+    /// possible.
     pub(crate) fn check_balas(&self, wire: &mut Peer<'_>) -> io::Result<Verdict> {
         let replid = self.replication.data.history().ids().replid;
         let reply = wire.ask(&[b"REPLCONF", b"history", replid.as_bytes()])?;
@@ -133,7 +136,7 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Checks a master of another kind, as far as the link may use the necessary commands.
+    /// Checks a Redis or Valkey master, as far as the replication user's permissions allow.
     pub(crate) fn check_other(&self, wire: &mut Peer<'_>) -> io::Result<Verdict> {
         if self.master.node_id.is_some()
             && let Some(id) = self.inquire(wire, "CLUSTER MYID")?
@@ -153,7 +156,7 @@ impl LinkAttempt<'_> {
         Ok(Verdict::Acceptable(Lineage::default()))
     }
 
-    /// Returns the present offset of the master, if it tells it.
+    /// Returns the master's current offset, if it is available.
     pub(crate) fn master_offset(&self, wire: &mut Peer<'_>, verdict: &Verdict) -> io::Result<Option<u64>> {
         if let Some(term) = verdict.lineage().terms.last() {
             return Ok(Some(term.end));
@@ -162,8 +165,8 @@ impl LinkAttempt<'_> {
         Ok(info.lines().find_map(|line| line.strip_prefix("master_repl_offset:")?.parse().ok()))
     }
 
-    /// Returns what the INFO of a server shows of its lineage, and its replication ID. It does not show whether older
-    /// files are a backup, so only a start without keys counts as a loss.
+    /// Infers a server's lineage from its INFO, and also returns its replication ID. INFO does not reveal whether older
+    /// files were restored on purpose, so only starting without keys counts as data loss.
     fn lineage_in(&self, info: &str) -> Option<(Lineage, String)> {
         let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         let number = |name: &str| field(name)?.parse::<u64>().ok();
@@ -198,8 +201,9 @@ impl LinkAttempt<'_> {
         if is_lost { self.decide(&begun_anew(replid), replid) } else { Ok(()) }
     }
 
-    /// Whether a server with this replication ID and offset has begun anew. One that has only changed its ID keeps its
-    /// offset. If both offsets are 0, `is_unused` decides: the server has no keys, or has not had a replica.
+    /// Whether a server with this replication ID and offset has started from scratch. A server that only changed its ID
+    /// keeps its offset. If both offsets are 0, the result is `is_unused`: the server has no keys, or has never had a
+    /// replica.
     fn is_new_history(&self, replid: &str, offset: u64, is_unused: bool) -> bool {
         let data = &self.replication.data;
         replid != data.history().ids().replid && (offset == 0 && is_unused || offset < data.log().end())
@@ -210,7 +214,8 @@ impl LinkAttempt<'_> {
         matches!(&self.replication.target.lock().consent, Consent::Refused { replid: id } if id == replid)
     }
 
-    /// Fails if this node has newer data than the master. `replid` is the master's ID if it cannot tell later how it has started.
+    /// Fails if this node has newer data than the master. For a master that cannot report later how it started, pass
+    /// its `replid` so that the refusal is remembered.
     fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
         let replication = self.replication;
         let (own, can_take_over) = (replication.lineage(), replication.can_take_over());
@@ -251,7 +256,7 @@ impl LinkAttempt<'_> {
         ));
     }
 
-    /// Fails if the master is a node of a cluster, and the server has another ID or none.
+    /// In a cluster: fails unless `found` is the master's expected node ID.
     fn check_node_id(&self, found: Option<&str>) -> io::Result<()> {
         let Master { host, port, node_id: Some(expected), .. } = &self.master else { return Ok(()) };
         if found == Some(expected) {
@@ -291,7 +296,8 @@ fn begun_anew(replid: &str) -> Lineage {
     Lineage { terms: vec![Term::provisional(replid, 0)], ..Lineage::default() }
 }
 
-/// Returns the lineage of a Balas master that tells only its `loss`, and where it has left the term `replid`.
+/// Builds a lineage for an older Balas master, which reports only its `loss` and the offset at which the term `replid`
+/// ended.
 fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Lineage {
     let terms = match (loss, left_at) {
         ("empty", _) => return begun_anew("-"),

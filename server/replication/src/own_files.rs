@@ -1,7 +1,7 @@
-//! Which data files a node sets aside before its master's data replaces them.
+//! Preserves a node's data files before its master's data replaces them.
 //!
-//! **Invariant:** a node that has started as a master never discards the files that it has loaded. Whichever rule has made it a
-//! replica, and however wrong that was, an operator can bring them back. [`LinkAttempt::keep_files`] runs before each sync.
+//! **Invariant:** a node that started as a master never discards the files that it loaded. Even if it was demoted by
+//! mistake, an operator can restore them. [`LinkAttempt::keep_files`] runs before each sync.
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, fault};
@@ -87,7 +87,8 @@ impl Reason {
 }
 
 impl LinkAttempt<'_> {
-    /// Sets the files aside if the sync that follows would discard them. `master` has no terms if it is unknown.
+    /// Sets the data files aside if the upcoming sync would discard them. `master` is empty if the master's lineage is
+    /// unknown.
     pub(crate) fn keep_files(&self, master: &Lineage, is_full_sync: bool) -> io::Result<()> {
         let replication = self.replication;
         let own = replication.lineage();
@@ -138,8 +139,8 @@ impl LinkAttempt<'_> {
 }
 
 impl Replication {
-    /// Sets the files of this master aside before it deletes the keys of slots that it has lost. That needs files which it
-    /// loaded as a master, and either no write since or a postponed deletion.
+    /// Sets this master's files aside before it deletes the keys of lost slots. Applies only if it loaded them as a
+    /// master, and either there have been no writes since or the deletion was postponed.
     pub fn keep_files_of_lost_slots(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
         if (was_postponed || !self.has_written()) && self.target.lock().loaded.as_master {
             self.keep_files_with_foreign_keys(proof);

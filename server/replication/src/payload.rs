@@ -26,8 +26,8 @@ impl From<FileFault> for io::Error {
     }
 }
 
-/// With `repl-diskless-load flushdb`, the old dataset is dropped after this much of the snapshot. So it survives an empty
-/// snapshot that is refused, or an unknown RDB version.
+/// With `repl-diskless-load flushdb`, the number of snapshot bytes read before the old dataset is dropped. The dataset
+/// therefore survives a rejected empty snapshot, or an unknown RDB version.
 const HEAD_BYTES: usize = 4096;
 
 /// A reader that calls a function before it reads beyond the first [`HEAD_BYTES`].

@@ -1,4 +1,4 @@
-//! Partial resyncs for nodes that are ahead of their master by nothing but pings and Pub/Sub messages.
+//! Allows a partial resync for a node that is ahead of its master only by pings and Pub/Sub messages.
 //!
 //! These commands have offsets, but change no data. So a master that has restarted from its files lacks them, and an old
 //! master may have sent some that its successor has not received.
@@ -7,11 +7,11 @@ use crate::attempt::LinkAttempt;
 use crate::log_entries::{EntryKind, all_logged};
 use std::io;
 
-/// A longer part of the stream counts as one with writes, without being read.
+/// The maximum length of stream to scan. A longer range is assumed to contain writes.
 const MAX_BYTES: u64 = 16 << 20;
 
 impl LinkAttempt<'_> {
-    /// Removes the end of the log after `offset` if it has no writes.
+    /// Truncates the log to `offset`, if no writes follow it.
     pub(crate) fn go_back_to(&self, offset: u64) -> io::Result<()> {
         let (replication, log) = (self.replication, self.replication.data.log());
         let mut exclusive = self.enter_exclusive()?;

@@ -1,5 +1,9 @@
-//! The record: what a node tells the next process in its directory about its dataset, and what that one concludes from it.
-//! Only nodes of a cluster and servers that Sentinels watch keep one. `docs/internals/formats.md` describes its lines.
+//! The *record*: metadata about the dataset that a node saves for its next startup, where it shows whether the loaded
+//! files are complete and current.
+//!
+//! Its main part is the *lineage*: the sequence of *terms* (replication IDs with end offsets) that the dataset has gone
+//! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
+//! the format.
 
 use protocol::lineage::{Lineage, Start, Term};
 use sentinel::{Address, RestartRules};
@@ -8,40 +12,41 @@ use store::Files;
 
 const FIRST_LINE: &str = "balas-record 1";
 const LAST_LINE: &str = "end";
-/// The length of each list of addresses.
+/// The maximum length of each address list.
 pub(crate) const ADDRESSES_MAX: usize = 6;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Record {
-    /// The lineage of the dataset. Its newest term has the end 0, because only the data files know the real end.
+    /// The dataset's lineage. The newest term's end is stored as 0, because only the data files have the real offset.
     pub lineage: Lineage,
     /// The master from which the dataset came. On a master: its [predecessor](super::Replication::predecessor).
     pub source: Option<String>,
-    /// The offset at which this node was promoted. It counts only with a predecessor.
+    /// The offset at which this node was promoted. Meaningful only if there is a predecessor.
     pub promoted_at: u64,
     /// This master has restarted from old files, and may still lack writes. Saving the dataset again does not clear this.
     pub may_lack_data: bool,
-    /// The files have all that this node has acknowledged in its synchronous shard, also after a power failure.
+    /// The files contain every write that this node acknowledged in its synchronous shard, even after a power failure.
     pub is_intact: bool,
-    /// The point that the data files have reached. `None` for an AOF that is being written.
+    /// The replication ID and offset of the data files. `None` for an AOF that is still being written.
     pub files_at: Option<Term>,
     /// The size and checksum of the RDB file at a clean shutdown. It identifies a file without a replication offset.
     pub dump_digest: Option<String>,
-    /// The RDB file at this start does not match `dump_digest`. This is not stored.
+    /// The RDB file found at startup does not match `dump_digest`. This field is not saved.
     pub has_other_dump: bool,
     pub end: End,
     pub rules: Option<RestartRules>,
-    /// The last point at which the dataset of a master was seen without keys.
+    /// The last replication position at which a master's dataset was seen to be empty.
     pub empty_at: Option<Term>,
-    /// The Unix time at which this node last served as a master, if it has not copied another one since.
+    /// The Unix time at which this node last served as a master, unless it has since synced from another.
     pub served_ms: Option<i64>,
-    /// This node is a master, or was one and has accepted no other since.
+    /// This node is a master, or is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// `replicas` are those that were connected when this master was stopped. No other can have replaced it early.
+    /// `replicas` lists exactly the replicas that were connected at shutdown. No other server can have won a fast
+    /// failover.
     pub has_final_replicas: bool,
-    /// Neither this node nor its master or one of its replicas persists its data.
+    /// Persistence is disabled on this node, its master and all its replicas.
     pub is_cache: bool,
-    /// The size and the time of the RDB file that a full sync has left on a node without persistence.
+    /// The size and modification time of the RDB file that a full sync left on a node without persistence.
     pub sync_file: Option<String>,
     /// This node has no persistence, and its dataset has not changed since the RDB file was saved.
     pub is_unchanged: bool,
@@ -49,19 +54,19 @@ pub(crate) struct Record {
     pub peers: Vec<Address>,
     /// The peers that have not connected since an operator chose the dataset of this server.
     pub overruled: Vec<Address>,
-    /// The last replicas of a server under Sentinel, which the log names if it waits for them.
+    /// Under Sentinel: this server's most recent replicas, which are named in the log while it waits for them.
     pub replicas: Vec<Address>,
     /// See [`Watched::note_login`](super::Watched::note_login).
     pub shares_password: bool,
 }
 
-/// How a process has ended.
+/// How a process exited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum End {
     /// The process is running, or has crashed.
     #[default]
     Open,
-    /// The process has shut down in order, and its files have all writes.
+    /// The process shut down cleanly, and its files contain all writes.
     Saved,
     Unsaved,
 }
@@ -73,17 +78,18 @@ pub(crate) struct Restart {
     pub lineage: Lineage,
     /// The new term is provisional: a replica that is ahead of the files has writes that this node has lost by accident.
     pub is_provisional: bool,
-    /// No write of the last process is missing, except after a power failure.
+    /// The files contain all of the previous process's writes, unless there was a power failure.
     pub is_complete: bool,
 }
 
 impl Record {
-    /// Returns what follows from this record for the files that were loaded.
+    /// Assesses the loaded files against this record.
     pub(crate) fn restart(&self, files: &Files, has_keys: bool) -> Restart {
         let point = self.point_of(files);
         let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
         match (files, &point) {
-            // Commands without a seal may follow the point, and so may the terms that have written them.
+            // The AOF may have commands after its last offset annotation, so keep any later terms that could have
+            // written them.
             (Files::Aof { quiet: None, .. }, Some(point)) if lineage.find(&point.replid).is_some() => {
                 let newest = lineage.terms.last_mut().filter(|term| term.replid == point.replid);
                 newest.into_iter().for_each(|term| term.end = point.end);
@@ -128,18 +134,20 @@ impl Record {
         }
     }
 
-    /// Whether an RDB file has the last dataset of a node without persistence, because SAVE or BGSAVE has just written it.
+    /// Whether the RDB file of a node without persistence holds its latest dataset, because SAVE or BGSAVE had just
+    /// written it.
     pub(crate) fn is_last_dataset(&self, files: &Files) -> bool {
         let is_newer_than_record = self.end == End::Open && self.point_of(files) != self.files_at;
         self.end == End::Saved || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
-    /// Whether the AOF of a process that has crashed was cut or edited since. Other files show that by their point.
+    /// Whether the AOF was truncated or edited after a crash. In other cases, the files' replication position reveals a
+    /// change.
     pub(crate) fn was_aof_changed(&self, files: &Files) -> bool {
         self.end == End::Open && matches!(files, Files::Aof { is_damaged: true, .. })
     }
 
-    /// Returns the point that the files have reached. An RDB file has none in it if no offsets were counted.
+    /// Returns the files' replication position. An RDB file contains none if offsets were not being tracked.
     pub(crate) fn point_of(&self, files: &Files) -> Option<Term> {
         match files {
             Files::Missing => None,
@@ -150,12 +158,12 @@ impl Record {
         }
     }
 
-    /// Whether files with keys at `point` are not those that the last process has written.
+    /// Whether nonempty files at `point` differ from the ones that the previous process wrote.
     fn was_replaced(&self, is_aof: bool, point: Option<&Term>) -> bool {
         if self.end != End::Open {
             return point != self.files_at.as_ref();
         }
-        // A crash may have come between a save and its entry in this record.
+        // The process may have crashed after a save, but before updating this record.
         let is_own = |point: &Term| match &self.files_at {
             Some(known) if known == point => true,
             Some(known) if self.is_before(point, known) => false,
@@ -164,13 +172,13 @@ impl Record {
         !is_aof && !point.is_some_and(is_own)
     }
 
-    /// Whether `later` is in the lineage, and `point` is not, or comes before it.
+    /// Whether `point` precedes `later`. A position outside the lineage precedes all positions in it.
     fn is_before(&self, point: &Term, later: &Term) -> bool {
         let place = |point: &Term| Some((self.lineage.find(&point.replid)?, point.end));
         place(point) < place(later)
     }
 
-    /// Whether the records differ only in what may be lost in a power failure.
+    /// Whether the records differ only in fields that need not survive a power failure.
     pub(crate) fn is_like(&self, other: &Record) -> bool {
         *self == Record { empty_at: self.empty_at.clone(), served_ms: self.served_ms, ..other.clone() }
     }

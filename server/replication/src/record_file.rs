@@ -1,4 +1,4 @@
-//! The file of the [record](super::record): `replication-PORT.state`. The name contains the port, because servers can
+//! Stores the [record](super::record) in `replication-PORT.state`. The name contains the port, because servers can
 //! share a directory.
 
 use crate::record::Record;
@@ -9,21 +9,21 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 const MAX_BYTES: u64 = 8192;
-/// The pause after a save that has failed.
+/// The retry delay after a failed save.
 const SAVE_AGAIN_MS: i64 = 10_000;
 
 #[derive(Default)]
 pub(crate) struct RecordFile {
-    /// The file, and what it contains.
+    /// The path and content of the saved file.
     saved: Option<(PathBuf, Record)>,
-    /// Files that the next change makes obsolete.
+    /// Old files to delete after the next save.
     obsolete: Vec<PathBuf>,
     /// When the file could not be written.
     failed_ms: Option<i64>,
 }
 
 impl RecordFile {
-    /// Reads the record of the last process. It is empty if there is none.
+    /// Reads the previous process's record, or returns an empty one.
     pub(crate) fn open(settings: &Settings) -> (RecordFile, Record) {
         let old = ["replication.state".to_owned(), format!("watched-by-sentinels-{}", settings.own_port())];
         let ([state, rules], own) = (old.map(|name| settings.dir.join(name)), path(settings));
@@ -48,7 +48,8 @@ impl RecordFile {
         self.saved.as_ref().map(|(_, record)| record)
     }
 
-    /// Makes the file contain `record`, or removes it. After an error, nothing is tried for some time.
+    /// Saves `record`, or removes the file if it is `None`. After an error, calls are ignored until the retry delay has
+    /// passed.
     pub(crate) fn store(&mut self, settings: &Settings, record: Option<Record>) {
         let (wanted, now_ms) = (record.map(|record| (path(settings), record)), clock::steady_ms());
         if self.failed_ms.is_some_and(|at_ms| now_ms - at_ms < SAVE_AGAIN_MS) {
@@ -67,12 +68,12 @@ impl RecordFile {
         for path in
             self.obsolete.drain(..).filter(|path| self.saved.as_ref().is_none_or(|(own, _)| own != path))
         {
-            // If a file stays, the next process finds that it does not fit the data.
+            // If the removal fails, the next process detects that the file does not match the data.
             let _ = fs::remove_file(path);
         }
     }
 
-    /// Writes the file. If only the figures that change every second differ, it is overwritten in place, and not synced.
+    /// Writes the file. If only the frequently changing fields differ, overwrites it in place without an fsync.
     fn write(&self, path: &Path, record: &Record) -> io::Result<()> {
         let text = record.to_string();
         let fits = |(own, old): &(PathBuf, Record)| {

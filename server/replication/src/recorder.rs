@@ -1,4 +1,7 @@
-//! Applies the [record](super::record) of the last process at the start, and keeps that of this one up to date.
+//! Applies the previous process's [record](super::record) at startup, and keeps the record up to date.
+//!
+//! A master that may have lost writes in a restart begins a *provisional* term (replication ID). Until the term is
+//! *settled*, a replica with newer data can *object*: it refuses to sync, so that it can take over.
 
 use crate::Replication;
 use crate::dump_id::DumpId;
@@ -17,16 +20,16 @@ use std::time::Duration;
 use store::Files;
 use threads::{Bell, ExclusiveProof};
 
-/// The time that a replica has to object to a provisional term, after its first write.
+/// How long after a provisional term's first write a replica can still object.
 pub(crate) const OBJECTION_MS: i64 = 5000;
 const PERIOD: Duration = Duration::from_secs(1);
-/// The period of a server that keeps no record.
+/// The update interval on a server that keeps no record.
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Describes the data files that were loaded at startup. Each flag is false if the files had no data, and is cleared by a sync.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LoadedFiles {
-    /// This node has started as a master, or as a former master that had accepted no other.
+    /// This node started as a master, or as a former master that had not accepted another master's data.
     pub as_master: bool,
     /// The files do not belong to a replication history that this node has recorded.
     pub are_foreign: bool,
@@ -35,39 +38,40 @@ pub(crate) struct LoadedFiles {
 }
 
 pub(crate) struct Recorder {
-    /// The record of the last process.
+    /// The previous process's record.
     pub(crate) last: Record,
     /// Locked while the file is changed. `None` when the process is ending.
     file: Mutex<Option<RecordFile>>,
     notes: Mutex<Notes>,
-    /// [`Record::is_intact`] in the file.
+    /// The saved value of [`Record::is_intact`].
     says_intact: AtomicBool,
-    /// The last process has recorded its files as intact and they were loaded, or an operator has said that they are right.
+    /// The loaded files were recorded as intact by the previous process, or an operator has declared them
+    /// authoritative.
     has_intact_files: AtomicBool,
     bell: Bell,
 }
 
 #[derive(Default)]
 struct Notes {
-    /// The value of [`Dataset::changes`](store::Dataset::changes) after the start.
+    /// The value of [`Dataset::changes`](store::Dataset::changes) after startup.
     changes: u64,
     /// This node has served as a master of a cluster.
     has_served: bool,
     is_complete: bool,
-    /// The last part of the stream in the files, if it has no writes.
+    /// The range of offsets at the end of the loaded AOF that is known to contain no writes.
     quiet: Option<Range<u64>>,
     /// When the first write was noticed, and when a replica last objected, by [`clock::steady_ms`].
     first_write_ms: Option<i64>,
     objected_ms: Option<i64>,
     /// [`Record::empty_at`], and the number of changes until then.
     empty: Option<(Term, u64)>,
-    /// The restart rules of the Sentinels that are in the file.
+    /// The Sentinels' restart rules, as last saved.
     saved_rules: Option<RestartRules>,
     /// When the files were loaded, by [`clock::steady_ms`].
     loaded_ms: Option<i64>,
-    /// Whether a master or a replica of this process may persist its data. `None` before the first one.
+    /// Whether any master or replica of this process may persist its data. `None` until a peer has connected.
     has_persistent_peer: Option<bool>,
-    /// The dataset [is blank](Lineage::is_blank) until it has had more changes than this.
+    /// The dataset [is blank](Lineage::is_blank) until its change count exceeds this value.
     blank_until: Option<u64>,
     /// [`Record::replicas`].
     replicas: Vec<Address>,
@@ -103,12 +107,13 @@ impl Recorder {
         self.notes.lock().saved_rules
     }
 
-    /// Updates the file soon.
+    /// Wakes the `record` thread to update the file.
     pub(crate) fn ring(&self) {
         self.bell.ring();
     }
 
-    /// A replica may object to the provisional term. If it does, it asks again and again, and the term stays provisional.
+    /// Records a possible objection to the provisional term. An objecting replica keeps retrying, which keeps the term
+    /// provisional.
     pub(crate) fn note_objection(&self) {
         self.notes.lock().objected_ms = Some(clock::steady_ms());
     }
@@ -129,25 +134,25 @@ impl Recorder {
         self.notes.lock().has_persistent_peer == Some(true)
     }
 
-    /// The files that this process has loaded are older than its record says.
+    /// Records that the loaded files are older than the record indicated.
     pub(crate) fn note_incomplete(&self) {
         self.notes.lock().is_complete = false;
         self.has_intact_files.store(false, Ordering::Relaxed);
     }
 
-    /// An operator has chosen the dataset after so many changes.
+    /// Records that an operator has declared the dataset authoritative. `changes` is its current change count.
     pub(crate) fn note_chosen(&self, changes: u64) {
         let mut notes = self.notes.lock();
         (notes.changes, notes.is_complete, notes.blank_until) = (changes, true, None);
         self.ring();
     }
 
-    /// Whether fewer replicas have connected to this process than the group had before its start.
+    /// Whether fewer replicas have connected than this server had before its restart.
     pub(crate) fn misses_replica(&self) -> bool {
         self.last.rules.is_some_and(|rules| self.notes.lock().replicas.len() < rules.replicas)
     }
 
-    /// A full sync has replaced the RDB file.
+    /// Records that a full sync has replaced the RDB file.
     pub(crate) fn note_sync_file(&self, settings: &Settings) {
         self.notes.lock().sync_file = DumpId::Modified.read(settings).filter(|_| !settings.persists());
     }
@@ -156,12 +161,13 @@ impl Recorder {
         self.last.sync_file.is_some() && self.last.sync_file == DumpId::Modified.read(settings)
     }
 
-    /// Whether the files that this process has loaded had all writes of the last one.
+    /// Whether the loaded files contained all of the previous process's writes.
     pub(crate) fn is_complete(&self) -> bool {
         self.notes.lock().is_complete
     }
 
-    /// Whether this node was stopped in order with its data saved, and has just started. The others may follow soon.
+    /// Whether this node has just started after a clean shutdown that saved its data. The other nodes may be about to
+    /// start too.
     pub(crate) fn is_planned_start(&self) -> bool {
         self.last.end == End::Saved
             && self.notes.lock().loaded_ms.is_none_or(|at_ms| clock::steady_ms() - at_ms < PLANNED_START_MS)
@@ -183,7 +189,8 @@ impl Recorder {
 }
 
 impl Replication {
-    /// Whether the RDB file is one that a full sync has left, and would become the data of the shard. It can be months old.
+    /// Whether the RDB file is a leftover from a full sync, and loading it would make it the shard's data. It may be
+    /// months old.
     pub fn has_leftover_dump(&self) -> bool {
         let (last, settings) = (&self.recorder.last, self.settings());
         (!self.is_replica() || last.was_master)
@@ -196,7 +203,8 @@ impl Replication {
         self.recorder.last.lineage.is_blank && self.is_blank() && disk::has_data(&self.settings().dbfilename)
     }
 
-    /// Whether this master was stopped in order, and no node of its shard persists data. An absent node then has no data.
+    /// Whether this master was shut down cleanly, and no node in its shard persists data. An offline node then has no
+    /// data to wait for.
     pub fn is_stopped_cache(&self) -> bool {
         self.recorder.last.is_cache && self.recorder.last.end != End::Open
     }
@@ -219,7 +227,7 @@ impl Replication {
         }
         let is_restored = restart.lineage.start == Start::Restored && !self.is_replica();
         self.recorder.has_intact_files.store(is_intact || is_restored, Ordering::Relaxed);
-        // The crash has come before the record of a promotion was saved, and the AOF may have writes since then.
+        // If the node crashed before recording its promotion, the AOF may contain writes from an unrecorded term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;
         if was_replica && !self.is_replica() && matches!(files, Files::Aof { quiet: None, .. }) {
             restart.lineage.push(Term::new(random::hex(40), 0));
@@ -241,12 +249,12 @@ impl Replication {
             have_new_writes: false,
         };
         if !self.is_replica() {
-            // The predecessor of a cache has ended, so it has no data to wait for.
+            // Without persistence, the predecessor lost its data when it exited, so there is nothing to wait for.
             let awaits_predecessor = may_lack_data && settings.cluster_enabled && !last.is_cache;
             (target.source, target.served_ms) =
                 (last.source.clone().filter(|_| awaits_predecessor), last.served_ms);
             target.promoted_at = last.promoted_at;
-            // A winner that has crashed before it served stays electable, in case its old master was re-elected.
+            // An election winner that crashed before serving stays electable, in case its old master was re-elected.
             let has_only_won = last.source.is_some() && last.served_ms.is_none() && !may_lack_data;
             target.linked_ms = has_only_won.then(clock::stable_wall_ms);
             if let Some(id) = &target.source {
@@ -258,7 +266,7 @@ impl Replication {
         } else if is_known
             && (settings.persists() || last.is_last_dataset(files) && !self.recorder.has_sync_file(&settings))
         {
-            // The Sentinels may have named another master, and a script has put it into the configuration.
+            // The Sentinels may have chosen another master, which a script then wrote into the configuration.
             let named = target.master.as_ref().filter(|_| last.rules.is_some()).map(|master| master.name());
             (target.source, target.served_ms) = (named.or(last.source.clone()), last.served_ms);
         }
@@ -282,7 +290,8 @@ impl Replication {
         }
     }
 
-    /// Whether this master has restarted from files that may be older than its last writes, and has none of its own yet.
+    /// Whether this master restarted from files that may predate its last writes, and its new term is still
+    /// provisional.
     pub fn may_lack_data(&self) -> bool {
         !self.is_replica() && self.data.history().is_provisional() && !self.recorder.is_complete()
     }
@@ -298,7 +307,8 @@ impl Replication {
         settings.syncs_each_write() && !settings.no_appendfsync_on_rewrite
     }
 
-    /// Whether the next process would wrongly take the files for intact if this one acknowledged a write.
+    /// Whether acknowledging a write is unsafe, because the saved record claims a durability that the current fsync
+    /// settings do not provide.
     pub fn record_promises_too_much(&self) -> bool {
         self.recorder.says_intact.load(Ordering::Relaxed) && !self.syncs_without_exception()
     }
@@ -315,9 +325,9 @@ impl Replication {
         until.is_some_and(|changes| self.data.changes() <= changes) && !self.has_data()
     }
 
-    /// This replica has the dataset of a master with this lineage.
+    /// Records that this replica has synced with a master that has the given lineage.
     pub(crate) fn note_synchronized(&self, master: &Lineage) {
-        // A diskless sync leaves an old RDB file, which the next start must not take for an import.
+        // A diskless sync leaves an old RDB file behind, which the next startup must not mistake for data to import.
         let is_blank = master.is_blank && !self.has_data() && !disk::has_data(&self.settings().dbfilename);
         let blank_until = is_blank.then(|| self.data.changes());
         self.recorder.notes.lock().blank_until = blank_until;
@@ -331,13 +341,13 @@ impl Replication {
             || self.disk.scripts().libraries.current().function_count() > 0
     }
 
-    /// Whether clients have written since the start.
+    /// Whether clients have written since startup.
     pub fn has_written(&self) -> bool {
         !self.awaits_replicas() && self.data.changes() != self.recorder.notes.lock().changes
     }
 
-    /// Whether this master of a cluster has not served since its start. It already accepts functions and definitions of
-    /// indexes, but no replica may give up its keys for these.
+    /// Whether this cluster master has not served its slots since restarting. It already accepts functions and index
+    /// definitions, but these must not cause a replica to discard its keys.
     fn awaits_replicas(&self) -> bool {
         self.data.history().is_provisional()
             && !self.is_replica()
@@ -345,14 +355,14 @@ impl Replication {
             && !self.recorder.notes.lock().has_served
     }
 
-    /// Must be called before a master of a cluster serves its slots.
+    /// Records that this cluster master is serving. Must be called before it serves its slots.
     pub fn note_serving(&self, _: ExclusiveProof<'_>) {
         let changes = self.awaits_replicas().then(|| self.data.changes());
         let notes = &mut *self.recorder.notes.lock();
         (notes.changes, notes.has_served) = (changes.unwrap_or(notes.changes), true);
     }
 
-    /// Handles FLUSHALL. The keys that replicas have are missing here on purpose.
+    /// Records a FLUSHALL, so that replicas do not mistake the empty dataset for data loss.
     ///
     /// Requires: the command is not in the log yet.
     pub fn all_flushed(&self, has_deleted: bool) {
@@ -375,7 +385,7 @@ impl Replication {
         }
     }
 
-    /// Makes the term of this master count once it has writes of its own, which a replica that takes over would undo.
+    /// Settles this master's term once it has its own writes, which would be lost if a replica took over.
     pub(crate) fn settle_if_due(&self) {
         let history = self.data.history();
         if self.is_replica() || history.is_settled() {
@@ -394,7 +404,7 @@ impl Replication {
             || self.recorder.last.rules.is_some() && self.recorder.is_complete();
         let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
         let mut notes = self.recorder.notes.lock();
-        // While writes are held, the role of this master is still open.
+        // While writes are held for the Sentinels, this master's role is still undecided.
         if has_written
             && !self.data.holds().has(HoldOwner::Sentinels)
             && now_ms - *notes.first_write_ms.get_or_insert(now_ms) >= objection_ms
@@ -404,7 +414,8 @@ impl Replication {
         }
     }
 
-    /// Saves a restored dataset under the ID of its own term. After a crash, the backup itself would look like an old file.
+    /// Saves a restored dataset under its new replication ID. Otherwise, after a crash, the backup would look like an
+    /// outdated file.
     fn save_restored(&self) {
         let settings = self.settings();
         if settings.appendonly || !self.keeps_record() {
@@ -417,7 +428,7 @@ impl Replication {
         }
     }
 
-    /// Saves the dataset if there is an RDB file, which a full sync leaves also without save points.
+    /// Schedules a save if an RDB file exists. A full sync leaves one even without save points.
     pub fn replace_dump_soon(&self) {
         if Path::new(&self.settings().dbfilename).exists() {
             self.disk.saves().schedule();
@@ -467,7 +478,7 @@ impl Replication {
         }
     }
 
-    /// Notes what a master will not be able to read from its files.
+    /// Samples the state that a master could not recover from its data files after a restart.
     fn observe(&self) {
         if self.is_replica() {
             self.recorder.notes.lock().empty = None;
@@ -495,7 +506,8 @@ impl Replication {
 
     fn record(&self) -> Record {
         let mut lineage = self.lineage();
-        // The term of this ID begins with the first full sync. A file of that term can be saved before the next record.
+        // Include the current ID although its term begins only with the first full sync. A data file from that term may
+        // be saved before the next record.
         let history = self.data.history();
         let replid = history.ids().replid;
         if lineage.find(&replid).is_none() {
@@ -545,7 +557,7 @@ impl Replication {
         }
     }
 
-    /// Records an orderly shutdown, and tells the replicas of it. `is_saved`: the data files have all writes.
+    /// Records a clean shutdown, and notifies the replicas. `is_saved` means that the data files contain all writes.
     pub fn note_shutdown(&self, proof: ExclusiveProof<'_>, is_saved: bool) {
         self.announce_stop(proof);
         let Some(mut file) = self.recorder.file.lock().take().filter(|_| self.keeps_record()) else { return };

@@ -3,7 +3,8 @@
 use persistence::Dialect;
 use session::ReplicaHandshake;
 
-/// The last bytes from a master that is stopped in order. They begin a command that never ends, so they have no offset.
+/// The last bytes that a master sends in a clean shutdown. They form an incomplete command, so they do not advance the
+/// offset.
 pub(crate) const STOP_MARK: &[u8] = b"*0";
 
 /// The progress of a replica's full sync. After a partial resync, it is online immediately.
@@ -18,13 +19,13 @@ pub enum ReplicaState {
     Online,
 }
 
-/// A replica of this node. Other crates get copies.
+/// The status of one of this node's replicas. Other crates receive clones.
 #[derive(Clone, Debug)]
 pub struct Replica {
     pub ip: String,
     pub port: u16,
     pub state: ReplicaState,
-    /// Its node ID in a cluster, and otherwise its address.
+    /// The replica's node ID in a cluster, and otherwise its address.
     pub(crate) name: String,
     /// The offset that counts for [synchronous replication](super::in_sync). `None` before its first acknowledgement.
     pub(crate) safe_offset: Option<u64>,
@@ -39,7 +40,7 @@ pub struct Replica {
     pub acknowledges: bool,
     /// A tool that needs only the snapshot. INFO omits it, because Sentinels never forget a replica.
     pub snapshot_only: bool,
-    /// The dialect whose commands it has. `None` if it is not a stock server.
+    /// The command set that the replica supports. `None` if it is not Redis or Valkey.
     pub(crate) dialect: Option<Dialect>,
     pub(crate) knows_stop_mark: bool,
     pub(crate) ignores_json_marks: bool,
@@ -56,7 +57,7 @@ impl Replica {
     }
 }
 
-/// Returns the IP address that a replica has announced, or else that of its connection.
+/// Returns the IP address that a replica announced, or else its connection's peer address.
 pub(crate) fn announced_ip<'a>(handshake: Option<&'a ReplicaHandshake>, peer: &'a str) -> &'a str {
     match handshake {
         Some(said) if !said.ip_address.is_empty() => &said.ip_address,

@@ -1,7 +1,8 @@
-//! A server that has lost its Sentinels reports to its former masters and replicas.
+//! A server that has lost contact with its Sentinels announces itself to its former masters and replicas.
 //!
-//! A Sentinel whose file was written anew knows only the first master, and finds the other servers in its INFO. Without
-//! these reports, it would miss a server that is loading, that follows a later master, or that is a master itself.
+//! A Sentinel whose configuration was regenerated knows only the initial master, and discovers the other servers from
+//! that master's INFO. Without these announcements, it would miss a server that is loading, follows a later master, or
+//! is a master itself.
 //!
 //! ```text
 //!  server                                  former peer
@@ -9,8 +10,8 @@
 //!  REPLCONF present REPLID,…         ──▶   lists the server as `waiting_replicas` in INFO
 //! ```
 //!
-//! The address of a former peer can belong to another group by now, so the two must have a replication ID in common. To
-//! the master that it is to replicate, a server sends `*` instead.
+//! A former peer's address may now belong to another replication group, so the two servers must have a replication ID
+//! in common. A server sends `*` instead of the IDs to its own configured master.
 
 use crate::link::announce_address;
 use crate::{Replication, Watched};
@@ -26,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const OWN_MASTER: &str = "*";
 
 impl Replication {
-    /// Starts the `roll-call` thread if it is needed and does not run.
+    /// Starts the `roll-call` thread if it is needed and not already running.
     pub(crate) fn start_roll_call(self: &Arc<Self>) {
         if !self.has_lost_sentinels() || self.is_in_roll_call.swap(true, Ordering::Relaxed) {
             return;
@@ -52,7 +53,7 @@ impl Replication {
 
     fn report_to(&self, peer: &Address) -> io::Result<()> {
         let is_own = self.master().is_some_and(|(host, port)| Address::new(host, port) == *peer);
-        // After loading, the handshake of the link reports this server.
+        // Once loading is done, the replication handshake announces this server instead.
         if is_own && !self.data.is_incomplete() {
             return Ok(());
         }
@@ -68,7 +69,7 @@ impl Replication {
         Ok(())
     }
 
-    /// Returns the replication IDs of the dataset, and of the one that the last process had.
+    /// Returns the replication IDs in the current lineage, and in the previous process's.
     fn known_replids(&self) -> Vec<String> {
         let terms = self
             .data
@@ -79,8 +80,11 @@ impl Replication {
         terms.map(|term| term.replid).collect()
     }
 
-    /// Handles REPLCONF PRESENT. A master ignores former replicas once it has had as many as its last process, because the
-    /// caller may then be a clone of a server. But a server that an operator has overruled must not stay a second master.
+    /// Handles REPLCONF PRESENT.
+    ///
+    /// A master ignores former replicas once it has seen as many replicas as before its restart, because the caller may
+    /// then be a clone. A server whose dataset an operator has overruled is still reported, so that it does not remain
+    /// a second master.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
         let known = self.known_replids();
         let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));

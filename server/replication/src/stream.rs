@@ -1,4 +1,4 @@
-//! What a replica does with its master's stream, beside running the commands.
+//! A replica's bookkeeping for its master's stream: logging, progress and errors. The commands run elsewhere.
 
 use crate::Replication;
 use command_table::Flags;
@@ -9,17 +9,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A large write is still arriving if its next part follows within this time.
 const NEXT_PART_MS: i64 = 200;
-/// After so long without progress, the kernel is asked whether the thread that applies a write is asleep.
+/// The time without progress after which the kernel is asked whether the applying thread is blocked.
 const SLOW_MS: i64 = 20;
 
 impl Replication {
-    /// Whether this replica has restarted from its AOF, and applies what the master had written before they connected.
-    /// The AOF does not tell which of the messages among these writes were delivered before the restart.
+    /// Whether this replica has restarted from its AOF, and is still applying the stream from before it reconnected.
+    /// The AOF does not record which Pub/Sub messages in that range were delivered before the restart.
     pub fn is_catching_up_after_start(&self) -> bool {
         self.data.log().end() < self.catches_up_at.load(Relaxed)
     }
 
-    /// Records that commands of the master run, until [`Replication::received`].
+    /// Marks this thread as applying the master's commands, until the next call to [`Replication::received`].
     pub fn begin_applying(&self) {
         self.in_sync.applying_thread.store(thread_state::own_id(), Relaxed);
         self.in_sync.applies_until_ms.store(i64::MAX, Relaxed);
@@ -36,7 +36,7 @@ impl Replication {
     }
 
     /// Whether this replica is receiving or running a write. A synchronous master waits for that, however long it takes.
-    /// It is false while the write waits for a lock, such as that of a slow read.
+    /// Returns false while the write is waiting for a lock, such as one held by a slow read.
     pub fn is_applying(&self) -> bool {
         let now_ms = clock::steady_ms();
         match self.in_sync.applies_until_ms.load(Relaxed) {
@@ -88,7 +88,8 @@ impl Replication {
         self.append_to_log(conn, bytes, &LargeArguments::default(), out);
     }
 
-    /// Handles invalid bytes from a client. If that is the master, a partial resync would bring the same bytes again.
+    /// Handles a protocol error. If the client is the master, forces a full sync, because a partial resync would
+    /// deliver the same bytes again.
     #[cold]
     pub fn check_protocol_error(&self, conn: &mut Conn, error: &ReplyError) {
         if conn.is_master() {

@@ -1,4 +1,4 @@
-//! The master that this node follows, the changes of its role, and what its dataset is worth in an election.
+//! The master that this node follows, role changes, and whether the dataset makes this node eligible for election.
 
 use crate::record::{ADDRESSES_MAX, Record};
 use crate::recorder::LoadedFiles;
@@ -23,14 +23,14 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub struct Master {
     pub host: String,
     pub port: u16,
-    /// Its ID in a cluster.
+    /// The master's node ID, in a cluster.
     pub node_id: Option<String>,
-    /// The ID by which it knows this node in a cluster.
+    /// The local node's ID, in a cluster.
     pub own_node_id: Option<String>,
 }
 
 impl Master {
-    /// Returns the server at this address, which is no node of a cluster.
+    /// Returns a standalone (non-cluster) master at this address.
     pub fn at(host: &str, port: u16) -> Master {
         Master { host: host.to_owned(), port, node_id: None, own_node_id: None }
     }
@@ -55,27 +55,28 @@ pub(crate) struct Target {
     /// Incremented with every change. Connection attempts for older generations are invalid.
     pub generation: u64,
     pub master: Option<Master>,
-    /// The name of the master whose dataset this node has a copy of: the one from which it came, or a successor of that one.
+    /// The name of the master that this node's dataset is a copy of: either the one that it synced from, or that
+    /// master's successor.
     /// On a master: its [predecessor](Replication::predecessor).
     pub source: Option<String>,
-    /// Until when a master keeps its predecessor in its record, by [`clock::steady_ms`].
+    /// When a master drops its predecessor from its record, by [`clock::steady_ms`].
     pub predecessor_until_ms: i64,
     pub promoted_at: u64,
-    /// When this node last served as a master, and when it last heard from an earlier one, by [`clock::stable_wall_ms`].
-    /// `None` after a sync.
+    /// When this node last served as a master. `linked_ms` is when it last heard from a previous master. Both use
+    /// [`clock::stable_wall_ms`], and are cleared by a sync.
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
     pub loaded: LoadedFiles,
     pub recoveries: Recoveries,
-    /// The files have been kept for the sync that is to come.
+    /// The data files have already been set aside for the upcoming sync.
     pub has_kept_files: bool,
-    /// The master has got another address since the link was made.
+    /// The master's address has changed since the link was established.
     pub has_moved: bool,
     /// When the link broke, everything that had arrived was applied.
     pub was_in_sync: bool,
     /// [`Standing::master_has_shut_down`].
     master_has_shut_down: bool,
-    /// This node was a master, and has accepted no other since.
+    /// This node is a former master that has not accepted another master's data.
     pub was_master: bool,
     /// [`Record::peers`].
     pub former_peers: Vec<Address>,
@@ -91,20 +92,21 @@ pub(crate) struct Target {
     pub denied: Vec<&'static str>,
 }
 
-/// Whether the master's dataset may replace that of this node.
+/// Whether the master's dataset may replace this node's.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(crate) enum Consent {
-    /// The lineages decide.
+    /// Undecided: the two lineages are compared before each sync.
     #[default]
     Unasked,
-    /// This node has newer data. `replid` is that of a master which does not tell its lineage.
+    /// This node has newer data. `replid` identifies the refused master, if that master does not report its lineage.
     Refused { replid: String },
     /// An operator wants the master's dataset, whatever it is.
     Given,
 }
 
 impl Target {
-    /// Continues the record of the last process. A server that its configuration takes out of its group forgets the group.
+    /// Restores the state from the previous process's record. Former peers are forgotten if the configuration has moved
+    /// this server out of their group.
     pub(crate) fn after(last: &Record, configured: Option<Address>) -> Target {
         let stays = configured.map_or(last.was_master, |master| last.peers.contains(&master));
         let (former_peers, overruled) =
@@ -123,7 +125,8 @@ impl Target {
         self.remember_peer(master.and_then(|master| Address::parse(&master.name())));
     }
 
-    /// Notes a master or a replica of this server. The first one stays, because a configuration that was never rewritten names it.
+    /// Remembers a master or replica of this server. The first entry is never evicted, because a configuration that was
+    /// never rewritten still names it.
     pub(crate) fn remember_peer(&mut self, address: Option<Address>) {
         self.overruled.retain(|overruled| Some(overruled) != address.as_ref());
         self.former_peers.extend(address.filter(|address| !self.former_peers.contains(address)));
@@ -132,7 +135,7 @@ impl Target {
         }
     }
 
-    /// Whether the dataset is a copy of that of the current master.
+    /// Whether the dataset is a copy of the current master's.
     pub(crate) fn has_history(&self) -> bool {
         self.master.as_ref().is_some_and(|master| Some(master.name()) == self.source)
     }
@@ -189,7 +192,7 @@ impl Target {
     }
 }
 
-/// What the dataset of a replica is worth in an election. On a master, it is the default.
+/// The properties of a replica's dataset that determine whether it may be elected. A master has the default values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
     pub provenance: Provenance,
@@ -210,7 +213,7 @@ impl Replication {
     }
 
     pub fn standing(&self) -> Standing {
-        // Until the end of a planned start, a successor may come back with the writes that it has accepted.
+        // Shortly after a planned restart, a successor may still come back with newer writes.
         let before_stop_ms = self.recorder.last.served_ms.filter(|_| self.recorder.is_planned_start());
         let target = self.target.lock();
         Standing {
@@ -232,7 +235,7 @@ impl Replication {
     pub fn master_link(&self) -> MasterLink {
         // The state machine of the bus measures time by the stable wall clock.
         let wall_ms = |steady_ms: i64| clock::stable_wall_ms() - (clock::steady_ms() - steady_ms);
-        // A command can delay the end of the connection, but not the last data that came before it.
+        // A slow command can delay noticing a disconnect, but it does not affect the time of the last received data.
         let last_data_ms = wall_ms(self.master_io_ms.load(Ordering::Relaxed));
         if !self.is_replica() || !self.ever_synced.load(Ordering::Relaxed) {
             MasterLink::Never
@@ -244,8 +247,9 @@ impl Replication {
         }
     }
 
-    /// Returns the master that this one has replaced less than a node timeout before it lost its data, and at which offset.
-    /// With Redis, that would still be the master, so this node waits until it has compared their data.
+    /// Returns the master that this node replaced and the offset of the promotion, if this node lost its data within a
+    /// node timeout of that failover. Under Redis, the old master would not have been replaced yet, so this node waits
+    /// until they have compared their data.
     pub fn predecessor(&self) -> Option<(String, u64)> {
         let (may_lack_data, target) = (self.may_lack_data(), self.target.lock());
         let (id, offset) = (target.source.clone().filter(|_| may_lack_data)?, target.promoted_at);
@@ -279,7 +283,7 @@ impl Replication {
         self.yield_to_later_epoch();
         let mut target = self.target.lock();
         target.loaded.have_new_writes |= has_written;
-        // A replica of a cluster has no master at first, and only its record says whose data it has.
+        // A cluster replica starts without a master, so only its record identifies the source of its data.
         let has_history = target.has_history() || target.master.is_none() && target.source.is_some();
         if !self.is_replica() || is_successor && has_history {
             target.source = is_successor.then(|| master.name());
@@ -314,7 +318,7 @@ impl Replication {
         // resync disconnects them.
     }
 
-    /// An operator has set the role, so this server reports to none of its former peers.
+    /// Stops this server from announcing itself to its former peers, because an operator has set its role.
     pub fn forget_former_peers(&self) {
         let mut target = self.target.lock();
         (target.former_peers, target.overruled, target.was_master) = (Vec::new(), Vec::new(), false);
@@ -328,7 +332,7 @@ impl Replication {
             .then(|| clock::stable_wall_ms() - silent_ms)
     }
 
-    /// Takes the address of `master` if it is the current master. Returns whether it is.
+    /// If `master` is already the current master, updates its address and returns true.
     fn change_address(&self, master: &Master) -> bool {
         let mut target = self.target.lock();
         let Some(current) = target.master.as_mut().filter(|current| current.name() == master.name()) else {
@@ -390,8 +394,8 @@ impl Replication {
         self.close_feeds(proof);
     }
 
-    /// Makes this node a master that has just restarted and may lack data. It has started as a replica, with files from before
-    /// its promotion.
+    /// Promotes a node that started as a replica because its files predate an earlier promotion. It then behaves like a
+    /// restarted master that may lack data.
     pub fn resume_as_master(&self, proof: ExclusiveProof<'_>) {
         let has_data = self.has_data();
         self.promote(proof);
@@ -401,7 +405,8 @@ impl Replication {
         (target.source, target.loaded.as_master) = (None, has_data);
     }
 
-    /// An operator has said that the dataset of this master is right. No other node of its shard refuses it any more.
+    /// Marks this master's dataset as authoritative at an operator's request, so that no other node in the shard
+    /// refuses it.
     pub fn choose_dataset(&self, proof: ExclusiveProof<'_>) {
         log::warning(
             "An operator has chosen the dataset of this node. It replaces the data on the other nodes in the shard",
@@ -422,7 +427,7 @@ impl Replication {
         }
         let now_ms = clock::steady_ms();
         let silent_ms = now_ms - self.master_io_ms.load(Ordering::Relaxed);
-        // A master that is cut off leaves the link open. It is missed only when its ping is overdue.
+        // A partitioned master leaves the link open, so the outage is counted from when its ping became overdue.
         let ping_period_ms = (self.settings().repl_ping_period_seconds as i64 + 1) * 1000;
         let overdue_ms = (silent_ms - ping_period_ms).max(0);
         let down_ms =
@@ -432,7 +437,8 @@ impl Replication {
             .add(Failover { took_ms: down_ms.max(overdue_ms), ended_unix_ms: clock::now_ms() });
     }
 
-    /// Returns the failovers in which this node has replaced its master. A cluster knows their duration better.
+    /// Returns statistics about the failovers that promoted this node. In a cluster, the bus has more accurate
+    /// durations.
     pub fn failovers(&self) -> Failovers {
         *self.failovers.lock()
     }

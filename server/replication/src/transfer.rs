@@ -7,8 +7,8 @@
 //!                       flushdb         likewise, but the old dataset is dropped after the first 4 KB
 //! ```
 //!
-//! If an error occurs before the old dataset is removed or swapped, it stays valid, and so does its
-//! replication position. After a later error, its files stay. The file of a snapshot that was loaded becomes the RDB file of this node.
+//! If an error occurs before the old dataset is removed or swapped, that dataset and its replication position stay
+//! valid. After a later error, only its files remain. A successfully loaded snapshot file becomes this node's RDB file.
 
 use crate::Replication;
 use crate::attempt::{LinkAttempt, fault};
@@ -31,7 +31,7 @@ use std::sync::atomic::Ordering;
 use store::{Position, lazyfree};
 use threads::SoleAccess;
 
-/// Up to this much used memory, a small snapshot is loaded before the old dataset was freed.
+/// The maximum memory usage at which a small snapshot is loaded without waiting for the old dataset to be freed.
 const SMALL_DATASET_BYTES: u64 = 32 << 20;
 
 impl Replication {
@@ -110,8 +110,8 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Reads the snapshot once before the old dataset is removed, if there is a doubt that it can be loaded: other
-    /// servers have versions and types that Balas lacks.
+    /// Validates the snapshot before the old dataset is removed, if it might fail to load. Other servers can send
+    /// versions and types that Balas does not support.
     fn check_file(&self, path: &Path, sync: &FullSync) -> io::Result<()> {
         let replication = self.replication;
         if replication.data.keyspace().is_empty() || sync.is_balas && replication.failure().is_none() {
@@ -121,7 +121,7 @@ impl LinkAttempt<'_> {
         self.check_keys(sync, keys > 0)
     }
 
-    /// Records that a snapshot cannot be loaded, unless the connection is to blame. `source` is for the log.
+    /// Records that a snapshot cannot be loaded, unless reading the input failed. `source` is included in the message.
     fn unloadable(&self, error: &LoadError, source: &str) -> io::Error {
         let text = format!("Failed trying to load the MASTER synchronization DB{source}: {error}");
         if !error.is_of_input()
@@ -141,8 +141,7 @@ impl LinkAttempt<'_> {
         }
     }
 
-    /// Fails if the file for the snapshot cannot be created. This avoids that the master creates a snapshot
-    /// in vain.
+    /// Fails if the snapshot file cannot be created, so that the master does not generate a snapshot needlessly.
     pub(crate) fn check_disk(&self) -> io::Result<()> {
         if !self.loads_directly() {
             self.replication.create_received_file()?;
@@ -231,11 +230,11 @@ impl LinkAttempt<'_> {
         loaded.map(|loaded| self.keep_dialect(&loaded)).map_err(|error| self.unloadable(&error, ""))
     }
 
-    /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, does not have the dialect of the folder.
+    /// Schedules a BGSAVE if the master's snapshot, which is now the RDB file, is not in the data directory's dialect.
     fn keep_dialect(&self, loaded: &Loaded) {
         let (saves, settings) = (self.replication.disk.saves(), self.replication.settings());
         let own = saves.dialect().get(&settings);
-        // If this node has started without a file, it has taken the dialect of its master.
+        // A node that started without a file has already adopted its master's dialect.
         let is_foreign = loaded.producer != own
             || !own.reads(loaded.written_in) && !persistence::Dialect::Redis72.reads(own);
         if is_foreign && Path::new(&settings.dbfilename).exists() {
@@ -248,7 +247,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Records that the dataset is about to be removed. Until another one is loaded, commands fail with LOADING, and this
-    /// node has no AOF, no offset, and nothing to offer in an election.
+    /// node has no AOF and no offset, and cannot be elected.
     fn give_up_dataset(&self, exclusive: &mut Exclusive<'_>) -> SoleAccess<'_> {
         let (replication, data) = (self.replication, &self.replication.data);
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
@@ -300,7 +299,7 @@ impl LinkAttempt<'_> {
         let read = read_staged(self, wire, &payload_end, &mut after_head)
             .and_then(|read| self.check_keys(sync, !read.0.keyspace.is_empty()).map(|()| read));
         let mut exclusive = replication.gate.enter_exclusive();
-        // The swap is given up if the master has changed: after a promotion, the old dataset may have new writes.
+        // Abort the swap if the master has changed: after a promotion, the old dataset may have new writes.
         let read = if is_flushed { read } else { self.still_follows().and(read) };
         let result = match read {
             Ok((staged, mut loaded, leftover)) => {
@@ -328,7 +327,8 @@ impl LinkAttempt<'_> {
         result
     }
 
-    /// Keeps this node's search indexes if the master is stock, because it sends no definitions that Balas can read.
+    /// Keeps this node's search indexes if the master is Redis or Valkey, which send no definitions that Balas can
+    /// read.
     ///
     /// Requires: exclusive access.
     fn keep_own_indexes(&self, sync: &FullSync) {

@@ -1,5 +1,4 @@
-//! A server that Balas Sentinels monitor: gives the state machine [`Watch`] a clock, and carries out what it
-//! decides.
+//! The server's side of Sentinel monitoring: drives the [`Watch`] state machine, and applies its decisions.
 
 use crate::{LinkState, Replication};
 use acl::Acl;
@@ -15,25 +14,26 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use threads::ExclusiveProof;
 
-/// A handover is given up if it does not begin within this time, or if its replica or all Sentinels are gone for so long.
+/// How long a handover may take to begin, or may be without its replica or any Sentinel, before it is abandoned.
 const HANDOVER_STEP_MS: i64 = 2000;
 const HANDOVER_POLL: Duration = Duration::from_millis(5);
 
-/// The part of a server that concerns its Sentinels.
+/// A handle to a server's Sentinel-related state.
 #[derive(Clone, Copy)]
 pub struct Watched<'a> {
     replication: &'a Arc<Replication>,
     watch: &'a Mutex<Watch>,
 }
 
-/// Starts with the restart rules that the previous process has saved. Returns `None` in a cluster and in a Sentinel.
+/// Creates the state machine with the restart rules that the previous process saved. Returns `None` in cluster and
+/// Sentinel mode.
 pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<Watch> {
     let is_plain = !config.settings_shared().cluster_enabled && !config.is_sentinel;
     is_plain.then(|| Watch::new(rules))
 }
 
 impl Replication {
-    /// Returns the part of this server that concerns its Sentinels. `None` in a cluster and in a Sentinel.
+    /// Returns this server's Sentinel-related state, or `None` in cluster and Sentinel mode.
     pub fn watched(self: &Arc<Self>) -> Option<Watched<'_>> {
         self.watched.as_ref().map(|watch| Watched { replication: self, watch })
     }
@@ -58,7 +58,7 @@ impl Replication {
         self.replicas().iter().filter_map(|replica| Address::parse(&replica.address())).collect()
     }
 
-    /// Whether `requirepass` stands in for a missing `masterauth`.
+    /// Whether this replica authenticates to its master with `requirepass`, because `masterauth` is not set.
     pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
         self.shares_password.load(Relaxed)
             && settings.masterauth.is_empty()
@@ -81,14 +81,16 @@ impl Watched<'_> {
         self.change(|watch| watch.loaded(clock::steady_ms(), role));
     }
 
-    /// Notes who has chosen the next master of this server, or would choose it. A Sentinel has one password for all servers.
-    /// So if it is logged in as the default user, `requirepass` is valid for that master, and is no secret to the Sentinel.
+    /// Records whether the client that chooses this server's next master is a Sentinel logged in as the default user.
+    ///
+    /// A Sentinel uses one password for all servers. In that case, `requirepass` is also valid on the next master, and
+    /// sending it there reveals nothing new to the Sentinel.
     pub fn note_login(&self, session: &Session) {
         let is_shared = session.is(SessionFlags::SENTINEL) && session.user_name() == b"default";
         self.replication.shares_password.store(is_shared, Relaxed);
     }
 
-    /// REPLICAOF NO ONE: this server is a master, whatever Sentinels say.
+    /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.
     pub fn role_was_set(&self) {
         self.change(Watch::role_was_set);
     }
@@ -106,7 +108,7 @@ impl Watched<'_> {
     pub fn hand_over(&self, deadline_ms: i64, is_aborted: impl Fn() -> bool) -> bool {
         let (replication, mut until_ms) = (self.replication, clock::steady_ms() + HANDOVER_STEP_MS);
         let is_done = || replication.is_replica() && self.watch.lock().has_successor();
-        // A handover that has begun goes on without replicas, because a master disconnects them when it changes its role.
+        // A running handover continues without replicas, because a master disconnects them when it changes its role.
         let is_possible =
             || replication.has_replicas() || replication.failover.is_under_way() || replication.is_replica();
         let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
@@ -120,8 +122,8 @@ impl Watched<'_> {
             std::thread::sleep(HANDOVER_POLL);
         }
         self.set_leaving(false);
-        // This server stays a while, or its successor would lack `min-replicas-to-write` until the Sentinels have given it the
-        // other replicas.
+        // Keep running briefly, so that the successor meets `min-replicas-to-write` until the Sentinels have
+        // reconfigured the other replicas.
         let until_ms = deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS);
         while is_needed && is_done() && has_new_master() && clock::steady_ms() < until_ms && !is_aborted() {
             std::thread::sleep(HANDOVER_POLL);
@@ -134,19 +136,19 @@ impl Watched<'_> {
         self.ask_for_info();
     }
 
-    /// Makes the Balas Sentinels ask for INFO at once.
+    /// Prompts Balas Sentinels to request INFO immediately.
     pub(crate) fn ask_for_info(&self) {
         let state = self.watch.lock().state(clock::steady_ms(), None);
         self.replication.data.publish(false, Hello::CHANNEL.as_bytes(), state.to_string().as_bytes());
     }
 
-    /// A client has named itself as a Sentinel.
+    /// Registers a client that has identified itself as a Sentinel.
     pub fn link_opened(&self, session: &mut Session) {
         session.switch(ClientMode::ResetOnClose, true);
         session.endpoints().inspect(|&link| self.watch.lock().link_opened(link));
     }
 
-    /// The connection of a Sentinel has ended, or is about to be closed.
+    /// Handles a Sentinel connection that has closed, or is about to be closed.
     pub(crate) fn link_ended(&self, conn: &Conn) {
         // Fails only for a socket that is closed.
         let _ = conn.socket().reset_on_close();
@@ -173,13 +175,14 @@ impl Watched<'_> {
         self.server_waits(&address);
     }
 
-    /// The server with this address belongs to the group, but does not replicate this one yet. Returns whether that is new.
+    /// Records that the server at `address` belongs to the group, but is not replicating from this one yet. Returns
+    /// whether it was newly added.
     pub fn server_waits(&self, address: &str) -> bool {
         Address::parse(address)
             .is_some_and(|address| self.watch.lock().server_waits(clock::steady_ms(), address))
     }
 
-    /// Returns the addresses of the servers that wait, with commas between them. `None` if there are none.
+    /// Returns the comma-separated addresses of the servers that are waiting to replicate, or `None` if there are none.
     pub fn waiting_replicas(&self) -> Option<String> {
         let connected = self.replication.replica_addresses();
         let watch = self.watch.lock();
@@ -192,7 +195,7 @@ impl Watched<'_> {
         self.replication.data.holds().has(HoldOwner::Sentinels)
     }
 
-    /// Returns what writes wait for, if they do.
+    /// Returns why writes are being held, if they are.
     pub fn restart_wait(&self) -> Option<RestartWait> {
         self.watch.lock().restart_wait(clock::steady_ms())
     }
@@ -210,8 +213,8 @@ impl Watched<'_> {
         let saved = self.replication.recorder.saved_rules();
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
         let (replication, settings) = (self.replication, self.replication.settings());
-        // The writes that a successor accepts alone are lost if it fails, too. With `appendfsync always`, that is worse than
-        // waiting for this server, which may be back in a moment.
+        // A successor without replicas loses its writes if it also fails. With `appendfsync always`, it is better to
+        // wait for this server, which may restart soon.
         let would_be_alone = !replication.is_replica() && replication.replica_count() < 2;
         watch_state.allows_early_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);
@@ -235,7 +238,8 @@ impl Watched<'_> {
         watch_state
     }
 
-    /// Whether this server could connect to another one with the same settings. If not, each failover costs a replica.
+    /// Whether this server could replicate from an identically configured one. If not, it could not rejoin after a
+    /// failover.
     fn can_become_replica(&self, acl: &Acl) -> bool {
         let settings = self.replication.settings();
         let can_log_in = !settings.masterauth.is_empty()
@@ -244,7 +248,8 @@ impl Watched<'_> {
         can_log_in && (settings.port != 0 || settings.tls.replication)
     }
 
-    /// Applies the time limits. Runs several times per second. `is_serving`: Sentinels get answers.
+    /// Checks timeouts. Runs several times per second. `is_serving` means that the server is able to respond to
+    /// Sentinels.
     pub fn cron(&self, is_serving: bool) {
         let (now_ms, is_replica) = (clock::steady_ms(), self.replication.is_replica());
         let master_lost_data = self.replication.master_lost_data();
@@ -270,7 +275,7 @@ impl Watched<'_> {
         }
     }
 
-    /// Calls the state machine, and starts or ends the hold.
+    /// Calls the state machine, then pauses or resumes writes accordingly.
     fn change<R>(&self, f: impl FnOnce(&mut Watch) -> R) -> R {
         let mut watch = self.watch.lock();
         let rules = watch.restart_rules();

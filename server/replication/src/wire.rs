@@ -1,4 +1,4 @@
-//! The connection to the master until it is given to an IO thread.
+//! Connecting to the master, and keeping the connection alive until an IO thread takes it over.
 
 use crate::attempt::LinkAttempt;
 use parking_lot::Mutex;
@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// The interval of the empty lines that show the master that this node is alive while it loads.
+/// The interval between keepalives (empty lines) sent to the master while loading.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 /// Gives up after `repl-timeout` without data, or when the master changes.
@@ -24,7 +24,7 @@ impl Patience for LinkAttempt<'_> {
 }
 
 impl LinkAttempt<'_> {
-    /// Connects to the master. Fails at once when the master changes.
+    /// Connects to the master. Fails immediately if the master changes.
     ///
     /// A DNS lookup cannot be interrupted, so another thread connects. If the master changes, that thread is abandoned.
     pub(crate) fn connect(&self) -> io::Result<Peer<'_>> {
@@ -60,7 +60,7 @@ pub(crate) fn keeping_alive<T>(
         let (_loading, done) = mpsc::channel::<()>();
         std::thread::Builder::new().name("keep-alive".into()).spawn_scoped(scope, move || {
             while done.recv_timeout(KEEP_ALIVE) == Err(mpsc::RecvTimeoutError::Timeout) {
-                // If the connection has failed, so does the next read.
+                // Ignore errors: the next read reports a failed connection.
                 let _ = socket.write_all(b"\n").and_then(|()| socket.flush());
             }
         })?;
