@@ -17,7 +17,7 @@ pub enum AtLimit {
     /// Commands that need memory fail.
     #[default]
     Refuse,
-    /// Nothing: its master keeps the limit, or it is loading its dataset.
+    /// The limit is not enforced, because the node's master enforces it or the dataset is loading.
     Exempt,
 }
 
@@ -46,14 +46,16 @@ impl Dataset {
         }
     }
 
-    /// Whether a restore may write. It never evicts, and is refused before other clients have to.
+    /// Whether there is memory for a restore's writes. A restore never evicts keys, and is rejected before other
+    /// clients would have to evict.
     pub fn has_room_for_restore(&self, settings: &Settings) -> bool {
         let counted_bytes = self.certainly_counted_bytes().saturating_sub(self.restore.own_spare_bytes());
         !exceeds(counted_bytes, settings.maxmemory_bytes) && !self.lacks_room_for(0)
     }
 }
 
-/// Returns how far the import of slots may exceed `maxmemory`, if only its own keys are left. They are hidden, and cannot be evicted.
+/// Returns how far a slot import may exceed `maxmemory` when only the imported keys remain. They are hidden, so they
+/// cannot be evicted.
 pub fn import_overshoot_bytes(settings: &Settings) -> u64 {
     settings.maxmemory_bytes / 16
 }

@@ -1,4 +1,4 @@
-//! The time that an expire cycle may take in one turn.
+//! The time limit for one run of an expire cycle.
 
 use crate::Throttle;
 use os::clock;
@@ -24,7 +24,7 @@ impl TimeBudget {
         self.used() > self.length
     }
 
-    /// Returns whether there is time for another step. Gives way to commands first if that is due.
+    /// Returns whether there is time for another step. Periodically yields the CPU to commands.
     ///
     /// Requires: no lock is held.
     pub(crate) fn allows_step(&self) -> bool {

@@ -1,7 +1,7 @@
-//! Slow scripts: the list of them, and how to kill them.
+//! Tracks and kills slow scripts.
 //!
-//! A run registers here when it has taken longer than `busy-reply-threshold`. From then on, commands that
-//! would have to wait for it fail with BUSY, and SCRIPT KILL, FUNCTION KILL and SHUTDOWN NOSAVE can end it.
+//! A script registers here once it exceeds `busy-reply-threshold`. From then on, commands that would have to wait for
+//! it fail with BUSY, and SCRIPT KILL, FUNCTION KILL and SHUTDOWN NOSAVE can stop it.
 
 use parking_lot::Mutex;
 use protocol::{ArgVec, ReplyError};
@@ -17,7 +17,7 @@ pub struct SlowRun {
     /// True for EVAL and EVALSHA, false for FCALL.
     is_eval: bool,
     from_master: bool,
-    /// The script has called a command that writes, so ending it would leave only a part of its writes.
+    /// The script has run a write command, so killing it would break its atomicity.
     wrote: AtomicBool,
     killed: AtomicBool,
     /// The command that runs it.
@@ -35,7 +35,7 @@ impl SlowRun {
         SlowRun { name, is_eval, from_master, wrote: false.into(), killed: false.into(), argv, started }
     }
 
-    /// Makes [`Busy::kill`] refuse this run.
+    /// Records that the script has written, after which [`Busy::kill`] refuses to kill it.
     pub fn note_write(&self) {
         self.wrote.store(true, Ordering::Relaxed);
     }

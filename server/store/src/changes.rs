@@ -1,4 +1,4 @@
-//! The record of a change, and all who consume it.
+//! Reports each key change to the subsystems that observe it.
 //!
 //! ```text
 //!  a command (Keys) ─────────────┐                              ┌─▶ WATCH
@@ -7,7 +7,7 @@
 //!                                                               └─▶ search indexes
 //! ```
 //!
-//! A consumer is called in [`Dataset::record_change`], and asked in [`Dataset::is_observed`].
+//! A new observer must be added to both [`Dataset::record_change`] and [`Dataset::is_observed`].
 
 use crate::effects::{ChangeKind, Effects};
 use crate::{Dataset, lazyfree};
@@ -15,29 +15,30 @@ use keyspace::{Db, Keyspace, SlotGuard};
 use protocol::Slot;
 use threads::{ExclusiveProof, SoleAccess};
 
-/// A change in one slot of a database. The slot shows its result, except for [`Change::Emptying`].
+/// A change to one slot of a database. It is reported after it is applied, except for [`Change::Emptying`].
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'k> {
     Key(&'k [u8], ChangeKind),
-    /// All keys are about to leave the slot.
+    /// All keys in the slot are about to be removed.
     Emptying,
-    /// The slot belongs to another node. That also concerns the clients that know a key to be missing.
+    /// The slot has moved to another node. This also affects clients that watch or cache a nonexistent key.
     Leaving,
-    /// The slot has got its keys from a snapshot or another database. Those that have expired by `now_ms` do not count.
-    /// Caches lose nothing here: they have lost all keys at the `Emptying` before it.
+    /// The slot has received its keys from a snapshot or another database. Keys expired at `now_ms` are ignored. Client
+    /// caches need no invalidation, because the preceding `Emptying` flushed them.
     Filled {
         now_ms: i64,
     },
 }
 
 impl Dataset {
-    /// Whether a change in this slot can have a consumer. Most have none, so commands need not keep their keys.
+    /// Whether anything may observe changes in this slot. Usually nothing does, so commands need not record the keys
+    /// that they change.
     #[inline]
     pub(crate) fn is_observed(&self, slot: &SlotGuard<'_>) -> bool {
         slot.side().is_some() || self.tracking.has_prefixes() || self.indexes.is_any()
     }
 
-    /// Passes a change to all consumers. They add their messages to `effects`.
+    /// Reports a change to all observers, which add their messages to `effects`.
     pub(crate) fn record_change(&self, slot: &mut SlotGuard<'_>, change: Change<'_>, effects: &mut Effects) {
         let db = slot.db_index();
         match change {
@@ -73,7 +74,8 @@ impl Dataset {
         }
     }
 
-    /// Records that a slot has left the shard of this replica. The master's deletions concern only the keys that exist.
+    /// Records that a slot has left this replica's shard. The master's deletions are not enough, because they cover
+    /// only existing keys.
     pub fn record_leaving(&self, slot: Slot) {
         let mut effects = Effects::default();
         for db in self.keyspace.dbs().iter().filter(|db| db.is_used(slot)) {
@@ -93,7 +95,7 @@ impl Dataset {
         effects: &mut Effects,
     ) {
         if let Change::Emptying = change {
-            // One message invalidates all keys, including those that a client knows to be missing.
+            // A single flush message invalidates all keys, including those cached as nonexistent.
             self.tracking.forget_all(sole, db);
             effects.tracked.flush();
         }
@@ -108,7 +110,8 @@ impl Dataset {
         }
     }
 
-    /// Records a change of all databases that no command makes. Blocked clients wait for the next write to their keys.
+    /// Records a change to all databases that was not made by a command. Blocked clients stay blocked until the next
+    /// write to their keys.
     fn record_dataset(&self, sole: &SoleAccess<'_>, change: Change<'_>) {
         let mut effects = Effects::default();
         self.keyspace.dbs().iter().for_each(|db| self.record_database(sole, db, change, &mut effects));
@@ -129,7 +132,7 @@ impl Dataset {
         self.record_dataset(sole, Change::Filled { now_ms: os::data_clock::now_ms() });
     }
 
-    /// Exchanges the keys with those of another keyspace.
+    /// Swaps all keys with `other`.
     pub fn swap_keys(&self, proof: ExclusiveProof<'_>, other: &Keyspace) {
         self.record_dataset(&proof.into(), Change::Emptying);
         self.keyspace.swap_all(other);

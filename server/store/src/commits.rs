@@ -1,9 +1,9 @@
-//! Which writes are *committed*: all replicas that a synchronous master waits for have them. Output that shows other
-//! writes has a [`Ticket`], and waits in its connection.
+//! Tracks which writes are *committed*: acknowledged by every replica that a synchronous master waits for. Output that
+//! depends on uncommitted writes gets a [`Ticket`], and is held in its connection.
 //!
 //! ```text
 //!  write log ──────── committed ─────┬─ slot 7 ─── slot 9 ──── end
-//!                 shown at once      │ a read of slot 7 waits up to here, of other slots not at all
+//!                 readable now       │ a read of slot 7 waits for its write; unwritten slots do not wait
 //! ```
 
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use threads::ExclusiveProof;
 use write_log::WriteLog;
 
-/// The offset that is reached while replies wait for nobody.
+/// The committed offset while there are no replicas to wait for.
 pub const EVERYTHING: u64 = u64::MAX;
 
 /// Whether the writes of a ticket are committed.
@@ -31,13 +31,13 @@ pub struct Commits {
     is_on: AtomicBool,
     /// Incremented whenever this node stops being a master.
     term: AtomicU32,
-    /// The last term, and its committed offset.
+    /// The previous term and its final committed offset.
     ended: Mutex<(u32, u64)>,
     committed: AtomicU64,
-    /// The offset that `min-sync-replicas` replicas have.
+    /// The committed offset that has also reached at least `min-sync-replicas` replicas.
     replicated: AtomicU64,
     lacks_replicas: AtomicBool,
-    /// Incremented whenever a fate may have changed.
+    /// Incremented whenever a ticket's status may have changed.
     version: AtomicU64,
     /// The end of the log at the beginning of the term.
     began_at: AtomicU64,
@@ -45,9 +45,9 @@ pub struct Commits {
     all_slots: AtomicU64,
     /// The offset after the last write to each slot, in any database. It is set and read while the slot is locked.
     by_slot: OnceLock<Box<[AtomicU64]>>,
-    /// The connections whose output waits.
+    /// The number of connections with output waiting for a commit.
     waiting_clients: AtomicI64,
-    /// The connections that were closed because a fate was unknown.
+    /// The number of connections closed because a write's outcome was unknown.
     errors: AtomicU64,
 }
 
@@ -82,7 +82,7 @@ impl Commits {
         self.errors.fetch_add(1, Relaxed);
     }
 
-    /// Returns the number of the present term, if this node is a synchronous master.
+    /// Returns the current term if this node is a synchronous master. A term is one uninterrupted period as master.
     #[inline]
     pub fn term(&self) -> Option<u32> {
         self.is_on.load(Relaxed).then(|| self.term.load(Relaxed))
@@ -103,13 +103,13 @@ impl Commits {
         log.end().saturating_sub(self.committed.load(Relaxed).max(self.began_at.load(Relaxed)))
     }
 
-    /// Records a write that ends at `offset`, to one slot or to any.
+    /// Records a write that ends at `offset`. `slot` is `None` if the write may affect any slot.
     #[inline]
     pub fn note_write(&self, slot: Option<Slot>, offset: u64) {
         slot.map_or(&self.all_slots, |slot| self.of_slot(slot)).fetch_max(offset, Relaxed);
     }
 
-    /// Returns the offset after the last write that a slot shows.
+    /// Returns the offset after the last write that may have affected `slot`.
     #[inline]
     pub(crate) fn last_write(&self, slot: Slot) -> u64 {
         self.of_slot(slot).load(Relaxed).max(self.all_slots.load(Relaxed))
@@ -119,7 +119,8 @@ impl Commits {
         &self.by_slot.get_or_init(|| (0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect())[slot.index()]
     }
 
-    /// Returns the ticket for output that shows the log up to `offset`. It is none if nothing has to wait.
+    /// Returns the ticket for output that depends on the log up to `offset`. The ticket is empty if that offset is
+    /// already committed.
     #[inline]
     pub fn ticket(&self, term: u32, offset: u64, confirms_write: bool) -> Ticket {
         debug_assert!(term <= self.term.load(SeqCst), "a ticket is of a term that has not begun");
@@ -127,7 +128,7 @@ impl Commits {
         if self.fate(ticket) == Fate::Committed { Ticket::default() } else { ticket }
     }
 
-    /// Returns the ticket for output that may show any write so far.
+    /// Returns the ticket for output that may depend on any write so far.
     #[inline]
     pub fn ticket_for_all(&self, log: &WriteLog) -> Ticket {
         self.term().map_or(Ticket::default(), |term| self.ticket(term, log.end(), false))
@@ -148,8 +149,8 @@ impl Commits {
         }
     }
 
-    /// Records that the awaited replicas have `reached` an offset, and whether they are enough. `None`: the master is
-    /// asynchronous, or this is a replica.
+    /// Updates the committed offset. `progress` holds the offset that all awaited replicas have reached, and whether
+    /// they satisfy `min-sync-replicas`. It is `None` on an asynchronous master or a replica.
     ///
     /// Requires: only one thread calls this at a time, and with exclusive access if the master becomes synchronous.
     pub fn advance(&self, log: &WriteLog, progress: Option<(u64, bool)>) {
@@ -159,7 +160,7 @@ impl Commits {
             "{reached} is committed before it is written"
         );
         let raise = |offset: &AtomicU64, reached: u64| {
-            // Writes from before the beginning of a wait have had their replies.
+            // Writes made while there was no replica to wait for have already been acknowledged.
             let before = Some(offset.load(SeqCst)).filter(|before| *before != EVERYTHING);
             offset.store(before.unwrap_or_else(|| log.end()).max(reached), SeqCst);
         };
@@ -170,14 +171,15 @@ impl Commits {
         self.version.fetch_add(1, SeqCst);
     }
 
-    /// Begins the time as a master. Other members may lack the writes that it has got from its files or its old master.
+    /// Begins a term as master. All existing data starts out uncommitted, because other in-sync members may lack writes
+    /// from this node's files or former master.
     pub fn begin_term(&self, _: ExclusiveProof<'_>, log: &WriteLog) {
         self.by_slot.get().into_iter().flatten().for_each(|offset| offset.store(0, Relaxed));
         [&self.all_slots, &self.began_at].into_iter().for_each(|offset| offset.store(log.end(), Relaxed));
         [&self.committed, &self.replicated].into_iter().for_each(|offset| offset.store(0, SeqCst));
     }
 
-    /// Ends the time as a master. The fate of the pending writes is unknown.
+    /// Ends the term as master. The outcome of pending writes becomes unknown.
     pub fn end_term(&self, _: ExclusiveProof<'_>) {
         let mut ended = self.ended.lock();
         *ended = (self.term.fetch_add(1, SeqCst), self.replicated.load(SeqCst));

@@ -1,7 +1,8 @@
-//! The running pass of defragmentation, and its figures for INFO.
+//! The running defragmentation pass, and its metrics for INFO.
 //!
-//! The `memory` thread does the work, beside the commands. But eviction can leave gaps faster than that thread closes them.
-//! So during an urgent pass, each evicted key adds to a debt of visits, and commands help if the debt gets large.
+//! The `memory` thread defragments in the background, but eviction can fragment memory faster. So during an urgent
+//! pass, each evicted key adds to a *debt*: a number of allocations that the pass must visit. Commands help when the
+//! debt grows large.
 
 use crate::memory_policy::{Help, Pace, URGENT_PERCENT};
 use config::Settings;
@@ -15,12 +16,12 @@ use std::time::{Duration, Instant};
 
 /// Commands help above this debt.
 const MAX_DEBT: usize = 8192;
-/// The limit of `active-defrag-max-scan-fields`. Commands on the same core or slot wait for a step.
+/// The cap on `active-defrag-max-scan-fields`, because a step blocks commands on the same core or slot.
 const MAX_STEP_BLOCKS: usize = 32;
 
 #[derive(Default)]
 pub struct Defrag {
-    /// Locked during a step, which waits for nothing but `history`.
+    /// Locked during a step. A thread holding this lock may block only on `history`.
     pass: Mutex<Option<Pass>>,
     /// 0 while no pass runs. Each command reads it.
     cpu_percent: CachePadded<AtomicU32>,
@@ -38,7 +39,7 @@ struct History {
     earlier_passes: Duration,
 }
 
-/// The figures for INFO.
+/// Defragmentation metrics for INFO.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct DefragFigures {
     /// The share of a core that the running pass may use. 0 if there is none.
@@ -51,7 +52,7 @@ pub struct DefragFigures {
 }
 
 impl Defrag {
-    /// Begins a pass, or changes the pace of the running one. `evicted_keys` is that of INFO.
+    /// Begins a pass, or changes the pace of the running one. `evicted_keys` is the total that INFO reports.
     pub fn run(&self, Pace { cpu_percent, help }: Pace, evicted_keys: u64) {
         *self.help.lock() = help;
         if self.cpu_percent() == 0 {
@@ -94,12 +95,13 @@ impl Defrag {
         progress
     }
 
-    /// Returns the number of keys that were evicted since the last call of any thread. `evicted_keys` is that of INFO.
+    /// Returns the number of keys evicted since any thread last called this. `evicted_keys` is the total that INFO
+    /// reports.
     pub(crate) fn newly_evicted(&self, evicted_keys: u64) -> usize {
         evicted_keys.saturating_sub(self.evicted_keys.fetch_max(evicted_keys, Relaxed)) as usize
     }
 
-    /// Adds to the debt for removed keys, and makes steps for a while if it is large.
+    /// Adds `removed_keys` to the debt, and defragments for a limited time if the debt exceeds `MAX_DEBT`.
     #[inline(never)]
     pub(crate) fn help(&self, removed_keys: usize, keyspace: &Keyspace, settings: &Settings) {
         let help = *self.help.lock();
@@ -116,7 +118,7 @@ impl Defrag {
         {}
     }
 
-    /// Waits for the end of an urgent pass. The AOF is replayed so fast that the pass could not keep up.
+    /// Blocks while an urgent pass is running. Used by AOF replay, which would otherwise outpace the pass.
     ///
     /// Requires: no slot is locked.
     #[inline]

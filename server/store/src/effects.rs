@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use write_log::{Audience, Part, WriteLog};
 
-/// A larger buffer is freed after use.
+/// A log buffer larger than this is freed after use.
 const KEPT_BYTES: usize = 64 * 1024;
 
 /// What has happened to a key.
@@ -16,7 +16,7 @@ const KEPT_BYTES: usize = 64 * 1024;
 pub(crate) enum ChangeKind {
     /// A command has created, changed or removed it.
     Written,
-    /// A command has changed a part of its value that clients are not told about, such as a consumer group.
+    /// A command has changed a part of the value that triggers no notifications, such as a consumer group.
     Quiet,
     /// The server has removed it, or fields of it.
     Removed,
@@ -26,10 +26,11 @@ pub(crate) enum ChangeKind {
 pub(crate) struct WriteAccess {
     pub db: usize,
     pub key: Box<[u8]>,
-    /// [`Effects::dirty`] at that moment. While it has this value, the command has not counted the change.
+    /// The value of [`Effects::dirty`] at the time of the access. If it is unchanged, the command has not yet counted a
+    /// change.
     pub dirty_before: u64,
     pub kind: ChangeKind,
-    /// The command has chosen the access bits of the key.
+    /// The command has set the key's LRU/LFU bits explicitly.
     pub keeps_access: bool,
 }
 
@@ -58,7 +59,7 @@ pub struct Effects {
     queue_shows_data: bool,
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,
-    /// Ranges of `stream` that are not for all who read the log, and places of large arguments.
+    /// Ranges of `stream` meant only for the AOF or only for replicas, and the insertion points of large arguments.
     parts: Vec<(Range<usize>, Part)>,
     /// The readers of the log that get the commands added from now on.
     audience: Audience,
@@ -84,9 +85,9 @@ pub struct Effects {
     /// Changed keys that clients are blocked on, with their databases, in the order of the changes. The
     /// clients are served after the command.
     pub(crate) ready: VecDeque<(usize, Box<[u8]>)>,
-    /// The search indexes that the changes have left behind. The client waits for them.
+    /// The search indexes that are lagging behind these changes. The client waits for them to catch up.
     pub(crate) lagging: Vec<std::sync::Weak<crate::LiveIndex>>,
-    /// The user for whom the indexing of the changes counts.
+    /// The user charged for indexing the changes.
     pub(crate) payer: crate::indexes::Payer,
     /// The changes may be copies of older keys: they come from another node, or from RESTORE.
     pub(crate) is_copying: bool,
@@ -118,12 +119,12 @@ impl Effects {
         }
         if expired > 0 {
             stats.expired.add(expired);
-            // Freeing a large value takes long, even in a command that is timed together with others.
+            // Freeing a large value is slow, so the next command must not reuse the cached time.
             os::clock::note_wait();
         }
     }
 
-    /// Chooses who gets the following commands, for `redis.set_repl`.
+    /// Selects whether subsequent commands go to the AOF and to replicas, for `redis.set_repl`.
     #[inline]
     pub fn log_for(&mut self, aof: bool, replicas: bool, is_log_active: bool) {
         self.logged = is_log_active && (aof || replicas);
@@ -134,13 +135,13 @@ impl Effects {
         };
     }
 
-    /// Logs the following commands if `log` is active, which a change of the role can alter.
+    /// Rechecks whether `log` is active, which can change with the node's role.
     #[inline]
     pub fn follow_log(&mut self, log: &WriteLog) {
         self.logged = log.is_active();
     }
 
-    /// Keeps the changes so far from counting for save points, because a snapshot has them.
+    /// Resets the change count for save points, because a snapshot already includes these changes.
     #[inline]
     pub fn note_saved(&mut self) {
         self.dirty = 0;
@@ -151,13 +152,13 @@ impl Effects {
         self.expired += 1;
     }
 
-    /// Lets keys and the write log share the memory of these arguments, and of no others.
+    /// Sets the large arguments that keys and the write log may share instead of copying.
     #[inline]
     pub fn share_large_arguments(&mut self, large: Option<&LargeArguments>) {
         self.large = large.cloned().unwrap_or_default();
     }
 
-    /// Tells the indexes whose changes the next command makes.
+    /// Records the origin of the next command's writes, for the search indexes.
     #[cold]
     pub fn note_writer(&mut self, session: &Session) {
         self.payer.set(session.metered_usage());
@@ -165,7 +166,7 @@ impl Effects {
         self.is_copying = session.must_obey() || session.is(SessionFlags::RESTORES);
     }
 
-    /// Tells the indexes that the command writes a copy of an older key.
+    /// Records, for the search indexes, that the command writes a copy of an existing key.
     #[inline]
     pub fn note_copy(&mut self) {
         self.is_copying = true;
@@ -206,7 +207,7 @@ impl Effects {
         (!self.publications.is_empty()).then(|| self.publications.drain(..))
     }
 
-    /// Lends the unsent pub/sub messages to the code that addresses or sends them.
+    /// Returns the Pub/Sub messages that have yet to be sent.
     #[inline]
     pub fn deliveries(&mut self) -> &mut Vec<Delivery> {
         &mut self.deliveries
@@ -234,7 +235,7 @@ impl Effects {
         self.ready.pop_front()
     }
 
-    /// Frees the room that large commands have needed.
+    /// Frees buffer capacity left over from large commands.
     pub fn shrink(&mut self) {
         self.stream.shrink_if_sparse();
         self.parts.shrink_if_sparse();
@@ -264,7 +265,7 @@ impl Effects {
     /// Like [`Effects::also`], for a command that stays out of the AOF and works in any database.
     pub fn also_for_replicas(&mut self, log: &WriteLog, db: usize, args: &[&[u8]]) {
         if self.logged && self.audience != Audience::Aof {
-            // The log stays in its database, because a SELECT would also reach the AOF.
+            // Keep the log's current database, because a SELECT would also reach the AOF.
             let selected = self.databases.map(|(_, last)| last).or_else(|| log.selected_db());
             let before = std::mem::replace(&mut self.audience, Audience::Replicas);
             self.also(selected.unwrap_or(db), args);
@@ -272,8 +273,8 @@ impl Effects {
         }
     }
 
-    /// Logs a command that only completes what the one before it has done in the same database. If no other
-    /// command comes after it, it is not a part of the transaction, and one command with its follow-up needs none.
+    /// Logs a *follow-up*: a command that only completes the previous command, in the same database. A trailing
+    /// follow-up is logged outside MULTI/EXEC, so a single command plus its follow-up needs no transaction.
     pub fn follow_up(&mut self, db: usize, args: &[&[u8]]) {
         let start = self.stream.len();
         self.also(db, args);
@@ -318,7 +319,7 @@ impl Effects {
         self.rewritten = true;
     }
 
-    /// Notes write access to a key, if its slot has consumers of changes. Builds with assertions note and check all.
+    /// Records write access to a key if its slot is observed. Debug builds record and verify every access.
     #[inline]
     pub(crate) fn note_write(&mut self, is_observed: bool, db: usize, key: &[u8]) {
         if is_observed || cfg!(debug_assertions) {

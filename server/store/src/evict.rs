@@ -42,7 +42,7 @@ impl AccessClock {
         AccessClock { now_ms, lru: access::lru(now_ms), counting }
     }
 
-    /// As [`AccessClock::touched`], for a key that is only read.
+    /// Like [`AccessClock::touched`], for a key that is only read.
     #[inline]
     pub fn read(&self, before: u32, rng: &mut fastrand::Rng) -> u32 {
         if let Counting::LastChange = self.counting { before } else { self.touched(before, rng) }
@@ -88,7 +88,7 @@ pub struct Eviction {
     reprieves: AtomicU64,
 }
 
-/// While this exists, no key is evicted and no write is refused: a migration frees its own keys if memory is short.
+/// Suspends eviction and OOM errors until dropped. Used by a migration, which frees its own keys if memory is short.
 pub struct Reprieve<'e>(&'e Eviction);
 
 impl Drop for Reprieve<'_> {
@@ -118,14 +118,14 @@ impl Eviction {
         Reprieve(self)
     }
 
-    /// Returns whether keys must be evicted even if no command arrives: `maxmemory` was lowered, or the time of a
-    /// command was not enough. A large reply that waits to be sent is no reason, because it will soon be gone.
+    /// Whether eviction must continue even without commands, because `maxmemory` was lowered or a command's eviction
+    /// time ran out. A large pending reply does not count, because it will soon be freed.
     pub fn is_unfinished(&self) -> bool {
         self.is_unfinished.load(Relaxed)
     }
 
     pub fn set_unfinished(&self, is_unfinished: bool) {
-        // Writing an unchanged value would remove it from the caches of other cores.
+        // Avoid a redundant store, which would invalidate the cache line on other cores.
         if self.is_unfinished() != is_unfinished {
             self.is_unfinished.store(is_unfinished, Relaxed);
         }
@@ -174,13 +174,14 @@ impl Eviction {
 /// The result of an eviction cycle.
 enum EvictResult {
     Enough,
-    /// The time for one command is used up, or a slow script or a migration has the keys. The command runs, and the next one
-    /// evicts more.
+    /// The time slice ran out, or a slow script or a migration holds the remaining keys. The command runs anyway, and
+    /// the next one continues evicting.
     InProgress,
     Failed,
 }
 
-/// Returns what to do at this moment. A pause or a [`Reprieve`] postpones both evictions and refusals.
+/// Returns the current action at the memory limit. A write pause or a live [`Reprieve`] suspends both eviction and OOM
+/// errors.
 fn at_limit_now(data: &Dataset, settings: &Settings) -> AtLimit {
     let is_postponed = data.are_writes_paused() || data.eviction.reprieves.load(Relaxed) > 0;
     if is_postponed { AtLimit::Exempt } else { AtLimit::of(data, settings) }
@@ -252,7 +253,8 @@ fn free(
     data.limits.note_eviction(wanted_bytes);
     let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
     let room = timed(data, settings, Event::EvictionCycle, cycle);
-    // Hidden keys are soon deleted or can be evicted. An import fails well before the writes of clients do.
+    // Hidden keys will soon be deleted or become evictable. The doubled margin makes an import fail well before client
+    // writes do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
         EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,
@@ -260,10 +262,11 @@ fn free(
     }
 }
 
-/// Evicts keys until at most `limit_bytes` count for `maxmemory`, for at most the time of `maxmemory-eviction-tenacity`.
-/// Does nothing if no key may be evicted now, or while a flushed database is being freed.
+/// Evicts keys until the usage that counts toward `maxmemory` is at most `limit_bytes`, or the
+/// `maxmemory-eviction-tenacity` time slice ends. Does nothing if eviction is not allowed, or while a flushed database
+/// is being freed.
 ///
-/// Requires: as [`make_room`].
+/// Has the same requirements as [`make_room`].
 pub(crate) fn evict_down_to(
     data: &Dataset,
     settings: &Settings,
@@ -333,7 +336,7 @@ fn evict(
     if !matches!(result, EvictResult::Failed) || in_use.len() == 1 {
         return result;
     }
-    // Other threads may have been evicting the only candidates. So a command fails only if no other one is evicting.
+    // Other threads may have been holding the only candidates. Retry with all evictors locked before failing.
     let mut first = Locked::new(Level::Eviction, &in_use[0].state);
     let _others: Vec<_> = in_use[1..].iter().map(|evictor| evictor.state.lock()).collect();
     evict_with(&mut first)
@@ -351,8 +354,8 @@ fn timed<R>(data: &Dataset, settings: &Settings, event: Event, work: impl FnOnce
     result
 }
 
-/// Returns how long one command may evict keys; `None` means without limit. The formula is that of Redis: 50
-/// µs per step up to a tenacity of 10, then 15 % more per step.
+/// Returns how long one command may evict keys, or `None` for no limit. Uses Redis' formula: 50 µs per step up to a
+/// tenacity of 10, then 15% more per step.
 fn time_slice(tenacity: u32) -> Option<Duration> {
     match tenacity {
         0..=10 => Some(Duration::from_micros(50 * u64::from(tenacity))),

@@ -1,7 +1,8 @@
-//! The active expire cycles, which remove expired keys, hash fields and records of IDMP that no command reads.
+//! The active expire cycles, which remove expired keys, hash fields and stream idempotency (IDMP) records in the
+//! background.
 //!
-//! No cycle has a fixed amount of work: it runs short steps for as long as it finds a backlog and its [`TimeBudget`] lasts.
-//! If the backlog outlasts the budget, the caller gives the cycles another turn, and writers [help](crate::ExpiryHelper).
+//! A cycle runs short steps for as long as it finds a backlog and its [`TimeBudget`] lasts. If a backlog remains, the
+//! caller runs the cycles again, and writers [help](crate::ExpiryHelper).
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
@@ -19,20 +20,20 @@ use threads::Locked;
 pub(crate) const STEP: usize = 20;
 /// A cycle checks this many keys with an expiry before it judges whether more steps are useful.
 const SAMPLE_KEYS: usize = 10 * STEP;
-/// Likewise, the number of steps at random places.
+/// The number of steps at random positions before a cycle judges whether more are useful.
 const SAMPLE_PROBES: usize = 5;
 
 /// If more than this percentage of the checked keys has expired, there is a backlog. Each step of `active-expire-effort`
 /// above 1 makes a cycle tolerate one percent less, but only within its budget.
 pub(crate) const BACKLOG_PERCENT: usize = 10;
 
-/// A step removes at most this many fields of a hash, and takes no further hash when it has removed as many.
+/// The maximum number of fields that a step removes from one hash. A step also ends once its total reaches this number.
 const STEP_FIELDS: usize = 256;
 
 /// A key with its database.
 pub(crate) type NotedKey = (usize, Box<[u8]>);
 
-/// Where the cycles continue in their next turn.
+/// The positions at which the expire cycles resume.
 pub struct Cycles {
     keys: ExpireCycle,
     /// The databases that had a backlog of expired keys at the end of their last visit.
@@ -46,11 +47,11 @@ impl Cycles {
     }
 }
 
-/// The result of a turn.
+/// The result of one run of the expire cycles.
 #[derive(Default)]
 pub struct Turn {
     pub expired_keys: u64,
-    /// The time was too short for the backlog.
+    /// Time ran out before the backlog was cleared.
     pub is_behind: bool,
 }
 
@@ -65,8 +66,8 @@ pub(crate) enum End {
     Done,
 }
 
-/// Runs steps until one ends a round, or until `effort` tolerates the share of expired keys. The share counts as soon as
-/// `is_enough` accepts the numbers of steps and checked keys, or the budget is used up.
+/// Runs steps until the scan wraps around, the budget runs out, or the share of expired keys is low enough for
+/// `effort`. `is_enough(steps, checked_keys)` decides when the sample is large enough to judge that share.
 fn run_while_useful(
     budget: &TimeBudget,
     effort: usize,
@@ -90,12 +91,12 @@ fn run_while_useful(
     End::Done
 }
 
-/// Like [`run_while_useful`], for steps that visit all keys in turn.
+/// Like [`run_while_useful`], for steps that scan all keys sequentially.
 pub(crate) fn continue_round(budget: &TimeBudget, effort: usize, step: impl FnMut() -> Option<Step>) -> End {
     run_while_useful(budget, effort, |_, met| met >= SAMPLE_KEYS, step)
 }
 
-/// Joins visits of slots with few keys to one step, because each step has a fixed cost.
+/// Combines visits to sparse slots into one step, because each step has a fixed cost.
 fn join_visits(mut visit: impl FnMut() -> Option<Step>) -> Option<Step> {
     let mut step = visit()?;
     for _ in 1..STEP {
@@ -125,8 +126,8 @@ impl Dataset {
             && !self.config.settings().import_mode
     }
 
-    /// Calls `step` with the time by which it may remove keys and fields, unless this is forbidden. A command that needs
-    /// exclusive access waits only for one step.
+    /// If expiry is allowed, calls `step` with the cutoff time for removing keys and fields. A command that needs
+    /// exclusive access waits for at most one step.
     fn expiry_step<R>(&self, now_ms: i64, step: impl FnOnce(i64) -> Option<R>) -> Option<R> {
         let no_exclusive = self.gate.enter_background();
         if !self.may_expire(&no_exclusive) {
@@ -135,9 +136,10 @@ impl Dataset {
         step(self.batch_clocks.earliest(&self.gate, now_ms))
     }
 
-    /// Runs the cycles for keys, for fields and for the own expiries of a writable replica, each for up to `length`.
+    /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
     pub fn expire(&self, cycles: &mut Cycles, length: Duration) -> Turn {
-        // The budget begins after this wait, or a series of scripts that run alone would leave no time for a step.
+        // Start the budget after waiting for the gate. Otherwise back-to-back exclusive scripts could consume all of
+        // it.
         let keys = if self.may_expire(&self.gate.enter_background()) {
             self.expire_keys(
                 cycles,
@@ -201,7 +203,7 @@ impl Dataset {
         };
         let effort = self.config.settings().active_expire_effort;
         match continue_round(budget, effort, || step(false)) {
-            // The round is among keys that stay, but with hash tags, other slots can be full of expired ones.
+            // The scan found mostly live keys here, but with hash tags, other slots can be full of expired ones.
             End::FewExpired => {
                 run_while_useful(budget, effort, |steps, _| steps >= SAMPLE_PROBES, || step(true))
             }
@@ -209,7 +211,7 @@ impl Dataset {
         }
     }
 
-    /// Removes an expired key, and tells everybody.
+    /// Removes an expired key, logs the deletion and notifies observers.
     pub(crate) fn remove_expired_key(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
         self.write_slot(slot, effects, |slot, effects| self.remove_expired(slot, key, effects));
     }
@@ -245,7 +247,8 @@ impl Dataset {
         false
     }
 
-    /// Removes as many expired fields of a hash as fit one step, and tells everybody. Returns their number.
+    /// Removes one step's worth of expired fields from a hash, logs this and notifies observers. Returns the number
+    /// removed.
     pub(crate) fn expire_some_fields(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -256,7 +259,7 @@ impl Dataset {
         let Some(hash) = slot.get(key).and_then(Entry::timed_fields) else { return 0 };
         let mut count = hash.len();
         let is_gone = count > STEP_FIELDS && hash.live(now_ms).is_empty();
-        // An event that names all fields would not fit one step.
+        // Drop a fully expired hash in one go, unless the event must list all its fields, which would take too long.
         if is_gone && !self.config.settings().notify.names_fields() {
             self.write_slot(slot, effects, |slot, effects| self.remove_expired_hash(slot, key, effects));
         } else {

@@ -1,8 +1,8 @@
-//! Writers help the expire cycles while these are behind.
+//! Makes writers help with active expiry when it falls behind.
 //!
-//! The cycles have one thread, which competes with any number of IO threads and other processes. So during a backlog, each change
-//! that an IO thread makes obliges it to remove one expired key or field. The backlog then cannot grow, whatever share of the CPU the
-//! cycles get, and no command pays for more than its own changes.
+//! The expire cycles run on one thread, which competes with the IO threads and other processes. So during a backlog, an
+//! IO thread must remove one expired key or field for each change that it makes. The backlog then cannot grow, however
+//! little CPU the cycles get, and no command pays for more than its own changes.
 
 use crate::Dataset;
 use crate::effects::Effects;
@@ -13,16 +13,17 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A thread helps after so many changes, because finding the backlog has a fixed cost.
+/// Number of changes that a thread accumulates before it helps, because finding the backlog has a fixed cost.
 const CHANGES_MIN: usize = 128;
-/// It removes at most so many at once.
+/// The maximum number of removals owed for one batch.
 const CHANGES_MAX: usize = 1 << 16;
-/// Setting an expiry takes longer than this. Faster changes oblige to nothing: a flush counts each key, and LTRIM each element.
+/// A lower bound on the time needed to set an expiry. Changes beyond this rate owe no removals, because they are bulk
+/// changes: a flush counts each key, and LTRIM each element.
 const CHANGE_MIN_NANOS: u64 = 50;
-/// It stops when there is no backlog among at least so many visited keys.
+/// The minimum number of keys that a helper visits before concluding that there is no backlog.
 const SAMPLE_KEYS: usize = 5 * STEP;
 
-/// Where the last turn of the cycles has left expired keys or fields.
+/// Where the last run of the expire cycles left expired keys or fields.
 #[derive(Default)]
 pub(crate) struct ExpiryBacklog {
     is_any: AtomicBool,
@@ -39,12 +40,12 @@ impl ExpiryBacklog {
     }
 }
 
-/// The part of one IO thread.
+/// One IO thread's state for helping with expiry.
 pub struct ExpiryHelper {
     cycle: ExpireCycle,
-    /// The changes of the thread up to which it has helped, or need not.
+    /// The thread's change count up to which no more removals are owed.
     settled_changes: u64,
-    /// Lets the databases take turns.
+    /// A counter that rotates the starting database.
     turns: usize,
 }
 
@@ -53,8 +54,8 @@ impl ExpiryHelper {
         ExpiryHelper { cycle: ExpireCycle::new(seed), settled_changes: 0, turns: 0 }
     }
 
-    /// Must be called at the end of a batch, with the number of all changes of this thread, and the time that the batch `took`.
-    /// Returns the number of removed keys.
+    /// Removes expired keys if there is a backlog, and returns their number. Must be called at the end of each batch,
+    /// with the thread's total change count and the batch's duration.
     ///
     /// Requires: the thread is still in its batch, and no slot is locked.
     #[inline]
@@ -87,7 +88,8 @@ impl ExpiryHelper {
         keys as u64
     }
 
-    /// Visits random places, because the cycle and other helpers have left no expired keys behind their cursors.
+    /// Removes about `owed` expired keys. Probes random positions, because a sequential scan could trail another cursor
+    /// and find nothing.
     fn remove_keys(
         &mut self,
         data: &Dataset,

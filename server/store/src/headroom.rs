@@ -1,15 +1,16 @@
-//! Spares commands the check of `maxmemory` while there is room.
+//! Lets commands skip the `maxmemory` check while usage is well below the limit.
 //!
-//! The memory in use is the sum of the counters of all threads. With several busy threads, reading it means a cache miss
-//! for each of them. So a thread that has read the sum gets a share of the room that is left, and looks only at its own
-//! counter until it has used up this share, or its batch ends. The shares shrink with the room.
+//! Used memory is the sum of per-thread counters, so reading it costs one cache miss per busy thread. After reading the
+//! sum, a thread therefore claims a share of the free memory. It checks only its own counter until that share is used
+//! up or its batch ends. Shares shrink as usage approaches the limit.
 
 use os::memory::allocated_by_thread;
 use std::cell::Cell;
 
 #[derive(Clone, Copy)]
 struct Share {
-    /// The time of the batch. A thread without batches loses its share when it passes another time.
+    /// The batch time for which the share is valid. On a thread without batches, the share expires when `now_ms`
+    /// changes.
     now_ms: i64,
     /// The value of the thread's counter at which the share is used up.
     until_bytes: i64,
@@ -25,13 +26,14 @@ pub(crate) fn claim(free_bytes: u64, threads: usize, now_ms: i64) {
     SHARE.set(Some(Share { now_ms, until_bytes }));
 }
 
-/// Whether this thread has something left of its share.
+/// Whether this thread is still within its share.
 #[inline]
 pub(crate) fn is_left(now_ms: i64) -> bool {
     SHARE.get().is_some_and(|share| share.now_ms == now_ms && allocated_by_thread() < share.until_bytes)
 }
 
-/// Ends the share of this thread. Must be called when a batch begins, because its clients may know of other writes.
+/// Discards this thread's share. Must be called when a batch begins, because its clients may have seen other threads'
+/// writes.
 #[inline]
 pub(crate) fn give_up() {
     SHARE.set(None);

@@ -21,9 +21,9 @@ pub struct ReplicationIds {
 #[derive(Default)]
 pub struct History {
     ids: Mutex<ReplicationIds>,
-    /// The terms before that of the present ID. `has_keys` is that of the start.
+    /// The terms that precede the current replication ID. `has_keys` reflects the state at startup.
     past: Mutex<Lineage>,
-    /// The present term is provisional.
+    /// The current term is provisional: it began with a restart.
     is_provisional: AtomicBool,
     /// Incremented whenever the IDs may have changed.
     id_version: AtomicU64,
@@ -105,7 +105,7 @@ impl History {
         self.is_provisional.load(Relaxed)
     }
 
-    /// Whether it does not matter any more how this node has started.
+    /// Whether the way that this node started no longer affects which copy of the dataset counts as the newest.
     pub fn is_settled(&self) -> bool {
         !self.is_provisional() && self.past.lock().start == Start::Own
     }
@@ -138,13 +138,14 @@ impl History {
         was_restored
     }
 
-    /// Makes the present term provisional, as if this master had just started. `has_keys` is that of now.
+    /// Makes the current term provisional, as if this master had just started. `has_keys` is whether it currently has
+    /// keys.
     pub fn mark_provisional(&self, has_keys: bool) {
         self.past.lock().has_keys = has_keys;
         self.is_provisional.store(true, Relaxed);
     }
 
-    /// Takes the earlier terms from the master that this node has synchronized with, if it has told them.
+    /// Adopts the master's earlier terms after a sync, if the master sent any.
     pub fn adopt(&self, master: &Lineage) {
         if !master.terms.is_empty() {
             let count = master.find(&self.ids().replid).unwrap_or(master.terms.len());
@@ -153,14 +154,14 @@ impl History {
         self.settle();
     }
 
-    /// Returns the point of a dataset that was saved while the log counted no offsets.
+    /// Returns the replication ID and offset to record for a dataset saved while the log was inactive.
     pub fn uncounted_point(&self) -> Term {
         let past = self.past.lock();
         Term::new(past.terms.last().map_or("-", |term| &term.replid), 0)
     }
 }
 
-/// The changes of history, which concern both the IDs and the log.
+/// History changes that affect both the replication IDs and the write log.
 impl Dataset {
     #[inline]
     pub fn is_replica(&self) -> bool {
@@ -173,7 +174,7 @@ impl Dataset {
         self.log.set_backlog(Backlog::InUse);
     }
 
-    /// Records that a backup has the replication ID, so that a replica could begin with it.
+    /// Records that a backup contains the replication ID, so a replica could be seeded from that backup.
     pub fn offer_history(&self) {
         self.history.is_shared.store(true, Relaxed);
         self.log.offer_backlog();
@@ -201,8 +202,8 @@ impl Dataset {
         self.history.is_provisional.store(!is_continued && (is_provisional || self.is_replica()), Relaxed);
     }
 
-    /// Continues the history in which the dataset was saved. A former master gets an ID of its own, and the old one
-    /// stays valid up to the position. `is_shared` says whether another node may know that one.
+    /// Resumes the history in which the dataset was saved. A master keeps its new ID, and the saved ID stays valid up
+    /// to `position`. `is_shared` is whether another node may know the saved ID.
     pub fn resume_history(&self, proof: ExclusiveProof<'_>, position: &Position, is_shared: bool) {
         assert!(self.loading.is_alone(), "commands have used the dataset");
         let Position { replid, offset, stream_db } = position;
@@ -244,7 +245,7 @@ impl Dataset {
         self.loading.is_alone() || self.history.is_given_up.load(Relaxed)
     }
 
-    /// Leaves the history, because the keys are about to be removed.
+    /// Discards the replication history, because the keys are about to be removed.
     pub fn forget_history(&self, proof: ExclusiveProof<'_>) {
         assert!(self.is_replica(), "a master gives up its history");
         self.history.begin(random::hex(40));
@@ -285,7 +286,7 @@ impl Dataset {
     /// Returns to the previous replication ID if nothing was written under the current one, and no other node knows it.
     /// This is the case if a master restarts, and then learns that it has been replaced.
     ///
-    /// Requires: no write that is not in the log yet.
+    /// Requires: all writes are in the log.
     pub fn drop_unused_id(&self, _: ExclusiveProof<'_>) {
         let ids = self.history.ids();
         if self.history.is_unused(&ids, &self.log) {
@@ -301,7 +302,7 @@ impl Dataset {
 
     /// Returns the current position of the dataset, if it is known.
     ///
-    /// Requires: no write that is not in the log yet.
+    /// Requires: all writes are in the log.
     pub fn position(&self, _: ExclusiveProof<'_>) -> Option<Position> {
         let ids = self.history.ids();
         let replid = if self.history.is_unused(&ids, &self.log) { ids.replid2 } else { ids.replid };
@@ -329,7 +330,7 @@ impl Position {
     }
 }
 
-/// The data files that a process has loaded, and the point that they have reached at least.
+/// The data files loaded at startup. `point` is a lower bound on their replication position.
 #[derive(Debug)]
 pub enum Files {
     Missing,
@@ -340,7 +341,7 @@ pub enum Files {
     Aof {
         point: Option<Term>,
         quiet: Option<Range<u64>>,
-        /// The AOF was edited, or is shorter than the last process had synced it.
+        /// The AOF was edited, or is shorter than the length that the previous process synced.
         is_damaged: bool,
     },
 }

@@ -1,4 +1,4 @@
-//! The atomic migrations whose imports the replication stream has announced.
+//! Tracks the atomic slot imports announced in the replication stream.
 //!
 //! A replica receives the keys of slots that its master does not own yet. If the
 //! migration fails, the master deletes them. If this node becomes the master before that, it must do so itself:
@@ -52,7 +52,8 @@ impl SlotImports {
         self.0.lock().remove(name);
     }
 
-    /// Records the state of a migration of Redis: `id:source:target:import:connecting:0-5 10-10`. Ignores other texts.
+    /// Records a Redis migration task, such as `id:source:target:import:connecting:0-5 10-10`. Ignores any other
+    /// format.
     pub fn note_redis_task(&self, task: &[u8]) {
         let fields: Vec<&[u8]> = task.split(|&byte| byte == b':').collect();
         let [name, _source, _target, b"import", state, ranges] = fields[..] else { return };
@@ -74,12 +75,12 @@ impl SlotImports {
         of_valkey.map(|(name, import)| (name.clone(), import.slots())).collect()
     }
 
-    /// Takes the migrations of a dataset that replaces the current one.
+    /// Replaces all imports with the ones from a newly loaded dataset.
     pub fn replace(&self, other: SlotImports) {
         *self.0.lock() = other.0.into_inner();
     }
 
-    /// Forgets the migrations whose names are not kept, and returns their slots.
+    /// Removes the imports whose names `is_kept` rejects, and returns their slots.
     pub fn take_slots(&self, is_kept: impl Fn(&[u8]) -> bool) -> BTreeSet<Slot> {
         let mut imports = self.0.lock();
         let (kept, taken): (BTreeMap<_, _>, _) =

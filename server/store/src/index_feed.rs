@@ -1,7 +1,7 @@
-//! How keys get into the queues of indexes: by their changes, by the scan of existing keys, and when they expire.
+//! Queues keys for search indexing when they change, when they expire, and during the scan of existing keys.
 //!
-//! **Invariant:** the stream of a master or a migration never waits for an index. If the queue is full, its keys become *stale*:
-//! only their names are noted, and they are read when the queue has room.
+//! **Invariant:** replication and migration streams never wait for an index. If its queue is full, changed keys become
+//! *stale*: only their names are recorded, and their values are read once the queue has room.
 
 use crate::effects::{ChangeKind, Effects};
 use crate::indexes::{BEHIND_BYTES, GARBAGE, GROWTH, LiveIndex, Payer, Scan, ScanPosition, stale_mark};
@@ -18,27 +18,27 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A step of the scan visits about so many keys.
+/// The approximate number of keys that one scan step visits.
 const STEP_KEYS: usize = 128;
-/// A step also ends after so many [`Document::growth_bytes`], so that the scan makes no writer wait.
+/// The limit on [`Document::growth_bytes`] queued per step, so that the scan never makes writers wait.
 const STEP_BYTES: usize = BEHIND_BYTES / 4;
-/// The wait for a slot, which a slow script may hold, and for the end of a load.
+/// How long to wait for a slot lock, which a slow script may hold, or for a load to finish.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// With full memory, all indexes together may lag by 1/20 of `maxmemory`: in deleted keys that they keep, and in new ones that
-/// they lack.
+/// When memory is full, all indexes combined may lag by `maxmemory / LAG_DIVISOR` bytes. This applies both to deleted
+/// keys not yet freed and to new keys not yet indexed.
 const LAG_DIVISOR: u64 = 20;
 /// The indexes may always lag by this much.
 const LAG_MIN_BYTES: u64 = 4 << 20;
 
-/// How a thread that reads keys for an index keeps flushes and loads away.
+/// How a thread that reads keys for an index excludes concurrent flushes and loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// The thread holds no lock, and takes the lock of background work for each step.
+    /// The thread holds no lock, and takes the gate's background lock for each step.
     Background,
     /// The thread runs a command with exclusive access, and has unlocked its slots.
     Exclusive,
-    /// Likewise, for a search in a transaction or script that has arrived at this [`stale_mark`]. Later stale keys are not indexed
-    /// for it, because replication would wait meanwhile.
+    /// Like `Exclusive`, for a search in a transaction or script. `mark` is the [`stale_mark`] at its arrival. Keys
+    /// that became stale later are skipped, because indexing them would block replication.
     Transaction { mark: u64 },
 }
 
@@ -88,7 +88,7 @@ fn next_expiry_ms(entry: &Entry, now_ms: i64) -> Option<i64> {
 }
 
 impl Dataset {
-    /// Takes the newer records of `catalog`, and returns them.
+    /// Merges the newer index definitions from `catalog`, and returns them.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
@@ -115,7 +115,7 @@ impl Dataset {
         index.is_new && index.scan.lock().is_some() && evict::is_full(self, &self.settings())
     }
 
-    /// Tells the indexes that a key of database 0 has changed. Adds those that are behind to `effects`.
+    /// Notifies the indexes that a key in database 0 has changed. Adds lagging indexes to `effects`.
     #[cold]
     pub(crate) fn index_change(
         &self,
@@ -148,7 +148,8 @@ impl Dataset {
         }
     }
 
-    /// Returns whether the key is stale, and so needs no place in the queue.
+    /// Marks the key as stale if the index cannot queue it now. Returns whether the key is stale, and so need not be
+    /// queued.
     fn defer_key(&self, index: &LiveIndex, key: &[u8]) -> bool {
         let stale_keys = index.defer(key);
         if stale_keys == Some(1) {
@@ -173,7 +174,7 @@ impl Dataset {
         }
     }
 
-    /// Whether the pending changes may take the indexes too far beyond the limit.
+    /// Whether applying the pending index changes could exceed the memory limit by too much.
     fn will_outgrow_memory(&self) -> bool {
         let bytes = GROWTH.bytes();
         bytes > LAG_MIN_BYTES
@@ -181,7 +182,8 @@ impl Dataset {
             && self.lacks_room_for(self.indexes.growth_bytes())
     }
 
-    /// Does a step of the merges of an index. Those of all indexes together may take as much memory as indexes may lag by.
+    /// Runs one step of an index's segment merges. Merges across all indexes share a memory budget equal to the allowed
+    /// lag.
     pub fn merge_segments(&self, index: &LiveIndex) -> bool {
         let allowed_bytes = match self.settings().maxmemory_bytes {
             0 => u64::MAX,
@@ -190,7 +192,8 @@ impl Dataset {
         index.merge_some((allowed_bytes as usize).saturating_sub(search::transient_bytes()))
     }
 
-    /// Whether indexes must not keep so many bytes of deleted keys, which do not count for `maxmemory`.
+    /// Whether `bytes` of deleted keys is more than the indexes may retain. This memory does not count toward
+    /// `maxmemory`.
     pub fn is_too_much_garbage(&self, bytes: u64) -> bool {
         bytes > LAG_MIN_BYTES && {
             let limit_bytes = self.settings().maxmemory_bytes;
@@ -198,7 +201,8 @@ impl Dataset {
         }
     }
 
-    /// Returns the [`Document::growth_bytes`], or `None` if the key is no document.
+    /// Queues a key's current state for an index. Returns its [`Document::growth_bytes`], or `None` if the key is not
+    /// an indexable document.
     fn queue_key(
         &self,
         index: &LiveIndex,
@@ -230,7 +234,7 @@ impl Dataset {
         Some(work())
     }
 
-    /// Locks a slot of database 0, unless that takes long.
+    /// Locks a slot of database 0. Returns `None` after a short timeout.
     pub fn lock_indexed(&self, slot: Slot) -> Option<SlotGuard<'_>> {
         self.keyspace.dbs()[0].try_lock_for(slot, PATIENCE)
     }
@@ -244,7 +248,8 @@ impl Dataset {
         self.feed_expired(index, access, now_ms)
     }
 
-    /// Queues some stale keys, unless that could make writers wait. The slots take turns. Returns false if there was nothing to do.
+    /// Queues some stale keys, rotating through the slots, unless that could make writers wait. Returns false if there
+    /// was nothing to do.
     pub fn refresh_stale_keys(&self, index: &LiveIndex) -> bool {
         if index.stale_keys() == 0 || index.queue.lock().work_bytes() > BEHIND_BYTES / 2 {
             return false;
@@ -255,8 +260,8 @@ impl Dataset {
         true
     }
 
-    /// Queues some stale keys of wanted slots, from the slot `from` on, that were stale at the `mark`. Returns the
-    /// slot in which it has stopped, or `None` if there were no such keys.
+    /// Queues some keys that were stale as of `mark`, starting at slot `from` and skipping slots that `is_wanted`
+    /// rejects. Returns the slot at which it stopped, or `None` if there were no such keys.
     fn feed_stale(
         &self,
         index: &LiveIndex,
@@ -290,7 +295,8 @@ impl Dataset {
         true
     }
 
-    /// After a load, one step serves all indexes that are at the same position.
+    /// Scans and queues the next existing keys. After a load, one step serves all indexes that are at the same
+    /// position.
     ///
     /// Requires: no other thread scans, which [`Dataset::beside_commands`] ensures.
     fn scan_step(&self, index: &LiveIndex, now_ms: i64) {
@@ -329,16 +335,16 @@ impl Dataset {
         *index.scan.lock() = position;
     }
 
-    /// Whether a search that has arrived at a [`stale_mark`] would first have to index more than the queue. On a master, the scan
-    /// for a new index does not count, because no stream waits for it.
+    /// Whether a search would first need stale or unscanned keys to be indexed. `mark` is the [`stale_mark`] at its
+    /// arrival. On a master, a new index's scan does not count, because it blocks no replication stream.
     pub fn has_backlog_for(&self, index: &LiveIndex, fields: Fields, mark: u64) -> bool {
         let needs_scan = fields == Fields::All && (self.is_replica() || !index.is_new);
         needs_scan && index.scan.lock().is_some() && !self.lacks_memory_for(index)
             || index.queue.lock().first_stale(0, mark, &|_| true).is_some()
     }
 
-    /// Makes an index show all keys as they are now, except for the stale ones of hidden slots. Returns the number of
-    /// changes that it has applied then, or `None` if it has become too late.
+    /// Brings an index up to date, except for stale keys in hidden slots. Returns the index's change count at that
+    /// point, or `None` if `is_late` reports a timeout.
     pub fn catch_up(
         &self,
         index: &LiveIndex,
@@ -349,7 +355,7 @@ impl Dataset {
         self.catch_up_in(index, fields, &|slot| !self.keyspace.dbs()[0].is_hidden(slot), access, is_late)
     }
 
-    /// Like [`Dataset::catch_up`], with the stale keys of the wanted slots.
+    /// Like [`Dataset::catch_up`], but `is_wanted` selects the slots whose stale keys are indexed.
     pub fn catch_up_in(
         &self,
         index: &LiveIndex,

@@ -1,4 +1,4 @@
-//! The keys of a command: locks their slots, and looks them up.
+//! Key access for commands: slot locking, lookups and updates.
 //!
 //! The dispatcher locks the slots of all keys that a command names, in order, before the handler runs. With
 //! exclusive access, a slot is locked when it is first used: no other thread holds more than one slot then,
@@ -42,7 +42,7 @@ pub struct Rules {
     pub ignores_expiry: bool,
     /// Lookups update the access time or frequency of keys.
     pub touches: bool,
-    /// The access bits have the time of the last change (LRM).
+    /// The access bits hold the last modification time, as the LRM eviction policies require.
     pub dates_changes: bool,
     /// The enabled classes of keyspace notifications.
     pub notify: Classes,
@@ -50,6 +50,7 @@ pub struct Rules {
     pub writes: bool,
 }
 
+/// A command's access to the keyspace. Holds its slot locks, handles expiry, and records its changes.
 pub struct Keys<'a> {
     data: &'a Dataset,
     rng: &'a mut fastrand::Rng,
@@ -57,7 +58,7 @@ pub struct Keys<'a> {
     guards: Guards<'a>,
     /// With exclusive access, slots are locked when they are first used.
     is_exclusive: bool,
-    /// The command may have used other slots than those that are locked.
+    /// The command may have used slots other than the currently locked ones.
     is_unbounded: bool,
     uses: uses::Uses,
     rules: Rules,
@@ -175,8 +176,8 @@ impl<'a> Keys<'a> {
         found
     }
 
-    /// Returns a key without checking its expiry, for a handler that needs several keys at once and has
-    /// already looked them up. `None` if its slot is not locked.
+    /// Returns a key without checking its expiry, for a handler that has already looked up several keys and needs to
+    /// borrow them together. `None` if the key is missing or its slot is not locked.
     pub fn held(&self, key: &[u8]) -> Option<&Entry> {
         let guard = match &self.guards {
             Guards::One(guard) => guard,
@@ -246,7 +247,7 @@ impl<'a> Keys<'a> {
         entry.map(|entry| entry.into_collection_mut().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Like [`Keys::typed`], for a stream. It is never a part of its entry, so a reference is sufficient.
+    /// Like [`Keys::typed`], for a stream. Streams are never stored inline in an entry, so a plain reference is enough.
     #[inline]
     pub fn stream(&mut self, key: &[u8]) -> Result<Option<&StreamValue>, ReplyError> {
         self.get(key).map(|entry| stream_of(entry).ok_or(ReplyError::WRONG_TYPE)).transpose()
@@ -306,7 +307,7 @@ impl<'a> Keys<'a> {
         empty
     }
 
-    /// Stores a value with an optional expiry at `key`, and replaces any other.
+    /// Stores a value with an optional expiry at `key`, replacing any existing value.
     #[inline]
     pub fn insert(&mut self, key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) {
         if self.data.keyspace.compression().is_on() {
@@ -367,7 +368,7 @@ impl<'a> Keys<'a> {
         self.replaced(self.db, key, old, new);
     }
 
-    /// Publishes the events for a key that has got a whole new value. `old` is `None` if it did not exist.
+    /// Publishes the events for a key whose value was replaced. `old` is `None` if the key did not exist.
     pub fn replaced(&mut self, db: usize, key: &[u8], old: Option<Type>, new: Type) {
         let Some(old) = old else { return };
         self.event_in(db, Classes::OVERWRITTEN, "overwritten", key);
@@ -389,7 +390,8 @@ impl<'a> Keys<'a> {
         self.slot_in(db, &key).insert_entry(entry);
     }
 
-    /// Like [`Keys::insert_entry`], for a value of another key. As in Redis, it begins with the frequency of a new key.
+    /// Like [`Keys::insert_entry`], for a value taken from another key. As in Redis, its access bits are reset as for a
+    /// new key.
     pub fn insert_as_new(&mut self, db: usize, mut entry: Entry) {
         entry.set_access(self.rules.access.created());
         self.insert_entry(db, entry);
@@ -420,7 +422,7 @@ impl<'a> Keys<'a> {
         found
     }
 
-    /// Serves the clients that are blocked on `key`, although no change that wakes them has happened.
+    /// Wakes the clients blocked on `key`, even without a change that would normally do so.
     pub fn wake(&mut self, key: &[u8]) {
         if !self.waiting_for(self.db, key).is_empty() {
             self.effects.note_ready(self.db, key);

@@ -11,18 +11,19 @@ use std::sync::mpsc::{SendError, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Values with a larger free effort are freed in the background.
+/// Values whose free effort (roughly, their number of allocations) exceeds this are freed in the background.
 const MAX_FOREGROUND_EFFORT: usize = 64;
-/// Databases with a larger free effort are freed in the background.
+/// Databases whose total free effort exceeds this are freed in the background.
 const MAX_DATABASE_EFFORT: usize = 10_000;
 
-/// While garbage waits, used memory may grow by this much before its producers have to free it themselves.
+/// How much used memory may grow while frees are queued, before callers must free their values themselves.
 const MAX_GROWTH_BYTES: u64 = 32 << 20;
 
 /// The values and databases that wait for the thread.
 static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog { effort: 0, first_used_bytes: 0 });
 
-/// Deleting keys lets no memory grow, so any amount of them can wait. But clients that also create values can outrun the thread.
+/// Backpressure for the `lazyfree` queue. Deletions alone do not grow memory, so any number may be queued. But clients
+/// that also create values can outpace the thread.
 struct Backlog {
     /// The sum of the free efforts.
     effort: usize,
@@ -101,11 +102,11 @@ pub fn drop_entry(entry: Entry) {
 
 /// Frees an object; a large one is freed in the background.
 pub fn drop_object(object: SharedObject) {
-    // A long string is freed here, and the other thread may take over this core.
+    // This can take a while: a long string is freed inline, and the `lazyfree` thread may preempt this one.
     os::clock::note_wait();
     let effort = object.free_effort();
     if effort > MAX_FOREGROUND_EFFORT {
-        // A snapshot that has the object accounts for it.
+        // If a snapshot shares the object, the snapshot accounts for its memory.
         let charge = QUEUED.charge(if object.is_unique() { object.memory_bytes() } else { 0 });
         send_or_free(1, effort, move || drop((object, charge)));
     }
@@ -157,7 +158,7 @@ pub(crate) fn drop_index(index: impl Send + 'static, bytes: usize) {
     send(0, move || drop((index, charge)));
 }
 
-/// Whether the last [`purge`] has not ended.
+/// Whether a [`purge`] is in progress.
 pub fn is_purging() -> bool {
     IS_PURGING.load(Ordering::Relaxed)
 }
@@ -173,7 +174,7 @@ pub fn purge(mailboxes: &Mailboxes) {
 /// Waits until all garbage so far was freed, and returns its memory to the operating system. Until then, the pages belong to
 /// the IO threads, so the calling thread cannot reuse them.
 ///
-/// Requires: no exclusive access, which keeps the IO threads from their mail.
+/// Requires: the caller has no exclusive access, which would prevent the IO threads from reading their mail.
 pub fn finish_and_purge(mailboxes: &Mailboxes) {
     /// An IO thread may be in DEBUG SLEEP, or be stopped for the shutdown.
     const MAIL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -201,7 +202,7 @@ impl Drop for PurgeOnDrop {
     }
 }
 
-/// Lets the thread run `free`, after all earlier jobs.
+/// Queues `free` to run on the `lazyfree` thread after all earlier jobs.
 fn send(objects: usize, free: impl FnOnce() + Send + 'static) {
     static HELPER: OnceLock<Option<Sender<Job>>> = OnceLock::new();
     // Without the thread, the garbage is freed here.

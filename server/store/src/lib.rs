@@ -1,12 +1,15 @@
-//! The dataset, and everything that is notified of its changes: the write log, clients that watch, cache or
-//! wait for keys, and subscribers of keyspace notifications.
+//! The dataset: key access, expiry, eviction and memory management. Each change is reported to the write log, WATCH,
+//! client-side caching, blocked clients, keyspace notifications and search indexes.
 //!
-//! | state | who changes it |
+//! [`Dataset`] owns all of this state, and is shared by all threads. Start with [`Keys`], through which a command reads
+//! and writes its locked slots. [`Effects`] collects the command's log entries and notifications.
+//!
+//! | state | changed by |
 //! |---|---|
-//! | keys | a command through its [`Keys`], and the server through the methods of [`Dataset`] |
-//! | the role | replication, and the start of the process: [`History::set_replica`] needs exclusive access |
-//! | `maxmemory` | `Config`, with exclusive access: for CONFIG SET, and for the memory monitor if it is a percentage. This crate only reads it |
-//! | the limits that follow from the container | the memory monitor, which passes each plan of the [`memory_policy`] to [`MemoryLimits::set`] |
+//! | keys | commands through [`Keys`], and the server through the methods of [`Dataset`] |
+//! | the role | replication and startup: [`History::set_replica`] needs exclusive access |
+//! | `maxmemory` | `Config`, with exclusive access: on CONFIG SET, or by the memory monitor if it is a percentage. This crate only reads it |
+//! | limits derived from the container | the memory monitor, which passes each [`memory_policy`] plan to [`MemoryLimits::set`] |
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod throttle;
@@ -77,7 +80,8 @@ use write_log::{Backlog, WriteLog};
 /// Clients that write must wait if the AOF is further behind the write log than this.
 const AOF_BEHIND_MAX_BYTES: u64 = 64 << 20;
 
-/// The keys and the parts that belong to them. Operations that concern several parts are methods of this type.
+/// The keyspace and the components that track its changes. Operations that span several components are methods of this
+/// type.
 pub struct Dataset {
     keyspace: Keyspace,
     log: WriteLog,
@@ -136,7 +140,7 @@ impl Dataset {
         log.set_backlog(Backlog::Absent);
         let partitions = match settings.cluster_enabled {
             true => Partitions::PER_SLOT,
-            // Nodes with one seed accept the SCAN cursors of each other, which depend on the partitions.
+            // Nodes with the same seed must accept each other's SCAN cursors, so use a fixed partition layout.
             false if !settings.hash_seed.is_empty() => Partitions::standalone(16, 1),
             false => Partitions::standalone(settings.databases, settings.io_threads.max),
         };
@@ -185,7 +189,7 @@ impl Dataset {
         self.config.settings_shared()
     }
 
-    /// Records that this IO thread begins a batch, and the time at which it sees the keys.
+    /// Records that an IO thread is beginning a batch, and the time that the batch uses for expiry.
     #[inline]
     pub fn set_batch_clock(&self, thread: usize, now_ms: i64) {
         self.batch_clocks.set(thread, now_ms);
@@ -207,8 +211,9 @@ impl Dataset {
         self.log.end().saturating_sub(self.aof_offset.load(Ordering::Relaxed))
     }
 
-    /// Returns which commands must wait. Beside the [holds](Holds), writes wait for an AOF or in-sync replicas that are far
-    /// behind, and at the limits of memory. These waits are computed here, because their figures change with each write.
+    /// Returns which commands are paused. In addition to explicit [holds](Holds), writes pause when the AOF or the
+    /// in-sync replicas are far behind, or at a memory limit. Those conditions change with every write, so they are
+    /// computed on demand.
     #[inline]
     pub fn paused(&self) -> PauseScope {
         let is_behind = self.aof_behind_bytes() > AOF_BEHIND_MAX_BYTES

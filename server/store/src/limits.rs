@@ -1,4 +1,4 @@
-//! The limits that the [memory policy](crate::memory_policy) has set for commands, and the memory that counts for them.
+//! The limits that the [memory policy](crate::memory_policy) sets for commands, and the memory that counts toward them.
 
 use crate::Dataset;
 use crate::memory_policy::Plan;
@@ -10,10 +10,10 @@ use std::thread::LocalKey;
 use std::time::Duration;
 use threads::Bell;
 
-/// A thread looks at the resident memory each time that it has evicted or received this much.
+/// Number of bytes that a thread evicts or receives between checks of resident memory.
 const LOOK_INTERVAL_BYTES: u64 = 256 << 10;
 
-/// 0 means no limit.
+/// The limits from the latest memory plan, in bytes. 0 means no limit.
 #[derive(Default)]
 pub struct MemoryLimits {
     ceiling_bytes: AtomicU64,
@@ -24,8 +24,8 @@ pub struct MemoryLimits {
     /// See [`Plan::outdated_above_bytes`].
     outdated_above_bytes: AtomicU64,
     outdated: Bell,
-    /// The dataset was beyond `maxmemory` when the snapshot's large values were last measured, and no eviction has ended this.
-    /// Otherwise, an excess may consist of parts that commands have copied from these values since.
+    /// Whether the dataset exceeded `maxmemory` when the snapshot's large values were last measured, and eviction has
+    /// not yet fixed that. If not, an apparent excess may just be copy-on-write data that has not been measured.
     exceeds_maxmemory: AtomicBool,
 }
 
@@ -43,7 +43,7 @@ impl MemoryLimits {
     }
 
     pub(crate) fn set_exceeds_maxmemory(&self, exceeds: bool) {
-        // Writing an unchanged value would remove it from the caches of other cores.
+        // Avoid a redundant store, which would invalidate the cache line on other cores.
         if self.exceeds_maxmemory.load(Relaxed) != exceeds {
             self.exceeds_maxmemory.store(exceeds, Relaxed);
         }
@@ -66,13 +66,13 @@ impl MemoryLimits {
         Some(self.link_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// Must be called before so many bytes are evicted. See [`Plan::resident_limit_bytes`].
+    /// Must be called before evicting `bytes` bytes. See [`Plan::resident_limit_bytes`].
     pub(crate) fn note_eviction(&self, bytes: u64) {
         thread_local!(static EVICTED_BYTES: Cell<u64> = const { Cell::new(0) });
         self.look_if_due(&EVICTED_BYTES, bytes, self.resident_bytes.load(Relaxed));
     }
 
-    /// Must be called for the bytes that clients or the master have sent.
+    /// Counts bytes received from clients or the master, and periodically checks resident memory.
     #[inline]
     pub fn note_input(&self, bytes: u64) {
         thread_local!(static RECEIVED_BYTES: Cell<u64> = const { Cell::new(0) });
@@ -105,7 +105,7 @@ impl MemoryLimits {
         self.outdated.ring();
     }
 
-    /// Waits until a new plan is needed. Returns false if the time has passed first.
+    /// Waits until a new plan is requested. Returns false on timeout.
     pub fn wait_until_outdated(&self, at_most: Duration) -> bool {
         self.outdated.rings_within(at_most)
     }
@@ -116,7 +116,7 @@ impl MemoryLimits {
         self.is_outgrown.load(Relaxed)
     }
 
-    /// Whether writes must wait until waste has been freed, or the snapshot has written what it keeps.
+    /// Whether writes are paused until wasted memory is released or the snapshot drains its queue.
     #[inline]
     pub fn holds_writes(&self) -> bool {
         self.is_outgrown() || self.snapshot_bytes().is_some_and(|limit_bytes| SNAPSHOT.bytes() > limit_bytes)
@@ -137,17 +137,17 @@ impl Dataset {
             + SEARCHES.bytes()
     }
 
-    /// Returns the memory that counts for the container's ceiling.
+    /// Returns used memory minus work in progress. This is what counts toward the container's ceiling.
     pub fn counted_bytes(&self) -> u64 {
         memory::used_bytes().saturating_sub(self.work_bytes() + UNMEASURED.bytes())
     }
 
-    /// Whether so many more bytes would exceed `maxmemory` or the container's ceiling.
+    /// Whether allocating `bytes` more would exceed `maxmemory` or the container's ceiling.
     pub fn lacks_room_for(&self, bytes: u64) -> bool {
         self.missing_bytes(bytes, 0) > 0
     }
 
-    /// Returns how much must be freed for so many more bytes, if `maxmemory` may be exceeded by `overshoot_bytes`.
+    /// Returns how much must be freed to fit `bytes` more, allowing `maxmemory` to be exceeded by `overshoot_bytes`.
     pub fn missing_bytes(&self, bytes: u64, overshoot_bytes: u64) -> u64 {
         let excess = |used: u64, limit: u64| used.saturating_add(bytes).saturating_sub(limit);
         let for_maxmemory = match self.limit_bytes(&self.config.settings()) {
@@ -157,7 +157,7 @@ impl Dataset {
         for_maxmemory.max(self.limits.ceiling_bytes().map_or(0, |limit| excess(self.counted_bytes(), limit)))
     }
 
-    /// Returns the memory that certainly counts for `maxmemory`.
+    /// Returns a lower bound on the memory that counts toward `maxmemory`.
     pub(crate) fn certainly_counted_bytes(&self) -> u64 {
         let unknown_bytes = match self.limits.exceeds_maxmemory.load(Relaxed) {
             true => 0,

@@ -41,7 +41,7 @@ impl Dataset {
         }
     }
 
-    /// Adds the subscribers of the channels that name the fields of a hash.
+    /// Adds deliveries for the subkey notifications, which list the changed hash fields.
     ///
     /// Requires: [`Classes::names_fields`].
     #[cold]

@@ -19,7 +19,7 @@ pub struct OwnExpiries {
 }
 
 impl OwnExpiries {
-    /// Remembers a key of database `db` that a client has given an expiry, or one of whose fields it has.
+    /// Records that a client has set an expiry on `key` in database `db`, or on one of its fields.
     pub fn note(&self, db: usize, key: &[u8]) {
         self.keys.lock().insert((db, key.into()));
     }
@@ -52,8 +52,8 @@ impl OwnExpiries {
 }
 
 impl Dataset {
-    /// Checks the keys after `last` while many of them have expired, and moves `last` forward. Returns how many keys it removed.
-    /// Nothing is logged, as for all writes of a replica's own clients.
+    /// Checks the keys after `last`, advancing it for as long as many of them have expired. Like all local writes on a
+    /// replica, the deletions are not logged.
     pub(crate) fn expire_own(&self, last: &mut Option<NotedKey>, now_ms: i64, budget: &TimeBudget) -> Turn {
         let mut effects = Effects::default();
         let effort = self.config.settings().active_expire_effort;
@@ -73,7 +73,8 @@ impl Dataset {
         Turn { expired_keys: effects.expired, is_behind: end == End::Behind }
     }
 
-    /// Returns whether anything was removed, including the note of a key in which nothing expires.
+    /// Removes a tracked key or its fields if they have expired, and stops tracking a key with no expiry left. Returns
+    /// whether it did either.
     fn expire_if_due(
         &self,
         noted: &NotedKey,

@@ -1,4 +1,5 @@
-//! The one way to change data outside a command. Commands use [`Keys`](crate::Keys).
+//! Writes initiated by the server. All changes outside commands go through this module; commands use
+//! [`Keys`](crate::Keys).
 //!
 //! | change | function |
 //! |---|---|
@@ -14,7 +15,8 @@ use session::{Mail, Ticket};
 use threads::SoleAccess;
 
 impl Dataset {
-    /// Lets snapshots save the slot, and calls `change`. Then logs what that has recorded, and tells all who follow the keys.
+    /// Calls `change` after preparing the slot for running snapshots. Then logs the recorded effects and sends all
+    /// notifications.
     pub(crate) fn write_slot<T>(
         &self,
         slot: &mut SlotGuard<'_>,
@@ -39,7 +41,7 @@ impl Dataset {
         result
     }
 
-    /// Logs the commands, each with its database, that repeat what the caller has done with sole access.
+    /// Logs (database, command) pairs that reproduce changes the caller has made with sole access.
     pub fn log_own<'a>(
         &self,
         _: &SoleAccess<'_>,

@@ -63,9 +63,9 @@ type Names = HashMap<Arc<[u8]>, Subscribers>;
 #[derive(Default)]
 pub struct PubSub {
     spaces: [RwLock<Names>; 3],
-    /// The number of names in each space. Can be read without a lock.
+    /// The number of channels or patterns of each kind, readable without a lock.
     counts: [AtomicUsize; 3],
-    /// The `Subscriptions` of each client have a reference to this.
+    /// Cloned by each subscribed client, so that the reference count tracks their number.
     clients: Arc<()>,
 }
 
@@ -84,7 +84,7 @@ impl PubSub {
         self.counts[space as usize].load(Ordering::Relaxed)
     }
 
-    /// Whether no client would get a message that is published to any channel.
+    /// Whether there are no channel or pattern subscriptions.
     #[inline]
     pub(crate) fn is_silent(&self) -> bool {
         self.count(SubscriptionKind::Channels) + self.count(SubscriptionKind::Patterns) == 0
@@ -161,7 +161,7 @@ impl PubSub {
         }
     }
 
-    /// Addresses further messages for a client to thread `to`, instead of the thread in its session.
+    /// Moves a client's subscriptions from its session's thread to thread `to`.
     pub fn move_subscriber(&self, session: &Session, to: usize) {
         let Some(own) = session.subscriptions() else { return };
         for space in SubscriptionKind::ALL {

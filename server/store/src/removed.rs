@@ -17,13 +17,13 @@ use protocol::Slot;
 /// The reason why the server removed a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RemovalReason {
-    /// Together with its search index.
+    /// The key was deleted together with its search index.
     Deleted,
     Expired,
     Evicted,
 }
 
-/// The position of a deletion of all keys of a slot, in steps.
+/// A cursor for incrementally deleting all keys in a slot.
 pub struct SlotDeletion {
     slot: Slot,
     db: usize,
@@ -33,7 +33,7 @@ pub struct SlotDeletion {
 impl SlotDeletion {
     /// A step removes about this many keys of a large slot.
     const STEP_KEYS: usize = 256;
-    /// A slot with at most so many keys takes one step.
+    /// Slots with at most this many keys are emptied in one step.
     const SMALL_SLOT_KEYS: usize = 2048;
 
     session::reader!(slot: Slot);
@@ -100,7 +100,8 @@ impl Dataset {
             RemovalReason::Expired => (Classes::EXPIRED, "expired", settings.lazyfree_expire),
             RemovalReason::Evicted => (Classes::EVICTED, "evicted", settings.lazyfree_eviction),
         };
-        // Eviction cannot wait for the next measurement of the snapshot, because it would go on until memory is freed.
+        // Estimate what the snapshot retains. Otherwise eviction would see no progress, and keep evicting until the
+        // next measurement.
         let must_guess = why == RemovalReason::Evicted && SHARED_WITH_SNAPSHOT.bytes() > 0;
         let before_bytes = if must_guess { self.counted_bytes() } else { 0 };
         let Some(entry) = slot.remove(key) else { return false };
@@ -111,7 +112,7 @@ impl Dataset {
             drop(entry);
         }
         if must_guess {
-            // If a snapshot has saved the value earlier, it keeps what was not freed.
+            // Whatever was not freed is still held by a snapshot that captured the value earlier.
             let freed_bytes = before_bytes.saturating_sub(self.counted_bytes());
             UNMEASURED.add(entry_bytes.saturating_sub(freed_bytes) as i64);
         }
@@ -198,7 +199,8 @@ impl Dataset {
         while !self.delete_some(&mut deletion, &mut Vec::new()) {}
     }
 
-    /// Like [`Dataset::delete_slot`], for one step. The caller frees `garbage` when it holds no lock. Returns true at the end.
+    /// Runs one step of [`Dataset::delete_slot`], and returns true when finished. The caller frees `garbage` after
+    /// releasing its locks.
     pub fn delete_some(&self, deletion: &mut SlotDeletion, garbage: &mut Vec<Entry>) -> bool {
         let Some(db) = self.keyspace.dbs()[deletion.db..].iter().find(|db| db.is_used(deletion.slot)) else {
             return true;

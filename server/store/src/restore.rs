@@ -1,9 +1,10 @@
-//! Whether the dataset is being restored.
+//! Tracks a `balas restore` into this dataset.
 //!
-//! The *note* belongs to the dataset, so it is saved and replicated. The *claim* belongs to the connections of one run of
-//! `balas restore`, and lets memory exceed `maxmemory`.
+//! The *note* marks a restore as unfinished. It is part of the dataset, so it is saved and replicated. The *claim* is
+//! held by the connections of one `balas restore` run, and allows memory to exceed `maxmemory`.
 //!
-//! **Invariant:** other clients are never refused or held for a restore. Without a claim, all limits are the normal ones.
+//! **Invariant:** a restore never causes other clients' commands to be rejected or paused. Without a claim, the normal
+//! limits apply.
 
 use config::Settings;
 use config::container::usable_memory_bytes;
@@ -11,9 +12,11 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Other clients may exceed the limit of the restore by at least this much, which covers its running command.
+/// The minimum headroom that other clients get above the restore's limit, to cover the restore's in-flight command.
 const MARGIN_BYTES: u64 = 4 << 20;
 
+/// The progress of a restore.
+///
 /// ```text
 ///  None ── note ──▶ Running ── end ──▶ Saving ── the files have the data ──▶ None
 ///                     ▲ │ disconnect     ▲
@@ -39,10 +42,10 @@ impl RestoreState {
     }
 }
 
-/// The point just before the end of a restore. The files must get beyond it.
+/// The dataset's position just before a restore ended. The restore is durable once the data files are past it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Unsaved {
-    /// By [`Dataset::changes`](crate::Dataset::changes).
+    /// The value of [`Dataset::changes`](crate::Dataset::changes) at that point.
     pub changes: u64,
     pub log_offset: u64,
 }
@@ -51,7 +54,7 @@ pub struct Unsaved {
 struct Inner {
     note: Option<Vec<u8>>,
     unsaved: Option<Unsaved>,
-    /// The name of the run that has the claim, and its clients. It has two while it replaces its connection.
+    /// The name of the run that holds the claim. `clients` lists its connections: two while it reconnects.
     run: Vec<u8>,
     clients: BTreeSet<u64>,
     /// The run has chosen the compression dictionary.
@@ -79,18 +82,18 @@ impl Restore {
         self.inner.lock().note.clone()
     }
 
-    /// Returns whether a restore begins with this note.
+    /// Sets the note. Returns true if there was none, which means that a restore is starting.
     pub fn set_note(&self, note: &[u8]) -> bool {
         self.inner.lock().note.replace(note.to_vec()).is_none()
     }
 
-    /// Takes the state of a dataset that is loaded.
+    /// Replaces the restore state with the note from a loaded dataset.
     pub fn replace(&self, note: Option<Vec<u8>>) {
         let mut inner = self.inner.lock();
         (inner.note, inner.unsaved) = (note, None);
     }
 
-    /// Removes the note, and returns whether there was one. Only the claim of this client stays.
+    /// Removes the note, and returns whether there was one. Releases the claim for all clients except `client`.
     pub fn end(&self, client: u64, unsaved: Unsaved) -> bool {
         self.keep_clients(|other| *other == client);
         let mut inner = self.inner.lock();
@@ -105,7 +108,8 @@ impl Restore {
         self.inner.lock().unsaved.take_if(|unsaved| *unsaved == saved);
     }
 
-    /// Lets a client exceed `maxmemory` by `bytes`, as far as the machine allows. The error is a client of another run.
+    /// Allows a client to exceed `maxmemory` by `bytes`, within the machine's capacity. If another run holds the claim,
+    /// the error is its client ID.
     pub fn claim(&self, client: u64, run: &[u8], bytes: u64, settings: &Settings) -> Result<(), u64> {
         let bytes_max = Restore::claimable_bytes(settings);
         let own = bytes.min(bytes_max);
@@ -121,7 +125,8 @@ impl Restore {
         Ok(())
     }
 
-    /// With the margin for other clients, a claim takes at most half of what the container or machine has beyond `maxmemory`.
+    /// Returns the largest possible claim. Including the margin for other clients, it uses at most half of the
+    /// container's or machine's memory above `maxmemory`.
     pub fn claimable_bytes(settings: &Settings) -> u64 {
         match settings.maxmemory_bytes {
             0 => 0,
@@ -161,7 +166,7 @@ impl Restore {
         self.own_spare_bytes.load(Relaxed)
     }
 
-    /// Returns how far it may do so before [`AtLimit`](crate::AtLimit) applies.
+    /// Returns how far memory may exceed `maxmemory` before [`AtLimit`](crate::AtLimit) applies to other clients.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.spare_bytes.load(Relaxed)
     }

@@ -6,12 +6,15 @@ use crate::{AtLimit, Dataset, evict, headroom};
 use config::Settings;
 use os::clock;
 
-/// Large values can be written faster than small ones are evicted. So if used memory exceeds the ceiling by this fraction, a
-/// command evicts for up to [`MAX_SLICES`] times what `maxmemory-eviction-tenacity` allows.
+/// Large values can be written faster than small ones are evicted. So while usage is more than `1 / OVERSHOOT_FRACTION`
+/// above the ceiling, a command evicts for up to [`MAX_SLICES`] time slices of `maxmemory-eviction-tenacity`.
 const OVERSHOOT_FRACTION: u64 = 128;
 const MAX_SLICES: usize = 64;
 
-/// Like [`evict::make_room`], which has the conditions.
+/// Evicts keys for `maxmemory` and the container's ceiling. Returns false if a command that needs memory must fail with
+/// OOM.
+///
+/// Requires: no slot is locked. The caller sends the invalidations in `changes` afterwards.
 #[inline]
 pub fn make_room(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalidations) -> bool {
     match data.limits.ceiling_bytes().is_some() || data.defrag.cpu_percent() == URGENT_PERCENT {
@@ -50,8 +53,8 @@ fn make_room_near_limit(
     has_room
 }
 
-/// Must be called after a command of the master that may have removed a key. A replica does not evict, but the master's
-/// evictions leave the same gaps.
+/// Helps an urgent defragmentation pass. Must be called after each command from the master that may have removed a key,
+/// because replicated evictions fragment memory just like local ones.
 ///
 /// Requires: no slot is locked.
 #[inline]
@@ -61,7 +64,7 @@ pub fn note_removal_by_master(data: &Dataset) {
     }
 }
 
-/// Returns the memory that counts for `maxmemory` afterwards.
+/// Evicts keys down to `ceiling_bytes`. Returns the remaining usage that counts toward `maxmemory`.
 fn evict_for_ceiling(
     data: &Dataset,
     settings: &Settings,

@@ -1,4 +1,4 @@
-//! How snapshots, expiry and defragmentation give way to commands.
+//! Makes snapshots, expiry and defragmentation yield the CPU to commands.
 
 use os::clock;
 use std::cell::Cell;
@@ -13,23 +13,25 @@ thread_local! {
     static CONTESTED_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Lets other threads run regularly, if a background thread shares a core with IO threads. Otherwise, commands would
-/// have to wait until the scheduler interrupts it, which takes milliseconds.
+/// Makes a background thread yield regularly if it shares a core with IO threads. Otherwise, commands would wait
+/// milliseconds for the scheduler to preempt it.
 ///
-/// The background thread works for as long as others have just worked. So it uses all the time in which the IO threads wait for clients, and
-/// half of the core if they never do. Beside other busy processes it seldom yields, or it would get far less than its share.
+/// After each yield, the thread runs for as long as the others just did. It thus gets all the time in which the IO
+/// threads are idle, and half of the core if they never are. If other processes compete for the core, it rarely yields,
+/// because it would get far less than its fair share.
 pub struct Throttle {
     shares_a_core: bool,
-    /// The time when it began to work again.
+    /// When the thread last resumed work.
     since: Instant,
-    /// How long it works before it lets others run.
+    /// How long the thread runs before it yields again.
     turn: Duration,
 }
 
 impl Throttle {
     const MIN_TURN: Duration = Duration::from_micros(20);
     const MAX_TURN: Duration = Duration::from_millis(1);
-    /// The thread does not yield for so many times as long as other processes have run, up to a limit.
+    /// After losing the core to other processes, the thread stops yielding for this multiple of the lost time, up to
+    /// `MAX_CONTEST`.
     const CONTEST_FACTOR: u32 = 8;
     const MAX_CONTEST: Duration = Duration::from_millis(100);
 
@@ -37,7 +39,7 @@ impl Throttle {
         Throttle { shares_a_core: *CORES <= io_threads, since: clock::monotonic(), turn: Self::MIN_TURN }
     }
 
-    /// Returns how long others have run.
+    /// Yields the CPU if the time slice is used up. Returns how long other threads ran.
     pub fn pause_if_due(&mut self) -> Duration {
         if !self.shares_a_core || self.since.elapsed() < self.turn {
             return Duration::ZERO;
@@ -58,7 +60,7 @@ impl Throttle {
         waited
     }
 
-    /// Returns for how long not to yield after a wait, of which this process has used `own`.
+    /// Returns how long to stop yielding, given that the last yield lasted `waited` and this process used `own` of it.
     fn contest(waited: Duration, own: Duration) -> Duration {
         let foreign = waited.saturating_sub(own);
         if foreign > Self::MAX_TURN {

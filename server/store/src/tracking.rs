@@ -37,7 +37,7 @@ pub struct Tracking {
     table: KeyTable,
 }
 
-/// The figures of INFO.
+/// Tracking metrics for INFO.
 pub struct Summary {
     pub clients: usize,
     pub keys: usize,
@@ -51,7 +51,7 @@ pub struct Invalidations {
     /// Clients that have read a changed key, the key, and whether a client changed it (otherwise the server
     /// did, and NOLOOP does not apply).
     invalidated: Vec<(u64, Arc<[u8]>, bool)>,
-    /// The changed keys with a prefix of a client in BCAST mode. The flag has the same meaning.
+    /// The changed keys that match a BCAST prefix, each with whether a client changed it.
     all: Vec<(Arc<[u8]>, bool)>,
     /// A database was emptied.
     flushed: bool,
@@ -111,7 +111,7 @@ impl Tracking {
     /// Turns tracking on for a client, or changes its options.
     pub fn begin(&self, mailboxes: &Mailboxes, session: &mut Session, options: TrackingOptions) {
         if options.is_broadcast {
-            // The client must not hear of earlier changes.
+            // Flush pending broadcasts first, so that this client does not receive earlier changes.
             self.broadcast_all(mailboxes);
         }
         let mut options = Box::new(options);
@@ -196,10 +196,11 @@ impl Tracking {
         self.broadcasts.collect(mailboxes, &mut changes.all, None, receipt);
     }
 
-    /// Returns the messages for the clients that have read the changed keys. `no_loop` is not told of changes by a client.
+    /// Builds the messages for clients that have read the changed keys. `no_loop` is the writer, if it has opted out of
+    /// its own changes.
     fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<Addressed> {
         let (clients, mut messages) = (self.clients.read(), Vec::new());
-        // Changes of one key follow each other, so their clients can share one message.
+        // Entries for the same key are adjacent, so their clients can share one message.
         for of_key in changes.invalidated.chunk_by(|(_, a, _), (_, b, _)| Arc::ptr_eq(a, b)) {
             let mut message = None;
             for (client, key, by_client) in of_key {
@@ -281,7 +282,7 @@ pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Records that the target of a client's redirection has disconnected, and tells the client.
+/// Records that a client's REDIRECT target has disconnected, and notifies the client.
 pub fn redirect_broke(session: &mut Session, target: u64, out: &mut Vec<u8>) {
     if session.break_redirect(target) && session.resp() == Resp::V3 {
         let mut reply = Reply::new(out, Resp::V3);

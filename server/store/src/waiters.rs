@@ -16,7 +16,7 @@
 //! element in between. If such a command makes another key ready, the clients of that key are next.
 //!
 //! **Invariant:** a waiter is added, run and removed only while the slots of all keys of its command are
-//! locked. So two threads cannot run it at once. When the timeout of a client ends, either its waiter is
+//! locked. So two threads cannot run it concurrently. When a client times out, either its waiter is
 //! still there and is removed, or the reply is already in the mailbox.
 //!
 //! Without cluster mode, the other keys of a waiting command can be in slots that are not locked. If these
@@ -55,7 +55,7 @@ pub struct Waiters {
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
-/// The figures of INFO.
+/// Blocked client metrics for INFO.
 #[derive(Default)]
 pub struct Summary {
     pub keys: usize,
@@ -64,18 +64,18 @@ pub struct Summary {
     pub with_deadline: usize,
 }
 
-/// What the [`Summary`] needs. It is kept up to date, so that INFO visits no waiter.
+/// Running totals for the [`Summary`], so that INFO need not iterate over the waiters.
 #[derive(Default)]
 struct Counts {
     /// The number of waiters, by the database and the hash of a key.
     by_key: HashMap<(usize, u64), usize>,
-    /// The same for those that wait for a consumer group.
+    /// Like `by_key`, for waiters blocked on a consumer group.
     by_group_key: HashMap<(usize, u64), usize>,
     with_deadline: usize,
 }
 
 impl Counts {
-    /// Counts a waiter that comes (1) or goes (-1).
+    /// Updates the counts for an added (`change` = 1) or removed (`change` = -1) waiter.
     fn add(&mut self, waiter: &Waiter, change: isize) {
         if waiter.deadline_ms.is_some() {
             self.with_deadline = self.with_deadline.saturating_add_signed(change);
@@ -162,7 +162,7 @@ pub fn error_reply(error: &ReplyError) -> Vec<u8> {
 }
 
 impl Dataset {
-    /// Returns the counters for clients that a thread without counters of its own unblocks.
+    /// Returns the shared counters used when a non-IO thread unblocks a client.
     pub fn waiter_stats(&self) -> &ThreadStats {
         self.waiters.stats.get_or_init(|| self.stats.thread())
     }
@@ -198,7 +198,7 @@ impl Dataset {
         }
     }
 
-    /// Asks the threads of the waiters whose [time](Waiters::retry_at) has come to run their commands.
+    /// Asks the IO threads to rerun the blocked commands whose [retry time](Waiters::retry_at) has passed.
     pub fn retry_waiters(&self, now_ms: i64) {
         let mut due = BTreeMap::new();
         self.waiters.retries_ms.lock().retain(|&client, &mut at_ms| {
@@ -233,8 +233,8 @@ impl Dataset {
         }
     }
 
-    /// Unblocks a client that waits for keys, with an error or as after its timeout. Returns false if it does
-    /// not wait for keys.
+    /// Unblocks a client that is blocked on keys, replying with `error` or as if it had timed out. Returns false if it
+    /// is not blocked on keys.
     pub fn unblock(
         &self,
         _: ExclusiveProof<'_>,
@@ -253,10 +253,13 @@ impl Dataset {
         true
     }
 
-    /// Unblocks all clients with an error and disconnects them, because this node becomes a replica. Clients that wait for
-    /// keys and follow redirections get `redirect` instead, unless this node can still serve them. In a cluster with the
-    /// identity of Valkey, all clients that wait for keys are left to the new routing table. `is_silent`: only clients that
-    /// follow redirections get an error.
+    /// Unblocks all clients with an error and disconnects them, because this node is becoming a replica. The exceptions
+    /// are:
+    ///
+    /// - Clients that are blocked on keys and follow redirects get `redirect` instead, or stay blocked if a replica can
+    ///   serve them.
+    /// - In a cluster that identifies as Valkey, clients blocked on keys are handled by the routing table update.
+    /// - If `is_silent` is set, clients that do not follow redirects are disconnected without an error.
     pub fn unblock_all(
         &self,
         exclusive: &mut dyn ExclusiveAccess,
@@ -301,10 +304,10 @@ impl Dataset {
         }
     }
 
-    /// Makes the thread of a connection close it.
+    /// Marks a connection for closing, and notifies its IO thread.
     pub fn close_asap(&self, _: ExclusiveProof<'_>, thread: usize, conn: &mut Conn) {
         conn.close_asap();
-        // No element may be popped for this client, and no message published to it, any more.
+        // Unregister now, so that no more elements are popped for this client and no more messages are sent to it.
         self.forget_waiter(conn.session_mut());
         self.pubsub.forget(conn.session_mut());
         if let Some(feed) = conn.feed() {

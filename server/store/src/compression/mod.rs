@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use threads::{Bell, Loading};
 
-/// The time between two looks of the `compression` thread, while keys are written and otherwise.
+/// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Writes stop waiting for a conversion that has left memory above the limit for so many steps in a row.
@@ -33,7 +33,7 @@ const AWAITED_STEPS: usize = 4096;
 #[derive(Default)]
 pub struct CompressionWork {
     upkeep: Mutex<Option<Upkeep>>,
-    /// For a dataset that a replica loads beside its own.
+    /// The state for a dataset that a replica is loading alongside its current one.
     staged: Mutex<Option<Upkeep>>,
     /// Has its own lock, because `upkeep` is locked throughout a review.
     status: Mutex<Option<Status>>,
@@ -49,7 +49,7 @@ impl CompressionWork {
         self.status.lock().is_some_and(|status| status.is_converting)
     }
 
-    /// Returns how often a new dictionary was taken.
+    /// Returns the number of times that the dictionary has been replaced.
     pub fn trainings(&self) -> u64 {
         self.trainings.load(Relaxed)
     }
@@ -64,13 +64,14 @@ struct Status {
     steps_over_limit: usize,
 }
 
-/// The work for one [generation](keyspace::compression::Compression::generation) of a keyspace.
+/// The review and conversion state for one [generation](keyspace::compression::Compression::generation) of a keyspace.
 struct Upkeep {
     generation: u64,
     schedule: Schedule,
-    /// With the time that it has taken so far.
+    /// The running conversion, and the time spent on it so far.
     conversion: Option<(Conversion, Duration)>,
-    /// The keys may be from before compression was turned on. A sample can miss those that gain most.
+    /// Some keys may predate compression. This forces a conversion, because a sample can miss the keys that benefit
+    /// most.
     has_unvisited_keys: bool,
     /// The consecutive steps of the conversion after which memory was still above the limit.
     steps_over_limit: usize,
@@ -79,7 +80,7 @@ struct Upkeep {
     rng: fastrand::Rng,
 }
 
-/// An [`Upkeep`] with what it works on.
+/// Runs reviews and conversions on a keyspace, using its locked [`Upkeep`].
 struct Worker<'a> {
     data: &'a Dataset,
     keyspace: &'a Keyspace,
@@ -143,7 +144,7 @@ impl<'a> Worker<'a> {
             Some(Status { generation, schedule, is_converting, steps_over_limit });
     }
 
-    /// Makes a step of the running conversion.
+    /// Runs one step of the current conversion.
     fn convert(&mut self) -> Progress {
         let Some((conversion, took)) = &mut self.upkeep.conversion else { return Progress::Complete };
         let began = clock::monotonic();

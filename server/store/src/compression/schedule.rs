@@ -2,18 +2,19 @@
 
 use keyspace::compression::Preference;
 
-/// Fewer new keys cause no review of their own.
+/// The minimum number of new keys that triggers a review.
 const MIN_NEW_KEYS: usize = 64;
-/// Above half of the limit, a review is due when memory has grown by one part in so many. Below, when it has doubled.
+/// Above half the memory limit, a review is due when usage grows by `1 / TIGHT_GROWTH_DIVISOR`. Below that, usage must
+/// double.
 const TIGHT_GROWTH_DIVISOR: u64 = 16;
-/// The rest after a review and after a conversion, as multiples of the time that they took.
+/// The pauses after a review and after a conversion, as multiples of their durations.
 const REVIEW_REST_FACTOR: i64 = 200;
 const CONVERSION_REST_FACTOR: i64 = 20;
 const MIN_REST_MS: i64 = 1000;
 const MAX_REVIEW_REST_MS: i64 = 10_000;
-/// With fewer changes than one for so many keys, the rest is as many times longer.
+/// With fewer than `keys / FEW_CHANGES_DIVISOR` changes, the pause is multiplied by this value.
 const FEW_CHANGES_DIVISOR: u64 = 8;
-/// After this time, a dictionary is replaced, so that it loses the parts of deleted values.
+/// The age at which a dictionary is replaced, so that it does not retain fragments of deleted values.
 const MAX_AGE_MS: i64 = 24 * 3600 * 1000;
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -38,20 +39,20 @@ impl Figures {
 
 #[derive(Clone, Copy)]
 pub(super) struct Schedule {
-    /// When the last review, or its conversion, has ended.
+    /// The metrics recorded for the last review or its conversion.
     last: Figures,
     rest_ms: i64,
     renew_at_ms: i64,
 }
 
 impl Schedule {
-    /// Keys that exist already count as new.
+    /// Creates a schedule in which all existing keys count as new.
     pub(super) fn new(figures: Figures) -> Schedule {
         let last = Figures { keys: 0, ..figures };
         Schedule { last, rest_ms: MIN_REST_MS, renew_at_ms: figures.now_ms + MAX_AGE_MS }
     }
 
-    /// Whether the dataset has grown so much that the last sample no longer stands for it.
+    /// Whether the dataset has grown so much that the last sample is no longer representative.
     pub(super) fn is_outgrown(&self, now: &Figures) -> bool {
         let divisor = if now.is_tight() { TIGHT_GROWTH_DIVISOR } else { 1 };
         now.keys >= self.last.keys + self.last.keys.max(MIN_NEW_KEYS)
@@ -62,7 +63,8 @@ impl Schedule {
         self.changes(now) > 0
     }
 
-    /// A loader adds keys without counting changes.
+    /// Returns the number of changes since the last review. Also compares key counts, because loading does not count as
+    /// changes.
     fn changes(&self, now: &Figures) -> u64 {
         now.changes.abs_diff(self.last.changes).max(now.keys.abs_diff(self.last.keys) as u64)
     }
@@ -78,7 +80,8 @@ impl Schedule {
         (has_rested || self.is_outgrown(now)).then_some(Preference::Current)
     }
 
-    /// `is_renewed`: the review has replaced the dictionary, or has tried to because of its age.
+    /// Records a finished review. `is_renewed` means that it replaced the dictionary, or tried to because of the
+    /// dictionary's age.
     pub(super) fn note_review(&mut self, figures: Figures, took_ms: i64, is_renewed: bool) {
         self.last = figures;
         self.rest_ms = (took_ms * REVIEW_REST_FACTOR).clamp(MIN_REST_MS, MAX_REVIEW_REST_MS);

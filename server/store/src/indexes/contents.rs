@@ -1,6 +1,6 @@
-//! The documents of an index, with the changes that it has not applied yet. FT.ALTER keeps them.
+//! An index's documents and its queue of pending changes. Both survive FT.ALTER.
 //!
-//! A search takes a snapshot, and holds no lock. Documents are analyzed and segments are merged outside the lock too.
+//! A search works on a snapshot and holds no lock. Document analysis and segment merges also run outside the lock.
 
 use super::cost::{Payer, Shares, Stopwatch};
 use super::journal::Journal;
@@ -14,30 +14,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A thread that waits for a lock asks this often whether it is too late.
+/// How long a thread waits for a lock before it rechecks its deadline.
 const PATIENCE: Duration = Duration::from_millis(10);
-/// The most changes that are applied in one turn.
+/// The maximum number of changes applied in one batch.
 const BATCH: usize = 32;
-/// A turn also ends when the sum of [`Document::growth_bytes`] exceeds this.
+/// A batch also ends when its total [`Document::growth_bytes`] exceeds this.
 const BATCH_BYTES: usize = 256 << 10;
-/// A step of merging reads so many bytes, which takes a few milliseconds. A search does no larger merge.
+/// The number of bytes that one merge step reads, which takes a few milliseconds. Also the largest merge that a search
+/// performs.
 const MERGE_STEP_BYTES: usize = 256 << 10;
-/// After large documents, a step reads up to so many, or merges would fall behind.
+/// The maximum size of a merge step. Steps grow after large documents, so that merging keeps up.
 const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
 
 pub struct Contents {
-    /// The newest one, with which keys are read.
+    /// The latest definition, used to extract documents from keys.
     pub(crate) schema: ArcSwap<Definition>,
     index: Mutex<Arc<Index>>,
-    /// The keys for [`Definition::deletes_only_written_keys`].
+    /// The keys that this node's clients have written. Tracked only for [`Definition::deletes_only_written_keys`].
     pub(super) written: Mutex<HashSet<Box<[u8]>>>,
     /// Held while changes are taken from the queue, analyzed and applied.
     applying: Mutex<()>,
     merges: Mutex<Merges>,
     may_merge: AtomicBool,
-    /// The [`Document::growth_bytes`] since the last step of merging.
+    /// The total [`Document::growth_bytes`] applied since the last merge step.
     unmerged_bytes: AtomicUsize,
-    /// Writers pay for merges by the time of their changes, and for the graphs by the number of vectors that they have changed.
+    /// How background CPU time is split among writers: merges by each writer's indexing time, and graph updates by its
+    /// number of changed vectors.
     merge_shares: Shares,
     graph_shares: Shares,
     pub(crate) queue: Mutex<Queue>,
@@ -45,7 +47,7 @@ pub struct Contents {
     pub(crate) stale_cursor: AtomicUsize,
     pub(crate) journal: Journal,
     readers: Mutex<Readers>,
-    /// The figures of `index`, for threads that must not wait for its lock.
+    /// Copies of `index`'s metrics, readable without its lock.
     documents: AtomicUsize,
     memory_bytes: AtomicUsize,
     orphan_bytes: AtomicUsize,
@@ -53,7 +55,7 @@ pub struct Contents {
     unlinked_vectors: AtomicUsize,
 }
 
-/// The running searches, and the released memory that their snapshots keep.
+/// The running searches, and the memory that only their snapshots keep alive.
 struct Readers {
     /// The [`Index::released_bytes`] and the size of each snapshot.
     snapshots: Vec<(u64, usize)>,
@@ -169,7 +171,8 @@ impl Contents {
         self.index.lock().clone()
     }
 
-    /// Applies some of the first `count` changes, or waits a while for the thread that does. Returns whether any was pending.
+    /// Applies one batch of the first `count` changes, or waits briefly if another thread is doing so. Returns whether
+    /// any were pending.
     pub fn apply_some(&self, count: u64) -> bool {
         if !self.queue.lock().has_pending(count) {
             return false;
@@ -205,7 +208,8 @@ impl Contents {
         true
     }
 
-    /// Does a step of the merges that are due, of which new ones may take `spare_bytes`. Returns whether there may be more to do.
+    /// Runs one step of pending merges. New merges may use up to `spare_bytes` of memory. Returns whether more work may
+    /// remain.
     pub(crate) fn merge_some(&self, spare_bytes: usize) -> bool {
         if !self.may_merge.load(Relaxed) {
             return false;
@@ -214,14 +218,15 @@ impl Contents {
         let budget = self.unmerged_bytes.swap(0, Relaxed).clamp(MERGE_STEP_BYTES, MERGE_STEP_MAX_BYTES);
         if !self.merge(&mut merges, budget, usize::MAX, join_bytes) {
             self.merge_shares.settle();
-            // A change after this look sets the flag again.
+            // Clear the flag before rechecking, so that a concurrent change is not missed.
             self.may_merge.store(false, Relaxed);
             self.may_merge.fetch_or(merges.begin(&self.snapshot(), usize::MAX, join_bytes), Relaxed);
         }
         true
     }
 
-    /// Reads `budget` bytes for merges within the limits of [`Merges::begin`]. Returns false if there was less to do.
+    /// Merges `budget` bytes of input, within the limits passed to [`Merges::begin`]. Returns false if the work ran out
+    /// first.
     fn merge(&self, merges: &mut Merges, mut budget: usize, limit_bytes: usize, join_bytes: usize) -> bool {
         while budget > 0 && merges.begin(&self.snapshot(), limit_bytes, join_bytes) {
             self.merge_shares.charge(|| {
@@ -233,7 +238,7 @@ impl Contents {
         budget == 0
     }
 
-    /// Adds a vector to its graph or removes one. Returns whether there was one.
+    /// Adds one vector to its graph, or removes one. Returns whether there was any such work.
     pub fn update_graph(&self) -> bool {
         let has_work = || self.unlinked_vectors() > 0 || self.orphan_bytes.load(Relaxed) > 0;
         let has_worked = has_work() && self.graph_shares.charge(|| self.change(Index::update_graph));
@@ -250,7 +255,7 @@ impl Contents {
             | self.merge_some(0)
     }
 
-    /// Makes a quick change. It copies the pages that a snapshot shares.
+    /// Applies a short `change` under the index lock. Pages shared with a snapshot are copied on write.
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut Index) -> R) -> R {
         let mut index = self.index.lock();
         let result = change(Arc::make_mut(&mut index));
@@ -276,7 +281,8 @@ impl Contents {
         MutexGuard::unlock_fair(index);
     }
 
-    /// Calls `work` with a snapshot. Returns `None` if `is_late` becomes true while a vector is added to its graph.
+    /// Calls `work` with a snapshot of the index. Returns `None` if `is_late` becomes true while waiting for the lock,
+    /// which a graph update may hold.
     pub fn read<R>(&self, is_late: &dyn Fn() -> bool, work: impl FnOnce(&Index) -> R) -> Option<R> {
         let index = loop {
             match self.index.try_lock_for(PATIENCE) {

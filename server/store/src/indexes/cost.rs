@@ -1,4 +1,4 @@
-//! Counts the CPU time of indexing for the users whose writes have caused it.
+//! Charges indexing CPU time to the users whose writes caused it.
 
 use acl::{Usage, Work};
 use os::clock;
@@ -10,12 +10,12 @@ thread_local! {
     static CHARGED_NANOS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Returns the CPU time of this thread that has been counted for writers.
+/// Returns how much of this thread's CPU time has been charged to writers.
 pub fn nanos_of_writers() -> u64 {
     CHARGED_NANOS.get()
 }
 
-/// The user for whom a change counts. Scans and the streams of other nodes have none.
+/// The user charged for indexing a change. Empty for scans, replication and migrations.
 #[derive(Clone, Default)]
 pub(crate) struct Payer(Option<Arc<Usage>>);
 
@@ -38,14 +38,14 @@ impl Payer {
     }
 }
 
-/// Divides work that serves many changes among their payers.
+/// Splits the cost of shared work, such as a merge, among the users whose changes caused it.
 #[derive(Default)]
 pub(super) struct Shares(Mutex<Weights>);
 
 #[derive(Default)]
 struct Weights {
     all: Vec<(Payer, u64)>,
-    /// The work of these payers is done, so the next one replaces them.
+    /// The work caused by these users is finished, so the next `add` starts a new list.
     is_settled: bool,
 }
 
@@ -68,7 +68,7 @@ impl Shares {
         self.0.lock().is_settled = true;
     }
 
-    /// Runs a step of the work.
+    /// Runs `step`, and charges its CPU time to the users in proportion to their weights.
     pub(super) fn charge<R>(&self, step: impl FnOnce() -> R) -> R {
         let before = clock::thread_cpu_nanos();
         let result = step();
@@ -79,9 +79,10 @@ impl Shares {
     }
 }
 
-/// Measures a series of changes. It reads the clock only when their payer changes, because that takes a system call.
+/// Measures the CPU time of a series of changes. Reading the clock takes a system call, so it is read only when the
+/// charged user changes.
 pub(super) struct Stopwatch<'s> {
-    /// Each payer gets its time as a weight in these.
+    /// Receives each user's measured time as a weight.
     shares: &'s Shares,
     /// The payer, and the CPU time of the thread before its first change.
     running: Option<(Payer, u64)>,

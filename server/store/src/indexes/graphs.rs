@@ -1,4 +1,4 @@
-//! The graphs of vectors on their way into a snapshot, and from a loaded one into their indexes.
+//! Saves the graphs of vector indexes in snapshots, and restores them after a load.
 
 use super::Indexes;
 use crate::Dataset;
@@ -7,7 +7,7 @@ use os::work_memory::{Charge, QUEUED};
 use std::io;
 use std::sync::Arc;
 
-/// The graphs of a loaded file, until the indexes have read its keys.
+/// The graphs from a loaded file, kept until the indexes have scanned its keys.
 pub(super) struct LoadedGraphs {
     parts: Vec<Vec<u8>>,
     _charge: Charge,
@@ -22,7 +22,7 @@ impl Indexes {
         self.wake();
     }
 
-    /// Until this is false, no graph may be built.
+    /// Whether loaded graphs are waiting to be restored. No graph may be built in the meantime.
     pub fn has_loaded_graphs(&self) -> bool {
         self.loaded_graphs.lock().is_some()
     }
@@ -43,7 +43,7 @@ impl Indexes {
 }
 
 impl Dataset {
-    /// Gives the indexes their loaded graphs, if they have read all keys. Returns whether it has.
+    /// Installs the loaded graphs once the indexes have scanned all keys. Returns whether they were installed.
     pub fn restore_graphs(&self) -> bool {
         let loaded = self.indexes.loaded_graphs.lock().clone();
         let Some(loaded) = loaded.filter(|_| !self.loading.is_alone() && !self.is_scanning_after_load())

@@ -1,4 +1,4 @@
-//! The keys that are written while searches run. A search must compare those with its snapshot, and no others.
+//! Records the keys written while searches are running. A search needs to recheck only these keys against its snapshot.
 
 use foldhash::HashSet;
 use keyspace::hash::hash;
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-/// The journal and each of its readers keep the hashes of at most so many keys.
+/// The maximum number of key hashes that the journal, or any of its readers, keeps.
 const KEYS_MAX: usize = 1 << 16;
 
 pub struct Journal(Mutex<Entries>);
@@ -33,7 +33,10 @@ impl Default for Journal {
 }
 
 impl Journal {
-    /// Requires: the slot of the key is locked, and the change is in the queue. So a later reader finds it there.
+    /// Records a write to `key`.
+    ///
+    /// Requires: the key's slot is locked, and the change is already queued, so that a later search finds it in the
+    /// queue.
     pub(super) fn note(&self, key: &[u8]) {
         let entries = &mut *self.0.lock();
         if entries.readers == 0 {
@@ -47,7 +50,7 @@ impl Journal {
         entries.memory.set(entries.hashes.capacity() * size_of::<u64>());
     }
 
-    /// Follows the writes from now on. A search calls this before it lets the index catch up.
+    /// Starts tracking writes. A search must call this before it brings the index up to date.
     pub fn follow(&self) -> WrittenKeys<'_> {
         let mut entries = self.0.lock();
         entries.readers += 1;
@@ -58,12 +61,12 @@ impl Journal {
 /// A reader of a journal.
 pub struct WrittenKeys<'a> {
     journal: &'a Journal,
-    /// The [`Entries::count`] up to which it has read, and what it has found.
+    /// The [`Entries::count`] at the last read, and the key hashes seen so far.
     seen: RefCell<(u64, HashSet<u64>)>,
 }
 
 impl WrittenKeys<'_> {
-    /// Whether a key has been written. Beyond [`KEYS_MAX`], that is true of each key.
+    /// Whether `key` may have been written since tracking began. Always true once [`KEYS_MAX`] is exceeded.
     ///
     /// Requires: the slot of the key is locked.
     pub fn may_contain(&self, key: &[u8]) -> bool {
@@ -86,7 +89,7 @@ impl Drop for WrittenKeys<'_> {
         let mut entries = self.journal.0.lock();
         entries.readers -= 1;
         if entries.readers == 0 {
-            // Writers have allocated the buffer as data, so it is freed as data.
+            // Writers allocated this buffer as data memory, so it must not be freed as search memory.
             os::memory::as_data(|| entries.hashes = VecDeque::new());
             entries.memory.set(0);
         }

@@ -1,4 +1,4 @@
-//! One index with one definition, and how far it has read the existing keys.
+//! A live search index: its definition, its contents, and the progress of its scan of existing keys.
 
 use super::contents::Contents;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ pub(crate) struct ScanPosition {
 /// Why an index reads the existing keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// A command has created or altered it. This stops at `maxmemory`.
+    /// A command has created or altered the index. This kind of scan stops at `maxmemory`.
     New,
     /// The keys have been loaded or replaced.
     Again,
@@ -31,7 +31,7 @@ pub struct LiveIndex {
     contents: Arc<Contents>,
     /// `None` after the scan.
     pub(crate) scan: Mutex<Option<ScanPosition>>,
-    /// Its scan is [`Scan::New`].
+    /// Whether the index's scan is a [`Scan::New`].
     pub(crate) is_new: bool,
     /// The number of fields that were complete before FT.ALTER. Searches of these need not wait for the scan.
     pub old_fields: Option<usize>,
@@ -51,7 +51,7 @@ impl LiveIndex {
         }
     }
 
-    /// Takes over the documents of an earlier index, if this one only has further fields.
+    /// Takes over the documents of an earlier index, if this definition only adds fields to it.
     pub(super) fn inherit(&mut self, earlier: &LiveIndex) {
         if self.definition.extends(&earlier.definition) {
             earlier.alter(self.definition.clone());
@@ -59,7 +59,8 @@ impl LiveIndex {
             self.old_fields = if earlier.scan.lock().is_none() {
                 Some(earlier.definition.field_count())
             } else {
-                // The scan after a load remains one, because saved graphs and readiness wait for it.
+                // An unfinished post-load scan must keep that status, because graph restoration and readiness wait for
+                // it.
                 self.is_new &= earlier.is_new;
                 earlier.old_fields
             };
@@ -70,12 +71,12 @@ impl LiveIndex {
         Arc::ptr_eq(&self.contents, &other.contents)
     }
 
-    /// Whether those who change its keys must wait.
+    /// Whether the index lags so far that clients writing its keys must wait.
     pub fn is_behind(&self) -> bool {
         self.queue.lock().is_behind()
     }
 
-    /// Whether a search would wait for keys that were loaded, or that a replica has got faster than it indexes.
+    /// Whether a search would have to wait for the post-load scan, or for stale keys to be indexed.
     pub fn has_backlog(&self) -> bool {
         !self.is_new && self.scan.lock().is_some() || self.stale_keys() > 0
     }

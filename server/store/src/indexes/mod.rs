@@ -40,14 +40,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::Thread;
 
-/// A high estimate of what a vector needs in its graph, beyond the memory that is reserved for it.
+/// An upper estimate of the memory that linking a vector into its graph needs, beyond what is already reserved.
 const LINK_BYTES: u64 = 128;
-/// A search measures so many vectors outside the graph in about the time that the graph takes.
+/// The number of unlinked vectors that a search can compare by brute force in about the time of a graph lookup.
 const UNLINKED_FEW: usize = 1000;
 
 type ByBytes<T> = RedBlackTreeMapSync<Vec<u8>, T>;
 
-/// The indexes at one moment. The next set shares all that does not change.
+/// An immutable snapshot of all indexes. Successive versions share their unchanged parts.
 #[derive(Default)]
 pub struct IndexSet {
     pub catalog: Catalog,
@@ -57,7 +57,7 @@ pub struct IndexSet {
     by_prefix: BTreeMap<usize, ByBytes<ListSync<Arc<LiveIndex>>>>,
 }
 
-/// Without prefixes, an index has the empty one.
+/// Returns an index's key prefixes, or the empty prefix if it declares none.
 fn prefixes_of(index: &LiveIndex) -> impl Iterator<Item = &[u8]> {
     let prefixes = index.definition.prefixes();
     prefixes.iter().map(Vec::as_slice).chain(prefixes.is_empty().then_some(&b""[..]))
@@ -104,12 +104,12 @@ impl IndexSet {
         index.definition.synonyms.set(move |word| synonyms.synonyms_of(word));
     }
 
-    /// Returns the SHA-1 of the catalog, by which nodes compare theirs.
+    /// Returns the SHA-1 that nodes use to compare their catalogs.
     pub fn digest(&self) -> &[u8; 20] {
         self.digest.get_or_init(|| Sha1::digest(self.catalog.encode()).into())
     }
 
-    /// Returns an index once for each of its prefixes that the key has.
+    /// Returns the indexes that cover `key`, once per matching prefix.
     pub(crate) fn covering(&self, key: &[u8]) -> impl Iterator<Item = &Arc<LiveIndex>> {
         self.by_prefix.range(..=key.len()).filter_map(|(&len, prefixes)| prefixes.get(&key[..len])).flatten()
     }
@@ -125,7 +125,7 @@ impl IndexSet {
 
     /// Finds an index by its name or an alias.
     pub fn resolve(&self, name: &[u8]) -> Option<&Arc<LiveIndex>> {
-        // An index that a new node has brought along does not hide an alias of the cluster.
+        // An index that a node created before joining the cluster does not shadow a cluster-wide alias.
         let of_cluster = self.get(name).filter(|index| index.version >= FIRST_CLUSTER_VERSION);
         of_cluster
             .or_else(|| self.get(&self.catalog.get(Kind::Alias, name)?.words[0]))
@@ -133,7 +133,7 @@ impl IndexSet {
     }
 }
 
-/// How far the building of all indexes has come.
+/// The combined build progress of all indexes. Greater values are closer to completion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexProgress {
     scan_steps: u64,
@@ -149,7 +149,7 @@ pub struct Indexes {
     /// Held while `set` is replaced.
     changing: Mutex<()>,
     loaded_graphs: Mutex<Option<Arc<graphs::LoadedGraphs>>>,
-    /// The names of the indexes that have got work since the indexer has last asked.
+    /// The names of the indexes that have received work since the indexer last checked.
     woken: Mutex<BTreeSet<Vec<u8>>>,
     pub(crate) scan_steps: AtomicU64,
     indexer: OnceLock<Thread>,
@@ -169,7 +169,7 @@ impl Indexes {
         self.set.load_full()
     }
 
-    /// Returns a high estimate of the memory that all indexes will still need for the changes so far.
+    /// Returns an upper estimate of the memory that all indexes need for their pending changes.
     pub fn growth_bytes(&self) -> u64 {
         queue::GROWTH.bytes() + LINK_BYTES * self.unlinked_vectors() as u64
     }
@@ -183,14 +183,14 @@ impl Indexes {
         self.set.load().iter().filter(|index| index.is_behind()).map(Arc::downgrade).collect()
     }
 
-    /// Whether searches are slow, because an index lacks keys or much of a graph.
+    /// Whether searches are slow because an index is missing keys or a large part of its vector graph.
     pub fn are_building(&self) -> bool {
         self.set.load().iter().any(|index| {
             index.scan.lock().is_some() || index.stale_keys() > 0 || index.unlinked_vectors() > UNLINKED_FEW
         })
     }
 
-    /// Returns a value that grows while the building comes closer to its end.
+    /// Returns a value that increases as index building advances.
     pub fn progress(&self) -> IndexProgress {
         IndexProgress {
             scan_steps: self.scan_steps.load(Relaxed),
@@ -199,7 +199,8 @@ impl Indexes {
         }
     }
 
-    /// Takes the newer records of `other`, and returns them. `scan` gets each new definition, and the index that it replaces.
+    /// Merges the newer records from `other`, and returns them. `scan` chooses the scan for each new definition, given
+    /// the index that it replaces.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub(crate) fn merge(
@@ -238,7 +239,7 @@ impl Indexes {
         self.merge(catalog, |_, _| Some(Scan::Again));
     }
 
-    /// Replaces all indexes with those of a dataset that is loaded.
+    /// Replaces all indexes with the ones in a loaded dataset's catalog.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn replace(&self, catalog: Catalog) {
@@ -253,7 +254,7 @@ impl Indexes {
         catalog.iter(Kind::Index).for_each(|(name, _)| self.wake_for(name));
     }
 
-    /// Drops all indexes, and forgets the dropped ones.
+    /// Drops all indexes, along with the catalog's records of previously dropped ones.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn clear(&self) {
@@ -262,7 +263,7 @@ impl Indexes {
         }
     }
 
-    /// Empties all indexes, and has the keys scanned again.
+    /// Empties all indexes, and schedules a rescan of the keys.
     pub(crate) fn rebuild(&self) {
         if self.is_any() {
             self.replace(self.current().catalog.clone());
@@ -286,7 +287,7 @@ impl Indexes {
         let _ = self.indexer.set(std::thread::current());
     }
 
-    /// Returns the names of the indexes that have got work since the last call.
+    /// Returns the names of the indexes that have received work since the last call.
     pub fn take_woken(&self) -> BTreeSet<Vec<u8>> {
         std::mem::take(&mut self.woken.lock())
     }
@@ -301,7 +302,8 @@ impl Indexes {
     }
 }
 
-/// Creates an index. A definition of a later release can have options that this one lacks: it stays in the catalog.
+/// Creates an index from its catalog record. Returns `None` if the definition does not parse, for example because it
+/// comes from a newer release. The record then stays in the catalog.
 fn build(
     name: &[u8],
     record: &Record,

@@ -1,4 +1,4 @@
-//! The changes that an index has not applied yet, and the times at which its documents change without a write.
+//! An index's pending changes, and the expiry times of its documents and their fields.
 
 use super::cost::Payer;
 use super::stale::StaleKeys;
@@ -10,25 +10,26 @@ use search::Document;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// A document with so many [`Document::growth_bytes`] is large.
+/// The [`Document::growth_bytes`] at which a document counts as large.
 const LARGE_BYTES: usize = 256 << 10;
-/// For so many large documents, a further change counts only by its growth. That is too little if it brings new words.
+/// The number of recently applied large documents to remember. Another change to one of them is weighed only by its
+/// growth, which is an underestimate if it adds new words.
 const RECENT: usize = 4;
-/// A removal takes about as long as a change with so many [`Document::growth_bytes`].
+/// The cost of a removal, as the [`Document::growth_bytes`] of a change that takes equally long.
 const REMOVAL_BYTES: usize = 1024;
-/// An index is behind if its pending changes have more [`Document::growth_bytes`]. They take a few milliseconds.
+/// An index is behind once its pending [`Document::growth_bytes`] exceed this, which is a few milliseconds of work.
 pub(crate) const BEHIND_BYTES: usize = 768 << 10;
-/// An empty queue keeps its tables if they have room for at most so many changes.
+/// The largest capacity that an empty queue keeps allocated.
 const KEPT_CHANGES: usize = 1024;
 
-/// A high estimate of the memory that the pending changes of all indexes will need.
+/// An upper estimate of the memory that all indexes need for their pending changes.
 pub(crate) static GROWTH: Account = Account::new();
-/// The memory that they and the indexer will free. It is a part of [`QUEUED`].
+/// The memory that pending removals and the indexer will free. Also included in [`QUEUED`].
 pub(crate) static GARBAGE: Account = Account::new();
 
 pub(super) type Key = Arc<[u8]>;
 
-/// The figures of an index from which its garbage is estimated.
+/// The index metrics used to estimate its garbage.
 #[derive(Default)]
 pub(super) struct Size {
     pub documents: usize,
@@ -39,11 +40,12 @@ pub(super) struct Size {
     pub due_bytes: usize,
 }
 
-/// Has one change for each key, so it is never longer than the index is or will be.
+/// An index's pending changes. It holds at most one per key, so its length is bounded by the index's current or future
+/// size.
 pub(crate) struct Queue {
-    /// `None` removes the key. The number is the change's part of `growth`.
+    /// Each key's new document (`None` for a removal), its contribution to `growth`, and the user to charge.
     pending: HashMap<Key, (Option<Document>, usize, Payer)>,
-    /// The keys in the order of their first pending change, with its number.
+    /// The keys, ordered by the sequence number of their first pending change.
     order: VecDeque<(u64, Key)>,
     /// The number of the first change that has been taken and is being applied.
     taken: Option<u64>,
@@ -56,7 +58,7 @@ pub(crate) struct Queue {
     taken_removals: usize,
     /// The memory of the keys of pending removals.
     removal_key_bytes: usize,
-    /// The greatest capacity of `pending`, which reports less after removals.
+    /// The peak capacity of `pending`, because `HashMap::capacity` underreports after removals.
     pending_capacity: usize,
     size: Size,
     /// The memory of deleted keys in [`QUEUED`], and the part of it in [`GARBAGE`]. Evicting more keys would not free it sooner.
@@ -158,7 +160,7 @@ impl Queue {
         Some((key, document, payer))
     }
 
-    /// Notes that the index has all changes that were taken.
+    /// Records that all popped changes have been applied to the index.
     pub(super) fn mark_applied(&mut self) {
         self.taken = None;
     }
@@ -177,7 +179,7 @@ impl Queue {
         self.work_bytes() > BEHIND_BYTES
     }
 
-    /// Notes only the name of a changed key, if the queue is full or earlier keys are stale. Returns whether it has.
+    /// Marks a changed key as stale if the queue is full or other keys are already stale. Returns whether it did.
     pub(super) fn defer(&mut self, key: &[u8]) -> bool {
         if !self.is_behind() && self.stale.len() == 0 {
             return false;
@@ -223,7 +225,7 @@ impl Queue {
         self.estimate_garbage();
     }
 
-    /// Returns the memory of the tables, if they are freed with the last change.
+    /// Returns the table memory that will be freed when the queue empties.
     fn transient_table_bytes(&self) -> usize {
         if self.order.capacity() <= KEPT_CHANGES {
             return 0;
@@ -238,7 +240,8 @@ impl Queue {
         let each = bytes.saturating_sub(removed_bytes) / documents.max(1);
         let pending_bytes =
             (self.removals + self.taken_removals).min(documents) * each + self.removal_key_bytes;
-        // A queued removal can be larger than its key was. If it counted, each eviction would cause another one.
+        // A queued removal can use more memory than the key did. If that counted toward `maxmemory`, each eviction
+        // would cause another.
         self.deleted.set(removed_bytes + pending_bytes + self.transient_table_bytes());
         self.garbage.set(due_bytes + pending_bytes);
     }

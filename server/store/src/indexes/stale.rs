@@ -1,4 +1,5 @@
-//! The keys that the stream of another node has changed faster than an index follows. The index reads them again later.
+//! Stale keys: keys that replication or a migration changed faster than an index could keep up. The index rereads them
+//! later.
 
 use super::queue::{Key, memory_bytes_of};
 use foldhash::HashMap;
@@ -8,20 +9,21 @@ use protocol::Slot;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The tree takes about so much for each key.
+/// The approximate B-tree overhead per key.
 const TREE_BYTES: usize = 64;
 
 /// The number of keys that have become stale, in all indexes.
 static COUNT: AtomicU64 = AtomicU64::new(0);
 
-/// Returns a mark that tells the keys which are stale now from those which become stale later.
+/// Returns a sequence number that separates the currently stale keys from those that become stale later.
 pub fn stale_mark() -> u64 {
     COUNT.load(Relaxed)
 }
 
-/// Has each key once. The keys are grouped by slot, because a search does not wait for slots that are being imported.
+/// The set of an index's stale keys. They are grouped by slot, because a search does not wait for slots that are being
+/// imported.
 pub(super) struct StaleKeys {
-    /// The [`stale_mark`] after each key's first change that the index lacks.
+    /// The [`stale_mark`] at which each key became stale.
     numbers: HashMap<Key, u64>,
     by_slot: BTreeMap<(Slot, u64), Key>,
     key_bytes: usize,
@@ -72,7 +74,8 @@ impl StaleKeys {
         self.memory.set(self.key_bytes + self.len() * TREE_BYTES + table_bytes);
     }
 
-    /// Returns the oldest key of the first wanted slot, from `from` on, that was stale at the `mark`.
+    /// Finds the first wanted slot at or after `from` with a key that was stale as of `mark`, and returns its oldest
+    /// such key.
     pub(super) fn first(
         &self,
         mut from: usize,

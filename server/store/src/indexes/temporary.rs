@@ -4,7 +4,7 @@ use super::LiveIndex;
 use os::{Shrink, clock, log};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-/// A time of the steady clock, in milliseconds.
+/// When an index was last used, in steady-clock milliseconds.
 pub(super) struct LastUse(AtomicI64);
 
 impl Default for LastUse {
@@ -28,7 +28,7 @@ impl LiveIndex {
         clock::steady_ms() - self.last_use.0.load(Relaxed)
     }
 
-    /// Notes whether a client of this node has written the present value of a key.
+    /// Records whether a key's current value was written by a client of this node.
     pub(crate) fn set_written(&self, key: &[u8], is_written: bool) {
         if !self.definition.deletes_only_written_keys() {
             return;
@@ -41,12 +41,12 @@ impl LiveIndex {
         }
     }
 
-    /// Whether the index takes this key of its own along.
+    /// Whether this indexed key may be deleted together with the index.
     pub fn may_delete(&self, key: &[u8]) -> bool {
         !self.definition.deletes_only_written_keys() || self.written.lock().contains(key)
     }
 
-    /// Logs a sentence whose subject is the index.
+    /// Logs `The search index 'NAME' {predicate}.`
     pub fn log(&self, predicate: &str) {
         let name = self.definition.name().escape_ascii().to_string();
         log::notice(&format!("The search index '{}' {predicate}.", log::user_data(&name)));

@@ -1,4 +1,4 @@
-//! Which writes the locked slots show, for [synchronous replication](crate::commits).
+//! Tracks which writes a command's reply depends on, for [synchronous replication](crate::commits).
 
 use super::Keys;
 
@@ -23,7 +23,7 @@ impl Keys<'_> {
         }
     }
 
-    /// Whether the slots that the command has used are those that it has locked.
+    /// Whether every slot that the command has used is still locked.
     fn locks_what_it_shows(&self) -> bool {
         !self.is_unbounded && self.is_any_locked()
     }

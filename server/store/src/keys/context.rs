@@ -1,4 +1,4 @@
-//! The database and the rules of the running command, and what it counts and logs.
+//! Accessors for the running command's database, lookup rules, change count and log entries.
 
 use super::{Keys, Rules};
 use crate::Effects;
@@ -10,7 +10,7 @@ impl Keys<'_> {
         self.db = db;
     }
 
-    /// Applies `rules` to the following lookups. Returns the rules before.
+    /// Applies `rules` to subsequent lookups, and returns the previous rules.
     #[inline]
     pub fn replace_rules(&mut self, rules: Rules) -> Rules {
         std::mem::replace(&mut self.rules, rules)

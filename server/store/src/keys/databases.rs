@@ -24,7 +24,7 @@ impl Keys<'_> {
         if self.data.watches.is_any() {
             self.expire_watched(&[a, b]);
         }
-        // Clients cache keys by their names only, so this invalidates all of them. Redis does not.
+        // Clients cache keys by name only, so the swap must invalidate all of them. Redis does not do this.
         self.record_databases(proof, &[a, b], Change::Emptying);
         self.data.keyspace.swap(a, b);
         self.record_databases(proof, &[a, b], Change::Filled { now_ms: self.rules.now_ms });

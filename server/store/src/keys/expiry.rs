@@ -8,7 +8,7 @@ impl Keys<'_> {
     #[inline]
     pub(super) fn check_expiry(&mut self, key: &[u8]) -> bool {
         let slot = self.slot(key);
-        // Nothing in most slots expires.
+        // Fast path: most slots contain no expiring keys or fields.
         slot.expires() == 0 && !slot.has_timed() || self.check_expiry_of(key)
     }
 

@@ -1,4 +1,4 @@
-//! Events of hashes that name the fields (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
+//! Keyspace notifications that list the changed hash fields (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
 
 use super::Keys;
 use config::Classes;

@@ -17,7 +17,7 @@ pub enum Guards<'a> {
 /// Several locked slots, or none.
 #[derive(Default)]
 pub struct Many<'a> {
-    /// Each with the name of its [`partition`]. Sorted by database and slot, unless the index is [`Index::Added`].
+    /// The guards, each with its [`partition`]. Sorted by database and slot, unless the index is [`Index::Added`].
     guards: Vec<(DbSlot, SlotGuard<'a>)>,
     /// Finds a slot in `guards`, if there are many.
     index: Option<Index>,
@@ -25,15 +25,15 @@ pub struct Many<'a> {
     focus: Option<usize>,
 }
 
-/// Both are boxed, because each command moves its [`Guards`].
+/// A lookup table from slots to guards. Both variants are boxed, because every command moves its [`Guards`].
 enum Index {
     /// The slots were locked together.
     Sorted(Box<SlotIndex>),
-    /// The slots were locked one after the other, for example by a script. Has the position for each [`rank`].
+    /// The slots were locked one at a time, for example by a script. Maps each [`rank`] to its position.
     Added(Box<HashMap<usize, usize>>),
 }
 
-/// From this number of keys on, their slots are sorted and found with a [`SlotIndex`].
+/// With at least this many keys, slots are sorted and looked up with a [`SlotIndex`].
 const INDEXED_KEYS: usize = 32;
 
 /// Returns the position of a slot in the order in which slots are locked.
@@ -42,7 +42,7 @@ fn rank((db, slot): DbSlot) -> usize {
     db * SLOT_COUNT + slot.index()
 }
 
-/// Returns the place that names the partition of a slot. Slots with the same one have the same lock.
+/// Returns the first slot of a slot's partition, which identifies it. All slots in a partition share one lock.
 #[inline]
 fn partition(data: &Dataset, (db, slot): DbSlot) -> DbSlot {
     (db, data.keyspace.partitions().first_slot(slot))
@@ -58,7 +58,7 @@ impl<'a> Guards<'a> {
         Guards::Many(Many::default())
     }
 
-    /// Locks one slot. `writes`: a command will change it.
+    /// Locks one slot. Set `writes` if the command may modify it.
     #[inline]
     pub fn one(data: &'a Dataset, place: DbSlot, writes: bool) -> Result<Guards<'a>, SlotBusy> {
         Ok(Guards::One(lock_slot(data, place, writes)?))
@@ -108,8 +108,8 @@ impl<'a> Guards<'a> {
         }
     }
 
-    /// Returns the locked slot of `key` in database `db`. `on_demand` allows to lock it now; its value says
-    /// whether the command writes.
+    /// Returns the guard for `key`'s slot in database `db`. If `on_demand` is `Some(writes)`, locks the slot if
+    /// necessary. Otherwise, it must already be locked.
     #[inline]
     pub(super) fn of(
         &mut self,

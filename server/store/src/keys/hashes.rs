@@ -1,7 +1,8 @@
-//! Lookups of hashes and sets, whose expired fields can still be stored.
+//! Lookups of hashes and sets, which may still contain expired fields.
 //!
-//! A command pays only for the fields that it names. Readers do not see expired fields, and a write first removes those that it
-//! names, so that its replicas get the same result. The others are left to the expire cycle, unless they are few.
+//! A command pays only for the fields that it accesses. Reads skip expired fields. A write first removes the expired
+//! fields that it accesses, so that replicas compute the same result. Other expired fields are left to the expire
+//! cycle, unless there are only a few.
 
 use super::Keys;
 use keyspace::types::Timed;
@@ -10,10 +11,10 @@ use keyspace::types::set::{LiveMembers, SetValue};
 use keyspace::{Entry, Ref, TimedMut};
 use protocol::ReplyError;
 
-/// A lookup on a master removes the expired fields of a hash if they are at most this many.
+/// The maximum number of expired fields that a lookup on a master removes. If there are more, it leaves them all.
 const FEW_FIELDS: usize = 32;
 
-/// A hash for reading.
+/// A read-only view of a hash that hides expired fields.
 pub struct VisibleHash<'a> {
     hash: Ref<'a, HashValue>,
     now_ms: i64,
@@ -26,7 +27,7 @@ impl VisibleHash<'_> {
     }
 }
 
-/// A set for reading.
+/// A read-only view of a set that hides expired members.
 pub struct VisibleSet<'a> {
     set: Ref<'a, SetValue>,
     now_ms: i64,
@@ -40,7 +41,7 @@ impl VisibleSet<'_> {
 }
 
 impl Keys<'_> {
-    /// Returns the time before which a field must expire to be hidden from the command.
+    /// Returns the cutoff time: fields that expire before it are hidden from the command.
     #[inline]
     pub fn hides_before_ms(&self) -> i64 {
         if self.rules.ignores_expiry { i64::MIN } else { self.rules.now_ms }
@@ -82,8 +83,8 @@ impl Keys<'_> {
         self.entry_or_new::<T>(key).into_timed_mut(key).ok_or(ReplyError::WRONG_TYPE)
     }
 
-    /// Removes those of the fields that have expired. A write must do this for all fields that its result depends on,
-    /// because replicas and the AOF repeat it without regard to expiries.
+    /// Removes any of the named fields that have expired. A write must call this for every field that its result
+    /// depends on, because replicas and the AOF replay it without checking expiry.
     #[inline]
     pub fn expire_fields<'n>(&mut self, key: &[u8], names: impl IntoIterator<Item = &'n [u8]>) {
         if self.slot(key).has_timed() {
@@ -121,7 +122,7 @@ impl Keys<'_> {
         self.data.remove_expired_fields(slot, key, overdue, self.effects);
     }
 
-    /// Like [`Keys::check_expiry`], for a hash with expired fields. Returns false if it has no others.
+    /// Like [`Keys::check_expiry`], for a hash with expired fields. Returns false if all its fields have expired.
     #[cold]
     pub(super) fn check_field_expiry(&mut self, key: &[u8]) -> bool {
         let rules = self.rules;

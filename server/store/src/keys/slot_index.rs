@@ -1,5 +1,5 @@
-//! Sorts the slots of a command with many keys, and finds them again. Both take a fraction of the time of sorting and
-//! searching a list: an EXISTS with 1,000 keys spent a quarter of its time on that.
+//! A bitmap for sorting and looking up the slots of a command with many keys. Sorting and searching a plain list would
+//! take a quarter of the time of an EXISTS with 1,000 keys.
 
 use command_table::DbSlot;
 use protocol::Slot;
@@ -14,7 +14,7 @@ pub(super) struct SlotIndex {
     db: usize,
     /// One bit for each slot.
     words: [u64; WORDS],
-    /// The number of slots before each word.
+    /// The number of set bits before each word.
     before: [u16; WORDS],
 }
 

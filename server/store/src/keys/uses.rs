@@ -1,4 +1,4 @@
-//! When a command uses a key, which renews its idle time or raises its frequency.
+//! Decides which lookups count as a *use* of a key, which resets its idle time or raises its LFU counter.
 //!
 //! | lookup | is a use |
 //! |---|---|
@@ -6,12 +6,13 @@
 //! | write access (`get_mut`, `get_or_create`, `insert`) | unless the command has just used this argument |
 //! | of metadata (`look`, `peek`, `exists`) | never |
 //!
-//! So a handler can return to its key as often as it needs. Under an LRM policy, only a recorded change is a use.
+//! A handler can therefore access its key repeatedly without inflating the count. Under an LRM policy, only a recorded
+//! change is a use.
 
 use super::{Keys, Rules};
 
-/// The last two arguments that the running command has used as keys: a source and a destination. They are known by their
-/// addresses, because a key that is named twice is used twice.
+/// The last two arguments that the running command used as keys, enough for a source and a destination. They are
+/// identified by address, because a key passed twice counts as two uses.
 #[derive(Default)]
 pub(super) struct Uses([usize; 2]);
 
@@ -43,7 +44,8 @@ impl Uses {
 }
 
 impl Keys<'_> {
-    /// Makes the next write access a use of its own. In Redis, commands that consist of two others count twice.
+    /// Makes the next write access count as a separate use. In Redis, a command composed of two others touches its key
+    /// twice.
     #[inline]
     pub fn begin_next_use(&mut self) {
         self.uses = Uses::default();

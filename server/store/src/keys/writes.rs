@@ -1,4 +1,4 @@
-//! What a command has changed.
+//! Tracks which keys a command has changed.
 //!
 //! Write access to a key counts as a change, unless the handler fails or calls [`Keys::unchanged`]. The changes are
 //! [recorded](crate::changes) when the command ends or unlocks its slots. So a handler cannot hide one by mistake.
@@ -11,12 +11,12 @@ use config::Classes;
 use protocol::Argv;
 use std::collections::BTreeSet;
 
-/// A longer list of accesses is freed after use.
+/// The capacity to which the list of write accesses is shrunk after use.
 const KEPT_ACCESSES: usize = 64;
 
 impl Keys<'_> {
-    /// Notes write access to a key. Each method that can change a key does so. A handler needs this only to put its changes
-    /// into another order.
+    /// Records write access to a key. Every mutating method does this automatically, so a handler calls it only to
+    /// control the order of its changes.
     #[inline]
     pub fn note_write(&mut self, db: usize, key: &[u8]) {
         let is_observed = self.data.is_observed(self.slot_in(db, key)) || self.rules.dates_changes;
@@ -29,7 +29,7 @@ impl Keys<'_> {
         self.changed_by(1, key, class, event);
     }
 
-    /// Like [`Keys::changed`], for any number of changes. With none, it is [`Keys::unchanged`].
+    /// Like [`Keys::changed`], for any number of changes. Zero changes is equivalent to [`Keys::unchanged`].
     #[inline]
     pub fn changed_by(&mut self, changes: usize, key: &[u8], class: Classes, event: &str) {
         if changes == 0 {
@@ -39,8 +39,8 @@ impl Keys<'_> {
         self.event(class, event, key);
     }
 
-    /// Counts changes that neither abort a WATCH nor invalidate caches nor wake blocked clients. With none, it is
-    /// [`Keys::unchanged`].
+    /// Counts changes that do not break a WATCH, invalidate client caches or wake blocked clients. Zero changes is
+    /// equivalent to [`Keys::unchanged`].
     pub fn changed_quietly(&mut self, changes: usize) {
         if changes == 0 {
             return self.unchanged();
@@ -51,14 +51,14 @@ impl Keys<'_> {
         *dirty += changes as u64;
     }
 
-    /// Declares that the command has changed nothing since it has last counted a change.
+    /// Declares that the write accesses since the last counted change modified nothing.
     #[inline]
     pub fn unchanged(&mut self) {
         let Effects { writes, dirty, .. } = &mut *self.effects;
         while writes.pop_if(|write| write.dirty_before == *dirty).is_some() {}
     }
 
-    /// Records the changes of a command that has ended. `has_counted`: it has added to [`Effects::dirty`].
+    /// Records the changes of a finished command. `has_counted` is whether it increased [`Effects::dirty`].
     #[inline]
     pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool) {
         if cfg!(debug_assertions) {
@@ -82,7 +82,7 @@ impl Keys<'_> {
         self.begin_next_use();
     }
 
-    /// Whether the key specs, from which the rights follow, declare all changes of a command.
+    /// Whether the command's key specs, which ACL checks rely on, declare every key that it changed.
     fn are_writes_declared(&self, command: &Command, argv: Argv<'_>) -> bool {
         let mut declared = BTreeSet::new();
         let _ = command.spec.each_key(argv, |at, flags| {

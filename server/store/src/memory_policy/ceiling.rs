@@ -1,23 +1,25 @@
-//! Decides how much memory may be used, so that the kernel does not kill the process for its container's limit.
+//! Computes the *ceiling*: the memory usage above which keys are evicted to avoid an OOM kill at the container's limit.
 //!
 //! ```text
 //!  occupied memory of the group   0 ─────────────────────── 90 % ───── 94 % ───── limit
 //!  used memory                        may grow                  stays      must shrink
 //! ```
 //!
-//! Eviction cannot free the memory of other processes or of buffers, and it frees a page only with the last key in it. So
-//! the ceiling has a floor, and the dataset is never emptied.
+//! Eviction cannot free buffers or other processes' memory, and it frees a page only when the page's last key is gone.
+//! The ceiling therefore has a lower bound, so that the dataset is never emptied.
 
 const FULL_PERCENT: u64 = 90;
 pub(crate) const OVERFULL_PERCENT: u64 = 94;
 pub(super) const TIGHT_PERCENT: u64 = 85;
 /// The allocator reuses a page when an eighth of it is free. So steady eviction leaves pages this full on average.
 const STEADY_FILL_PERCENT: u64 = 94;
-/// The keys may always have this much of the limit, whatever else uses it.
+/// The percentage of the limit that is always available to keys, regardless of other usage.
 const MIN_ROOM_PERCENT: u64 = 25;
-/// Fragmentation lowers the ceiling to this much of the room for keys at most. Then defragmentation can free pages.
+/// The lowest ceiling that fragmentation can cause, as a percentage of the room for keys. At this level,
+/// defragmentation can free pages.
 const FLOOR_PERCENT: u64 = 80;
-/// Eviction frees whole keys, and buffers come and go. Used memory that is so little below the ceiling does not lower it.
+/// How far usage may dip below the ceiling without lowering it, as a percentage of the limit. Eviction frees whole
+/// keys, and buffer sizes fluctuate.
 const SLACK_PERCENT: u64 = 2;
 
 pub(crate) fn percent_of(bytes: u64, percent: u64) -> u64 {
@@ -34,13 +36,13 @@ pub(super) enum Pressure {
     Overfull,
 }
 
-/// The memory in a control group with a limit, without work in progress.
+/// Memory usage within one cgroup limit, excluding work in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GroupMemory {
     pub limit_bytes: u64,
     /// What eviction cannot free: other processes, the kernel, files in a tmpfs, buffers and scripts.
     pub fixed_bytes: u64,
-    /// The other used memory of the process.
+    /// The process's used memory that is not part of `fixed_bytes`.
     pub used_bytes: u64,
     /// The physical memory that `used_bytes` takes.
     pub resident_bytes: u64,
@@ -65,9 +67,10 @@ impl GroupMemory {
         self.resident_bytes > self.room_bytes(FULL_PERCENT) / 2
     }
 
-    /// Returns the maximum for `used_bytes`. `overfull_used_bytes` is what that was when the group became overfull: resident
-    /// memory falls only after a pass of defragmentation, and the same excess must not be evicted again meanwhile.
-    /// `last_bytes` is the last result.
+    /// Returns the ceiling for `used_bytes`. `last_bytes` is the previous ceiling.
+    ///
+    /// `overfull_used_bytes` is the value of `used_bytes` when the cgroup became overfull. Resident memory falls only
+    /// after a defragmentation pass, and the same excess must not be evicted again in the meantime.
     pub(super) fn ceiling_bytes(&self, last_bytes: u64, overfull_used_bytes: Option<u64>) -> u64 {
         let room = self.room_bytes(FULL_PERCENT);
         let with_gaps = self.used_bytes.min(self.resident_bytes) / STEADY_FILL_PERCENT * 100;
@@ -77,7 +80,7 @@ impl GroupMemory {
         let wanted = overfull_used_bytes
             .map_or(kept.max(self.used_bytes + growth), |bytes| bytes + growth)
             .saturating_sub(excess);
-        // Commands exceed the ceiling a little, which must not raise it.
+        // Commands overshoot the ceiling slightly. This cap keeps that from ratcheting it up.
         let most =
             percent_of(room, STEADY_FILL_PERCENT) + self.used_bytes.saturating_sub(self.resident_bytes);
         wanted.min(most).max(percent_of(room, FLOOR_PERCENT))

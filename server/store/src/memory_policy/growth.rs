@@ -1,11 +1,11 @@
-//! Limits how far writes can let the process grow in a container, however late the next sample or the end of a pass is.
+//! Bounds the growth of resident memory in a container, even if the next sample or a defragmentation pass is late.
 
 use super::ceiling::percent_of;
 use super::{Limit, Plan, Sample, URGENT_PERCENT};
 
-/// Writes may always fill a group to this.
+/// Writes may always fill a cgroup to this percentage of its limit.
 const FREE_GROWTH_PERCENT: u64 = 95;
-/// Beyond that, they get this fraction of the room that is left.
+/// Above `FREE_GROWTH_PERCENT`, writes may use `1 / ROOM_FRACTION` of the remaining memory.
 const ROOM_FRACTION: u64 = 4;
 /// Writes get more room after this time, even if waste is still being freed.
 const MAX_WAIT_MS: i64 = 2000;
@@ -28,7 +28,7 @@ impl GrowthLimit {
             };
             (self.bytes, self.set_at_ms) = (sample.limits.iter().map(in_group).min(), sample.now_ms);
         }
-        // The writes of a master cannot wait on its replica.
+        // A replica cannot pause its master's writes.
         plan.resident_limit_bytes = self.bytes.filter(|_| !sample.is_replica);
         plan.resumes_writes = plan.resident_limit_bytes.is_none_or(|bytes| sample.resident_bytes <= bytes);
     }

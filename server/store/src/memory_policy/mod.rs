@@ -1,5 +1,5 @@
-//! The policy for memory, without IO: a [`Sample`] of all figures goes in, and a [`Decision`] comes out. Only the `memory`
-//! thread calls it, and carries the decision out.
+//! The memory policy, which turns a [`Sample`] of memory metrics into a [`Decision`] without any IO. The `memory`
+//! thread is its only caller, and applies the decisions.
 //!
 //! | kind of memory | examples | at its limit |
 //! |---|---|---|
@@ -27,19 +27,21 @@ use purges::Purges;
 use std::time::Duration;
 use work::WorkLimits;
 
-/// The time between two samples while memory is tight, or can grow without commands. A client can write 10 MB in it.
+/// The sampling interval while memory is tight or can grow without commands. A client can write about 10 MB in this
+/// time.
 pub const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-/// Near a limit, another sample is due when the process has grown by this fraction, and by at least so many bytes.
+/// Near a limit, a new sample is due once resident memory grows by `1 / GROWTH_FRACTION`, and by at least
+/// `MIN_GROWTH_BYTES`.
 const GROWTH_FRACTION: u64 = 128;
 const MIN_GROWTH_BYTES: u64 = 1 << 20;
 const WARNING_INTERVAL_MS: i64 = 3_600_000;
 
-/// A control group with a limit.
+/// The memory limit of one cgroup.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     pub bytes: u64,
-    /// The occupied memory that is not this process's.
+    /// Memory charged to the cgroup that does not belong to this process.
     pub foreign_bytes: u64,
 }
 
@@ -51,29 +53,30 @@ pub enum PassState {
     Complete,
 }
 
-/// The memory of the node at one moment.
+/// A point-in-time reading of the node's memory.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
     pub now_ms: i64,
     pub used_bytes: u64,
-    /// Without the program's code.
+    /// Resident anonymous memory, which excludes the executable's code.
     pub resident_bytes: u64,
-    /// 0 if it is unknown.
+    /// The machine's physical memory, or 0 if unknown.
     pub machine_bytes: u64,
     pub limits: Vec<Limit>,
     /// The memory of clients, scripts and the replication backlog.
     pub buffer_bytes: u64,
-    /// Messages for clients, garbage, Lua, and a backlog that is only offered. They do not count for `maxmemory`.
+    /// Queued client messages, pending frees, Lua, and a backlog kept only in case a replica connects. None of this
+    /// counts toward `maxmemory`.
     pub queued_bytes: u64,
     /// The queues of the cluster bus.
     pub bus_bytes: u64,
     /// The part of the write log that only lagging readers need.
     pub lag_bytes: u64,
-    /// What only the running snapshot needs. `None` if there is none.
+    /// The memory retained only for the running snapshot. `None` if there is no snapshot.
     pub snapshot_bytes: Option<u64>,
     /// The memory that counted for `maxmemory` when the snapshot was measured. `None` without a new measurement.
     pub measured_bytes: Option<u64>,
-    /// The snapshot has freed its queue, and ends when its thread has stopped waiting.
+    /// The snapshot was aborted and its queue freed, but its thread has not finished yet.
     pub is_snapshot_given_up: bool,
     /// The snapshot is streamed to tools such as `balas backup`, and to no replica.
     pub is_snapshot_for_tools: bool,
@@ -83,13 +86,13 @@ pub struct Sample {
     pub is_loading: bool,
     pub is_replica: bool,
     pub at_limit: AtLimit,
-    /// `maxmemory` was lowered, or the time of a command was not enough to evict.
+    /// Eviction must continue, because `maxmemory` was lowered or a command's eviction time ran out.
     pub is_eviction_unfinished: bool,
-    /// Writes wait, because a command has found the process beyond [`Plan::resident_limit_bytes`].
+    /// Writes are paused because a command found resident memory above [`Plan::resident_limit_bytes`].
     pub is_outgrown: bool,
     /// This sample follows [`Decision::Purge`].
     pub is_purged: bool,
-    /// The purge of [`Plan::purges_all_threads`] has not ended.
+    /// The purge requested by [`Plan::purges_all_threads`] is still running.
     pub is_purging: bool,
 }
 
@@ -123,7 +126,8 @@ impl Sample {
         self.limits.iter().map(|&limit| self.group(limit))
     }
 
-    /// Returns the pressure in the fullest group. Work in progress can make it tight, but commands wait only for the keys.
+    /// Returns the pressure in the fullest cgroup. Work in progress can raise it to `Tight`, but not to `Overfull`,
+    /// which blocks commands.
     fn container_pressure(&self) -> Pressure {
         let pressure = |group: GroupMemory| {
             let with_work = GroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
@@ -132,7 +136,7 @@ impl Sample {
         self.groups().map(pressure).fold(Pressure::Low, Pressure::max)
     }
 
-    /// Tight if waste takes room that a snapshot may need in the machine.
+    /// Returns `Tight` if a snapshot is running on a nearly full machine, where it may need the wasted memory.
     fn snapshot_pressure(&self) -> Pressure {
         let is_tight = (1..self.resident_bytes).contains(&percent_of(self.machine_bytes, TIGHT_PERCENT));
         if is_tight && self.snapshot_bytes.is_some() { Pressure::Tight } else { Pressure::Low }
@@ -141,50 +145,53 @@ impl Sample {
 
 #[derive(Debug)]
 pub enum Decision {
-    /// Return the free pages to the system, and take another sample at once.
+    /// Return free pages to the operating system, then take another sample immediately.
     Purge,
     Plan(Plan),
 }
 
-/// What holds until the next sample.
+/// The limits and actions that apply until the next sample.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// Keys are evicted while more than this counts for `maxmemory`, to stay inside the container. No command is refused for it.
+    /// The usage above which keys are evicted to stay within the container limit. Exceeding it never makes a command
+    /// fail.
     pub ceiling_bytes: Option<u64>,
-    /// The log must say that keys are evicted for the ceiling.
+    /// Whether to log a warning that keys are being evicted because of the ceiling.
     pub warns_of_ceiling: bool,
-    /// The dataset is beyond `maxmemory`, even without what the snapshot keeps of large values. `None` if this is not known.
+    /// Whether the dataset exceeds `maxmemory`, excluding large values retained for a snapshot. `None` if unknown.
     pub exceeds_maxmemory: Option<bool>,
     /// Keys must be evicted, even if no command arrives.
     pub evicts_while_idle: bool,
-    /// Writes wait if the process grows beyond this although they evict. Small keys leave gaps into which no large one fits.
+    /// Writes pause if resident memory exceeds this despite eviction, as when large values do not fit the gaps left by
+    /// small keys.
     pub resident_limit_bytes: Option<u64>,
-    /// The process is within that limit.
+    /// Resident memory is within `resident_limit_bytes`, so paused writes can resume.
     pub resumes_writes: bool,
-    /// Writes wait while the snapshot keeps more.
+    /// Writes pause while the snapshot retains more than this.
     pub snapshot_limit_bytes: Option<u64>,
     pub gives_up_snapshot: bool,
-    /// Replicas that lag by more are disconnected.
+    /// Replicas that lag by more than this are disconnected.
     pub lag_limit_bytes: Option<u64>,
-    /// A link of the cluster bus is closed if its unsent messages are larger, unless `cluster-link-sendbuf-limit` is set.
+    /// A cluster bus link is closed if its send queue exceeds this, unless `cluster-link-sendbuf-limit` is set.
     pub link_limit_bytes: Option<u64>,
-    /// `None` if no pass of defragmentation runs.
+    /// The pace of the defragmentation pass, or `None` if no pass should run.
     pub pass: Option<Pace>,
     /// All threads must give their free pages back, and a purge in the background follows.
     pub purges_all_threads: bool,
     /// The time until the next sample.
     pub interval: Duration,
-    /// Commands ask for it sooner if the resident memory exceeds this. In a full cache, it usually stays the same.
+    /// Commands request an early sample if resident memory exceeds this. That is rare for a full cache, whose size is
+    /// stable.
     pub outdated_above_bytes: Option<u64>,
 }
 
 #[derive(Default)]
 pub struct Policy {
-    /// The physical memory beyond the used memory in the empty process.
+    /// The baseline waste (resident minus used memory) of the process without keys.
     empty_waste_bytes: u64,
     purges: Purges,
     schedule: Schedule,
-    /// A pass begins after the present purge, if enough waste is left.
+    /// A defragmentation pass begins after the current purge, if enough waste remains.
     is_pass_due: bool,
     /// [`GroupMemory::used_bytes`] when the container became overfull, or when a pass has ended since.
     overfull_used_bytes: Option<u64>,
@@ -217,11 +224,11 @@ impl Policy {
         {
             return Decision::Purge;
         }
-        // Later commands of the AOF may fill the gaps, so only a limit is a reason to delay the load.
+        // Later AOF commands may fill the gaps, so defragment during a load only under memory pressure.
         let may_begin = sample.pass == PassState::None && !(sample.is_loading && pressure == Pressure::Low);
         if may_begin && settings.activedefrag && !settings.defrag_always && !self.is_pass_due {
             self.is_pass_due = self.schedule.is_due(usage, pressure, settings, sample.now_ms);
-            // Free pages need no pass.
+            // Purge first, because releasing free pages may make the pass unnecessary.
             if self.is_pass_due && !sample.is_purged {
                 return Decision::Purge;
             }
@@ -245,7 +252,7 @@ impl Policy {
         Decision::Plan(plan)
     }
 
-    /// Begins or ends a pass. Returns whether one runs.
+    /// Begins or ends a defragmentation pass. Returns whether one should be running.
     fn continues_pass(
         &mut self,
         sample: &Sample,
@@ -282,7 +289,8 @@ impl Policy {
             .map(|group| group.ceiling_bytes(self.key_ceiling_bytes, self.overfull_used_bytes))
             .min();
         self.key_ceiling_bytes = for_keys.unwrap_or(0);
-        // Used memory exceeds `maxmemory` if commands evict less than they write.
+        // Under pressure, keep the ceiling even if `maxmemory` is lower, because commands can write faster than they
+        // evict.
         plan.ceiling_bytes = for_keys.map(|bytes| bytes + sample.buffer_bytes).filter(|&bytes| {
             may_evict && (pressure > Pressure::Low || !(1..=bytes).contains(&settings.maxmemory_bytes))
         });
@@ -314,7 +322,7 @@ fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
     {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {
-        // Passes over few keys are short, so the share determines how often they begin.
+        // With few keys, passes are short, so the CPU share sets how often they start.
         (BUSY_INTERVAL * 100 / settings.defrag_cpu_max_percent).min(IDLE_INTERVAL)
     } else {
         IDLE_INTERVAL

@@ -1,7 +1,7 @@
-//! Decides when a pass of defragmentation begins, and how much CPU time it gets.
+//! Decides when a defragmentation pass begins, and how much CPU time it gets.
 //!
-//! A pass cannot free all waste: some blocks never move, and others belong to a snapshot. So the waste that a pass has left
-//! is a reason for another one only after a delay, which grows each time. New waste is a reason at once.
+//! A pass cannot free all waste, because some allocations never move and others belong to a snapshot. Leftover waste
+//! therefore triggers another pass only after an exponential backoff. New waste is not subject to the backoff.
 
 use super::ceiling::Pressure;
 use config::Settings;
@@ -9,7 +9,7 @@ use config::Settings;
 /// The share of CPU time of an urgent pass.
 pub const URGENT_PERCENT: u32 = 100;
 
-/// Waste must last this long. Free pages are returned meanwhile, without a pass.
+/// How long waste must persist before a pass starts under low pressure. A purge may release it in the meantime.
 const PATIENCE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
 const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
@@ -29,21 +29,21 @@ pub struct Pace {
 /// How much a command helps an urgent pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Help {
-    /// What each evicted key adds to the debt of visits.
+    /// The number of allocations that the pass must visit for each evicted key.
     pub visits_per_eviction: usize,
     pub at_most_ms: u64,
 }
 
-/// The pass is complete before a sixteenth of the keys has been evicted.
+/// At this rate, a pass completes before a sixteenth of the keys have been evicted.
 const USUAL_HELP: Help = Help { visits_per_eviction: 16, at_most_ms: 1 };
 /// In an overfull container, clients must wait for the end of the pass.
 const OVERFULL_HELP: Help = Help { visits_per_eviction: 256, at_most_ms: 64 };
 
-/// The memory of the process at one moment.
+/// The process's used and wasted memory.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Usage {
     pub used_bytes: u64,
-    /// The physical memory beyond the used memory, and beyond what the empty process has.
+    /// Resident memory minus used memory, minus the empty process's baseline waste.
     pub waste_bytes: u64,
 }
 
@@ -56,7 +56,8 @@ impl Usage {
         self.used_bytes + self.waste_bytes
     }
 
-    /// Tight if the waste takes the process an eighth beyond `maxmemory`. It keeps growing until a pass ends.
+    /// Returns `Tight` if waste pushes the process more than an eighth above `maxmemory`. Waste keeps growing until a
+    /// pass ends.
     pub(crate) fn pressure(&self, maxmemory_bytes: u64) -> Pressure {
         let beyond_bytes = self.waste_bytes.saturating_sub(maxmemory_bytes.saturating_sub(self.used_bytes));
         if maxmemory_bytes > 0 && beyond_bytes > maxmemory_bytes / 8 {
@@ -126,7 +127,7 @@ impl Schedule {
         true
     }
 
-    /// Returns whether enough waste is left for a pass. If not, the pass has ended.
+    /// Begins a pass, and returns whether enough waste remains to justify it. If not, the caller must end the pass.
     pub(super) fn begin(&mut self, usage: Usage, pressure: Pressure, settings: &Settings) -> bool {
         self.before = usage;
         usage.exceeds(0.0, pressure, settings)
@@ -144,7 +145,8 @@ impl Schedule {
         Pace { cpu_percent, help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP } }
     }
 
-    /// Whether the running pass must not rest: a limit is near, and the process has grown by a hundredth since it began.
+    /// Whether the pass must run without pauses: the container is overfull, or memory is tight and the process has
+    /// grown by 1% since the pass began.
     fn is_urgent(&self, usage: Usage, pressure: Pressure) -> bool {
         let has_grown = usage.resident_bytes() > self.before.resident_bytes() / 100 * 101;
         pressure == Pressure::Overfull || pressure == Pressure::Tight && has_grown
@@ -152,7 +154,7 @@ impl Schedule {
 
     /// Must be called when a pass has ended, and its free pages have been returned.
     pub(super) fn note_end(&mut self, usage: Usage, now_ms: i64) {
-        // More waste than before is the work of commands.
+        // Any increase in waste came from commands, so it counts as new rather than leftover.
         self.left_percent = usage.waste_percent().min(self.before.waste_percent());
         self.retry_at_ms = now_ms + self.retry_delay_ms;
     }

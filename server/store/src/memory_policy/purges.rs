@@ -4,20 +4,20 @@ use super::Sample;
 use super::ceiling::Pressure;
 use super::passes::Usage;
 
-/// Near a limit, free pages are returned each time that the waste has grown by this fraction of the resident memory.
+/// Near a limit, purge whenever waste has grown by `1 / NEAR_LIMIT_FRACTION` of resident memory.
 const NEAR_LIMIT_FRACTION: u64 = 64;
-/// Otherwise, memory must be free for this long, because short-lived buffers should not be returned each time.
+/// How long memory must stay free before a routine purge, so that short-lived buffers do not trigger one.
 const PATIENCE_MS: i64 = 300;
-/// Less free memory is not worth a purge.
+/// The minimum amount of free memory that justifies a purge.
 const MIN_BYTES: u64 = 4 << 20;
-/// Free memory below this fraction of the used memory is not worth a purge either.
+/// Free memory must also exceed `1 / MIN_FRACTION` of used memory.
 const MIN_FRACTION: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Purges {
     /// The least waste since the last [`Decision::Purge`](super::Decision::Purge).
     least_waste_bytes: u64,
-    /// The part of the free memory that was left after the last purge, because there is used memory on the same pages.
+    /// Free memory that the last purge could not release, because it shares pages with live allocations.
     fixed_bytes: u64,
     /// The used and the free memory when the last purge began.
     before_purge: (u64, u64),
@@ -26,7 +26,7 @@ pub(super) struct Purges {
 }
 
 impl Purges {
-    /// Returns whether free pages must be returned at once. Must be called for each sample.
+    /// Returns whether free pages must be released immediately. Must be called for each sample.
     pub(crate) fn is_due_near_limit(&mut self, usage: Usage, pressure: Pressure, is_purged: bool) -> bool {
         self.least_waste_bytes =
             usage.waste_bytes.min(if is_purged { u64::MAX } else { self.least_waste_bytes });
@@ -34,7 +34,7 @@ impl Purges {
             && usage.waste_bytes - self.least_waste_bytes > usage.resident_bytes() / NEAR_LIMIT_FRACTION
     }
 
-    /// Returns whether much memory has been free for a while. All threads must then return their pages.
+    /// Returns whether enough memory has been free for long enough to purge all threads.
     pub(super) fn is_due(&mut self, sample: &Sample) -> bool {
         let &Sample { used_bytes, resident_bytes, is_purging, now_ms, .. } = sample;
         let free_bytes = resident_bytes.saturating_sub(used_bytes);

@@ -8,7 +8,7 @@ const LIMIT_BYTES: u64 = 400 * MB;
 const EMPTY_BYTES: u64 = 2 * MB;
 const TICK_MS: i64 = 10;
 
-/// What goes on for a few seconds. The amounts are bytes per tick.
+/// The workload for a few simulated seconds. Amounts are in bytes per tick.
 #[derive(Clone, Copy, Debug)]
 struct Phase {
     written: u64,

@@ -1,30 +1,33 @@
-//! Limits work in progress to the room that the keys leave in the container, or in the machine.
+//! Limits work-in-progress memory to what the keys leave free in the container or machine.
 //!
-//! A snapshot comes last, because it gets smaller while writes wait for it. Replicas and links can only be disconnected.
+//! A snapshot has the lowest priority, because pausing writes is enough to shrink it. Replicas and bus links can only
+//! be disconnected.
 
 use super::ceiling::{OVERFULL_PERCENT, percent_of};
 use super::{Limit, Plan, Sample};
 use config::Settings;
 
-/// Each kind of work may always have this much of the limit.
+/// The percentage of the limit that is always available to each kind of work.
 const MIN_ROOM_PERCENT: u64 = 2;
 /// A snapshot needs buffers even if no key changes.
 const MIN_SNAPSHOT_BYTES: u64 = 1 << 20;
-/// With `maxmemory`, the unsent messages of a link may be as large, and at least this large. Redis would have evicted all keys.
+/// With `maxmemory`, a bus link may queue the larger of `maxmemory` and this. At that point, Redis would have evicted
+/// all keys.
 const MIN_LINK_BYTES: u64 = 256 << 20;
-/// In a group that is fuller, there is no time to wait for a snapshot.
+/// Above this percentage of a memory limit, an oversized snapshot is aborted without waiting for it to drain.
 const CRITICAL_PERCENT: u64 = 97;
-/// A snapshot is given up when it has kept all writes waiting for this long.
+/// A snapshot is aborted once it has blocked all writes for this long.
 const MAX_WAIT_MS: i64 = 2000;
-/// The same for a snapshot that is sent only to tools. Their stores can stall, and no replica depends on it. Less time
-/// would fail healthy stores, because a tool reads nothing until the upload of a whole part has ended.
+/// Replaces `MAX_WAIT_MS` for a snapshot sent only to tools, whose storage can stall and on which no replica depends. A
+/// shorter time would fail healthy backups, because a tool stops reading while it uploads a part.
 const MAX_WAIT_FOR_TOOL_MS: i64 = 800;
 
 #[derive(Default)]
 pub(super) struct WorkLimits {
-    /// The time since which the snapshot has been beyond its limit, and nothing has been written.
+    /// Since when the snapshot has been over its limit with no writes getting through.
     stalled_since_ms: Option<i64>,
-    /// The limit for which writes wait. It must not fall meanwhile, although what the snapshot frees can stay resident.
+    /// The snapshot limit that paused writes are waiting for. It must not shrink during the wait, even if the memory
+    /// that the snapshot frees stays resident.
     awaited_bytes: Option<u64>,
 }
 
@@ -32,7 +35,7 @@ impl WorkLimits {
     pub(super) fn plan(&mut self, sample: &Sample, settings: &Settings, plan: &mut Plan) {
         let lag_room =
             sample.limits.iter().map(|&limit| room_bytes(sample, limit, sample.work_bytes())).min();
-        // With half of the lag as the limit, the replicas that lag less can stay.
+        // Allow at least half of the current lag, so that only the slowest replicas are disconnected.
         plan.lag_limit_bytes =
             lag_room.filter(|&room| sample.lag_bytes > room).map(|room| room.max(sample.lag_bytes / 2));
         let snapshot_bytes = sample.snapshot_bytes.unwrap_or(0);
@@ -63,12 +66,12 @@ impl WorkLimits {
         let is_critical = |limit: Limit| {
             limit.foreign_bytes + sample.resident_bytes > percent_of(limit.bytes, CRITICAL_PERCENT)
         };
-        // The writes of a master do not wait for the snapshot of its replica.
+        // A replica cannot pause its master's writes, so it aborts the snapshot immediately.
         plan.gives_up_snapshot = is_full && (has_stalled || sample.is_replica || limits().any(is_critical));
     }
 }
 
-/// Returns how much memory a kind of work may have in a group, if it has `own_bytes` now.
+/// Returns how much memory one kind of work may use under `limit`, given that it currently uses `own_bytes`.
 fn room_bytes(sample: &Sample, limit: Limit, own_bytes: u64) -> u64 {
     let other_bytes = limit.foreign_bytes + sample.resident_bytes.saturating_sub(own_bytes);
     let left_bytes = percent_of(limit.bytes, OVERFULL_PERCENT).saturating_sub(other_bytes);

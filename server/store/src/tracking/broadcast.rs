@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use threads::MAX_IO_THREADS;
 use threads::sync::io_thread_index;
 
-/// The index of the changes of a [`Round`].
+/// The index in `collected` for background changes made under a [`Round`].
 const OF_ROUND: usize = MAX_IO_THREADS;
-/// The memory of a collected key besides its bytes: its reference counts, and its place in a node that is half full.
+/// The overhead per collected key: its reference counts, and its entry in a half-full B-tree node.
 const ARC_BYTES: usize = 16;
 const PLACE_BYTES: usize = 2 * size_of::<(Arc<[u8]>, Option<u64>)>();
 
@@ -24,7 +24,7 @@ thread_local! {
     static IS_IN_ROUND: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Background work whose changes are sent together, like those of a batch, when this value is dropped.
+/// Batches a background thread's BCAST invalidations, and sends them when dropped.
 pub struct Round<'a> {
     tracking: &'a Tracking,
     mailboxes: &'a Mailboxes,
@@ -47,7 +47,7 @@ struct Listener {
 
 /// The changes that have not been sent yet.
 struct Collected {
-    /// Each key has the client that has changed it, if nobody else has.
+    /// The changed keys, each with its writer's client ID if only that client changed it.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
     receipts: Vec<Arc<Receipt>>,
     charge: Charge,
@@ -62,7 +62,8 @@ impl Default for Collected {
 pub(super) struct Broadcasts {
     prefixes: RwLock<BTreeMap<Box<[u8]>, Vec<Listener>>>,
     prefix_count: AtomicUsize,
-    /// By IO thread, and then [`OF_ROUND`]. Outside a round, other threads use that of the first IO thread.
+    /// One buffer per IO thread, plus one at [`OF_ROUND`]. A background thread without a [`Round`] uses the first IO
+    /// thread's buffer.
     collected: Box<[Mutex<Collected>]>,
 }
 
@@ -108,12 +109,12 @@ impl Broadcasts {
         self.prefix_count.store(prefixes.len(), Relaxed);
     }
 
-    /// Whether a key has the prefix of a client.
+    /// Whether `key` matches any client's prefix.
     pub(super) fn is_wanted(&self, key: &[u8]) -> bool {
         self.prefixes.read().keys().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Takes changed keys for the next messages of this thread. Those with the flag were changed by `writer`.
+    /// Drains `keys` into this thread's next broadcast. A key's flag is true if `writer` changed it.
     pub(super) fn collect(
         &self,
         mailboxes: &Mailboxes,
@@ -150,8 +151,8 @@ impl Broadcasts {
 }
 
 impl Tracking {
-    /// Lets the clients with BCAST hear of all changes that this background thread makes until the result is dropped, in one
-    /// message for each prefix.
+    /// Batches this background thread's BCAST invalidations until the result is dropped, then sends one message per
+    /// prefix.
     pub fn begin_round<'a>(&'a self, mailboxes: &'a Mailboxes) -> Round<'a> {
         IS_IN_ROUND.set(true);
         Round { tracking: self, mailboxes }

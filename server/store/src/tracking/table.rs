@@ -1,5 +1,5 @@
-//! The keys that clients have read: adding them, keeping `tracking-table-max-keys`, and removing the clients that have
-//! stopped tracking.
+//! The tracking table: records which keys clients have read, enforces `tracking-table-max-keys`, and prunes clients
+//! that have stopped tracking.
 
 use super::{Invalidations, Tracking};
 use command_table::DbSlot;
@@ -15,16 +15,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use threads::SoleAccess;
 
-/// After the limit was lowered, a command removes this many keys more than it has added,
+/// After the limit is lowered, the number of excess keys that each command removes, in addition to those that it added.
 const COMMAND_EXTRA_KEYS: usize = 100;
-/// and a step in the background removes this many.
+/// After the limit is lowered, the number of excess keys that each background step removes.
 const BACKGROUND_KEYS: usize = 10_000;
 
-/// The number of pairs of a key and a client that are checked in one step. Another step follows at once only if a quarter of
-/// them were removed.
+/// The number of (key, client) pairs checked per pruning step. Another step follows immediately only if at least a
+/// quarter were removed.
 const PRUNED_ITEMS: usize = 2000;
 
-/// What the side tables of all slots contain.
+/// Counts and cursors for the tracked keys. The keys themselves are in each slot's side table.
 #[derive(Default)]
 pub(super) struct KeyTable {
     keys: AtomicUsize,
@@ -34,11 +34,11 @@ pub(super) struct KeyTable {
     checked_keys: AtomicUsize,
     /// The slots with tracked keys. An entry changes only while its slot is locked.
     places: Mutex<BTreeSet<DbSlot>>,
-    /// The slot from which the last key was removed for the limit.
+    /// The slot at which trimming last stopped.
     trimmed: Mutex<Option<DbSlot>>,
     /// A client has stopped tracking since the last round of pruning began.
     has_departures: AtomicBool,
-    /// The slot and the cursor at which this round continues.
+    /// The slot and cursor at which the current pruning round resumes.
     pruning: Mutex<Option<(DbSlot, u64)>>,
 }
 
@@ -62,7 +62,7 @@ impl KeyTable {
         self.change(slot, |readers| readers.take(key))
     }
 
-    /// Lets `change` change the readers of a slot, and updates the counts.
+    /// Applies `change` to a slot's tracked keys, and updates the counts.
     fn change<R>(&self, slot: &mut SlotGuard<'_>, change: impl FnOnce(&mut Readers) -> R) -> R {
         let place = (slot.db_index(), slot.slot());
         let readers = &mut slot.side_mut().tracked;
@@ -72,7 +72,7 @@ impl KeyTable {
             [(&self.keys, keys, readers.key_count()), (&self.items, items, readers.item_count())]
         {
             if after != before {
-                // Wraps around if the number has fallen, which `fetch_add` reverses.
+                // A decrease wraps around here, and `fetch_add` wraps it back.
                 total.fetch_add(after.wrapping_sub(before), Relaxed);
             }
         }
@@ -85,12 +85,13 @@ impl KeyTable {
         result
     }
 
-    /// Returns the first slot after `place`, or the first of all, that has tracked keys.
+    /// Returns the next slot with tracked keys after `place`, or the first one if `place` is `None`.
     fn next_place(&self, place: Option<DbSlot>) -> Option<DbSlot> {
         self.places.lock().range((place.map_or(Unbounded, Excluded), Unbounded)).next().copied()
     }
 
-    /// Removes keys down to `max_keys`. Of those that exceeded it at the last check already, it removes `extra_keys`.
+    /// Trims the table toward `max_keys`: removes any growth since the last check, plus up to `extra_keys` of the
+    /// earlier excess.
     fn trim(&self, keyspace: &Keyspace, max_keys: usize, extra_keys: usize) -> Invalidations {
         let mut changes = Invalidations::default();
         let wanted_keys = match max_keys {
@@ -107,12 +108,12 @@ impl KeyTable {
         changes
     }
 
-    /// Removes a random key from one slot after the other.
+    /// Cycles through the slots, untracking one random key from each, until `wanted_keys` remain.
     #[cold]
     fn remove_down_to(&self, keyspace: &Keyspace, wanted_keys: usize, changes: &mut Invalidations) {
         let mut place = *self.trimmed.lock();
         let mut rng = fastrand::Rng::with_seed(clock::now_micros() as u64);
-        // After two ends, a whole round has found all slots locked.
+        // Wrapping around twice without progress means that all slots are locked.
         let mut ends = 0;
         while self.keys() > wanted_keys && ends < 2 {
             place = self.next_place(place);
@@ -155,8 +156,8 @@ impl Tracking {
         }
     }
 
-    /// Keeps `tracking-table-max-keys` after a command that may have added keys. Returns the invalidations for the keys that are
-    /// not tracked any more.
+    /// Enforces `tracking-table-max-keys` after a command that may have added keys. Returns invalidations for the keys
+    /// that are no longer tracked.
     pub fn trim(&self, keyspace: &Keyspace, max_keys: usize) -> Invalidations {
         self.table.trim(keyspace, max_keys, COMMAND_EXTRA_KEYS)
     }
@@ -169,14 +170,14 @@ impl Tracking {
             || table.pruning.lock().is_some()
     }
 
-    /// Removes clients that have stopped tracking, for at most `budget`. Then goes on like [`Tracking::trim`].
+    /// Spends up to `budget` pruning clients that have stopped tracking, then trims the table like [`Tracking::trim`].
     pub fn tidy(&self, keyspace: &Keyspace, max_keys: usize, budget: Duration) -> Invalidations {
         let started = clock::monotonic();
         while self.prune(keyspace) && started.elapsed() < budget {}
         self.table.trim(keyspace, max_keys, BACKGROUND_KEYS)
     }
 
-    /// Makes a step of a round over all tracked keys. Returns whether another one is worth its time.
+    /// Runs one pruning step. Returns whether another is worthwhile.
     fn prune(&self, keyspace: &Keyspace) -> bool {
         let table = &self.table;
         let start_of = |place: Option<DbSlot>| place.map(|place| (place, 0));
