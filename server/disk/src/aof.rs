@@ -11,9 +11,9 @@
 //! the file is synced or switched, after an error or a slow write, for large writes, and always with
 //! `appendfsync always`.
 //!
-//! **Data loss.** If the process is killed, it loses no acknowledged write, except for those of up to two seconds
-//! during a sync of `everysec`. If the machine crashes, `appendfsync everysec` loses what was written since the start of the last
-//! complete sync. `aof-strict-everysec` limits this to two seconds: when the oldest write that is not synced is older,
+//! **Data loss.** A killed process loses no acknowledged writes, except for up to two seconds of writes made during an
+//! `everysec` sync. If the machine crashes, `appendfsync everysec` loses everything written since the last completed
+//! sync began. `aof-strict-everysec` limits this to two seconds: once the oldest unsynced write reaches that age,
 //! replies to writes wait for the sync.
 //!
 //! A rewrite is a snapshot that starts at the moment of the switch to a new increment file.
@@ -59,7 +59,7 @@ pub struct Aof {
     snapshots: Arc<Snapshots>,
     replies: ReplyGate,
     core: PartMutex<Option<Core>>,
-    /// Held during a sync. The `aof-sync` thread syncs without holding `core`, others hold both.
+    /// Held during a sync. The `aof-sync` thread syncs without holding `core`; other threads hold both locks.
     syncing: PartMutex<()>,
     /// Wakes the `aof` thread.
     write_bell: Bell,
@@ -69,20 +69,21 @@ pub struct Aof {
     sync_ended: (Mutex<()>, Condvar),
     /// The offset up to which the log is synced, plus 1. 0 if no file is open.
     durable: AtomicU64,
-    /// When the `aof` thread has last finished a step that lets replies leave, by the steady clock.
+    /// When the AOF last made progress that can release replies, on the steady clock. Used for stall detection.
     progress_ms: AtomicI64,
     /// A rewrite is changing the files, so nothing can be synced.
     is_switching: AtomicBool,
-    /// How often a sync has gone on for two seconds after a write: `aof_delayed_fsync` of INFO.
+    /// Number of times a sync was still running two seconds after a write (`aof_delayed_fsync` in INFO).
     pub delayed_syncs: AtomicU64,
     pub mark: SyncMark,
     rewrite: RewriteState,
     /// The AOF has no base yet. The running rewrite creates it.
     waits_for_base: AtomicBool,
     pub last_rewrite_failed: AtomicBool,
-    /// The earliest time at which a failed rewrite is repeated, by the steady clock.
+    /// The earliest time to retry a failed rewrite, on the steady clock.
     retry_at_ms: AtomicI64,
-    /// The number of writes by the own clients of a replica, which are not in the log, and how many of them the base has.
+    /// Number of client writes on a writable replica, which bypass the log. `unlogged_in_base` counts how many of them
+    /// the base file includes.
     unlogged_writes: AtomicU64,
     unlogged_in_base: AtomicU64,
     pub rewrites: AtomicU64,
@@ -155,17 +156,17 @@ impl Aof {
         self.config.settings().syncs_each_write() && !self.saves.aof_write_ok.load(Ordering::Relaxed)
     }
 
-    /// Returns since when writes have been waiting for the disk without any progress, by the steady clock. The time can be
-    /// in the future, while replies are sent ahead of the file.
+    /// If writes are waiting for the disk, returns the steady-clock time of the last progress. The time can be in the
+    /// future while replies are allowed to run ahead of the file.
     pub fn stalled_since_ms(&self) -> Option<i64> {
-        // After an error with another `appendfsync`, writes are refused and do not wait.
+        // Unless `appendfsync` is `always`, writes are rejected after an error instead of waiting.
         let waits =
             self.saves.aof_write_ok.load(Ordering::Relaxed) && self.replies.is_shut(self.data.log().end());
         (waits || self.cannot_acknowledge())
             .then(|| self.progress_ms.load(Ordering::Relaxed).max(self.replies.slack_until_ms()))
     }
 
-    /// Returns a number that changes with each of the syncs that a rewrite needs to change the files.
+    /// Returns a counter that advances with each sync while a rewrite is switching files, and 0 otherwise.
     pub fn switch_progress(&self) -> u64 {
         if self.is_switching.load(Ordering::Relaxed) { storage::finished_syncs() } else { 0 }
     }
@@ -176,7 +177,7 @@ impl Aof {
         }
     }
 
-    /// Locks the file while no sync is running.
+    /// Waits for any running sync to finish, then locks the file.
     fn lock_idle(&self) -> (Locked<'_, ()>, Locked<'_, Option<Core>>) {
         let syncing = self.syncing.lock();
         (syncing, self.core.lock())
@@ -186,7 +187,8 @@ impl Aof {
         self.rewrite.phase() == Some(Phase::InProgress)
     }
 
-    /// Whether a rewrite will start later: after another snapshot, or because the AOF has no base after a failed one.
+    /// Whether a rewrite is pending: it is waiting for another snapshot, or a failed rewrite left the AOF without a
+    /// base.
     pub fn is_scheduled(&self, settings: &Settings) -> bool {
         match self.rewrite.phase() {
             Some(phase) => phase == Phase::Scheduled,
@@ -250,7 +252,7 @@ impl Aof {
         self.finish(proof)
     }
 
-    /// Removes the end of the log after `offset`. The AOF gets the whole log first.
+    /// Truncates the log to `offset`, after writing all of it to the AOF.
     ///
     /// Requires: the removed part has no writes.
     pub fn go_back_to(&self, proof: ExclusiveProof<'_>, offset: u64) -> io::Result<()> {

@@ -1,7 +1,8 @@
 //! The dialect of the files that this node writes.
 //!
-//! It is that of the server whose RDB file this process has loaded first, so that this server can come back to the
-//! folder. `rdb-dialect` chooses another one. Each file names the dialect, so it survives restarts.
+//! By default, this is the dialect of the first RDB file that the process loaded, so that an operator can roll back to
+//! the server that wrote it. `rdb-dialect` overrides the default. Each file records the dialect, so it survives
+//! restarts.
 
 use config::{Identity, Settings};
 use keyspace::{Keyspace, ValueRef};
@@ -18,17 +19,18 @@ pub struct FolderDialect {
     /// The newer dialect in which the last file had to be written.
     exceeded_by: Mutex<Option<Dialect>>,
     last_producer: Mutex<Option<Dialect>>,
-    /// This process has loaded or written an AOF base that does not show that Balas has logged what follows it.
+    /// Set once this process has loaded or written an AOF base that does not identify Balas as the writer of the
+    /// commands after it.
     needs_json_marks: AtomicBool,
 }
 
 impl FolderDialect {
-    /// Records the server that has written a file or a master's snapshot. Only the first one counts.
+    /// Records which server wrote a file or a master's snapshot. Only the first call has an effect.
     pub(crate) fn note_producer(&self, dialect: Dialect) {
         self.found.get_or_init(|| dialect);
     }
 
-    /// Records the server that has written the dataset that was loaded last.
+    /// Records which server wrote the most recently loaded dataset.
     pub(crate) fn note_last_producer(&self, dialect: Dialect) {
         *self.last_producer.lock() = Some(dialect);
     }
@@ -54,7 +56,7 @@ impl FolderDialect {
         })
     }
 
-    /// Returns the fork whose types are used if those that both forks have are not sufficient.
+    /// Returns the fork (Redis or Valkey) whose RDB types are used for data that their common types cannot represent.
     pub fn fork(&self, settings: &Settings) -> Fork {
         self.get(settings).fork().unwrap_or(match settings.identity {
             Identity::Redis => Fork::Redis,
@@ -62,8 +64,7 @@ impl FolderDialect {
         })
     }
 
-    /// Returns the dialect in which a file is written. A file never lacks data, so it may get a newer dialect than the
-    /// folder has.
+    /// Returns the dialect for a new file. Data is never omitted, so this may be newer than the directory's dialect.
     pub(crate) fn for_file(&self, settings: &Settings, keyspace: &Keyspace) -> Dialect {
         let own = self.get(settings);
         let dialect = own.or_newer(Features::of_dataset(keyspace), self.fork(settings));
@@ -81,8 +82,8 @@ impl FolderDialect {
     }
 }
 
-/// Warns, at most once a minute, if a value is written in a form on which the newer servers crash. The other form is only written
-/// for a server that is known to need it.
+/// Warns, at most once per minute, if a value is written in an encoding that crashes newer stock servers. The newer
+/// encoding is used only when the reader is known to need it.
 pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: Backlens) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);

@@ -1,4 +1,4 @@
-//! The errors of loading a dataset.
+//! Errors that occur while loading a dataset.
 
 use config::strerror;
 use persistence::aof::AofError;
@@ -22,7 +22,7 @@ pub enum EntryError {
     Library(Vec<u8>),
 }
 
-/// Why a dataset cannot be loaded. The texts are those of Redis, where it has one.
+/// Why a dataset cannot be loaded. The messages match Redis' where an equivalent exists.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error("Fatal error: can't {doing} {path}: {source}")]
@@ -81,7 +81,7 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// Returns what an operator should know besides the error, if the file is not to blame.
+    /// Returns advice for the operator, for errors that are not caused by a corrupt file.
     pub fn advice(&self) -> Option<&'static str> {
         let source = match self {
             LoadError::Dataset { source, .. } => return source.advice(),
@@ -113,7 +113,7 @@ impl LoadError {
         }
     }
 
-    /// Whether a check can fail like this although a start succeeds.
+    /// Whether `check-config` can hit this error even though a real startup would succeed.
     pub fn is_of_check(&self) -> bool {
         matches!(self, LoadError::NotRehearsed { .. } | LoadError::NotApplied { kind: ErrorKind::Memory, .. })
     }
@@ -129,14 +129,14 @@ impl LoadError {
         )
     }
 
-    /// Whether the input has ended or could not be read. Otherwise, its contents are to blame.
+    /// Whether the input ended early or could not be read, as opposed to having invalid contents.
     pub fn is_of_input(&self) -> bool {
         use rdb::RdbError::{Eof, Io};
         matches!(self, LoadError::Io(_) | LoadError::Rdb(rdb::LoadError::Rdb(Eof { .. } | Io { .. })))
     }
 }
 
-/// Tells how to load an AOF with a command that fails.
+/// Returns advice on loading an AOF in which a command fails.
 fn remedy(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Database => {

@@ -1,4 +1,13 @@
-//! Snapshots, RDB files and the AOF.
+//! Decides when and how the dataset is saved and loaded: snapshots, RDB files and the AOF. The `persistence` crate
+//! defines the file formats.
+//!
+//! Start with [`Disk`], which owns the other components:
+//!
+//! - [`Aof`] copies the write log to the append-only file, syncs it and rewrites it.
+//! - [`Disk::snapshots`] takes snapshots without forking, in a given [`SnapshotFormat`].
+//! - [`Disk::saves`] holds the results of recent saves.
+//!
+//! [`DatasetLoader`] loads RDB files, and [`SlotSnapshots`] serializes single slots for a migration.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod write_back;
@@ -36,11 +45,11 @@ pub struct Disk {
     snapshots: Arc<snapshot::Snapshots>,
     saves: Arc<saves::Saves>,
     old_files: old_files::OldFiles,
-    /// Only a check has one.
+    /// Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
 }
 
-/// Gets each key of an RDB file, and returns those that are to be stored.
+/// Called for each key of an RDB file. Returns the entry to store, or `None` to skip it.
 pub type KeyFilter = Box<dyn Fn(LoadedEntry) -> Option<LoadedEntry> + Send + Sync>;
 
 impl Disk {

@@ -1,7 +1,7 @@
-//! The data files that a node sets aside before it gives up their data, and how they come back.
+//! Preserves a node's data files before it discards their data, and restores them on request.
 //!
-//! The newest set is the directory `replaced-data-PORT`. An older one has a number after that name. The files are hard
-//! links, so they need no space until the node replaces its own.
+//! The newest set of files is in the directory `replaced-data-PORT`. Older sets have a numeric suffix. The files are
+//! hard links, so they use no space until the node replaces the originals.
 
 mod marker;
 mod retention;
@@ -21,25 +21,25 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use threads::ExclusiveProof;
 
-/// With a file of this name, an operator says that the data files beside it are right.
+/// The marker file that an operator creates to declare the data files in the same directory authoritative.
 pub const BACKUP_MARK: &str = "this-backup-is-right";
-/// A set with a file of this name is [`Worth::Superseded`]. The file has the Unix time at which it was set aside.
+/// The marker file of a [`Worth::Superseded`] set. It contains the Unix time at which the files were set aside.
 const SUPERSEDED_MARK: &str = "superseded";
 const SAVE_POLL: Duration = Duration::from_millis(10);
 
-/// What a set of files is worth. The least valuable set is removed first.
+/// How important it is to keep a set of files. The least important set is removed first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Worth {
     /// The master has a later state of the same dataset. Most restarts leave such a set, but so does a rollback.
     Superseded,
-    /// No other node may have this data.
+    /// This may be the only copy of the data.
     Unique,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct OldSet {
     worth: Worth,
-    /// The number in its name. The newest set has none, and gets the greatest.
+    /// The directory's numeric suffix. `u64::MAX` for the newest set, which has no suffix.
     number: u64,
     path: PathBuf,
 }
@@ -115,14 +115,14 @@ impl Disk {
         self.aof.freeze_files(proof, || self.change_sets(keep))
     }
 
-    /// Removes the RDB file if it is the one that was set aside, as after a diskless sync. Its data is given up, and `cp` onto it
-    /// would overwrite the set too.
+    /// Removes the RDB file if it is still a hard link to the preserved copy, as after a diskless sync. Its data is
+    /// obsolete, and a `cp` onto it would overwrite the preserved copy too.
     pub fn remove_dump_if_kept(&self) {
         let settings = self.config.settings_shared();
         let (own, kept) =
             (settings.dir.join(&settings.dbfilename), newest(&settings).join(&settings.dbfilename));
         if is_same_file(&own, &kept) {
-            // If it stays, the next save replaces it.
+            // If the removal fails, the next save replaces the file.
             let _ = fs::remove_file(own);
         }
     }
@@ -222,7 +222,7 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
     id_of(one).is_some_and(|id| id_of(other) == Some(id))
 }
 
-/// Copies the files if the file system has no hard links.
+/// Hard-links the files into `to`, or copies them if the file system does not support hard links.
 fn link_all(names: &[PathBuf], from: &Path, to: &Path) -> io::Result<()> {
     for name in names {
         let (source, target) = (fs::canonicalize(from.join(name))?, to.join(name));
@@ -256,7 +256,7 @@ fn worth_of(set: &Path) -> Worth {
     if set.join(SUPERSEDED_MARK).exists() { Worth::Superseded } else { Worth::Unique }
 }
 
-/// The name contains the port, because servers can share a directory.
+/// Returns the path of the newest set. The name includes the port, because servers can share a directory.
 fn newest(settings: &Settings) -> PathBuf {
     settings.dir.join(format!("replaced-data-{}", settings.own_port()))
 }

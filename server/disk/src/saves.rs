@@ -16,7 +16,8 @@ use store::History;
 pub struct Saves {
     pub(crate) last_save_ms: AtomicI64,
     pub(crate) last_bgsave_ok: AtomicBool,
-    /// The disk has failed a BGSAVE since the last successful save. One that was given up says nothing about the disk.
+    /// Whether a BGSAVE has hit a disk error since the last successful save. A save aborted for lack of memory does not
+    /// count.
     pub(crate) has_dump_failed: AtomicBool,
     pub(crate) aof_write_ok: AtomicBool,
     /// The system error of the last failed AOF write.
@@ -34,7 +35,7 @@ pub struct Saves {
     pub(crate) loading: LoadProgress,
     pub(crate) dialect: FolderDialect,
     last_try_ms: AtomicI64,
-    /// The point of the RDB file that this process has started with, or has written last.
+    /// The replication ID and offset of the RDB file that this process loaded at startup or last wrote.
     dump_point: Mutex<Option<Term>>,
 }
 
@@ -45,7 +46,7 @@ pub struct LoadProgress {
     /// 0 if the size is unknown.
     pub(crate) total_bytes: AtomicU64,
     pub(crate) loaded_bytes: AtomicU64,
-    /// The memory of the server that has written the file; 0 if it is unknown.
+    /// The memory usage of the server that wrote the file, or 0 if unknown.
     pub(crate) used_memory_bytes: AtomicU64,
 }
 
@@ -83,7 +84,7 @@ impl Saves {
         }
     }
 
-    /// Whether a BGSAVE is running. If not, the other figures include the last one.
+    /// Whether a BGSAVE is running. Once this returns false, the other metrics reflect that save's result.
     pub fn is_saving(&self) -> bool {
         self.saving.load(Ordering::Acquire)
     }
@@ -93,12 +94,12 @@ impl Saves {
         self.save_scheduled.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether a BGSAVE was scheduled.
+    /// Cancels a scheduled BGSAVE. Returns whether there was one.
     pub fn unschedule(&self) -> bool {
         self.save_scheduled.swap(false, Ordering::Relaxed)
     }
 
-    /// Notes the point of the RDB file, which this process has just written.
+    /// Records the replication ID and offset of the RDB file that this process has just written.
     pub fn note_own_dump(&self, settings: &Settings, history: &History) {
         let point = point_in(&settings.dbfilename);
         self.set_dump_point(point.unwrap_or_else(|| history.uncounted_point()));
@@ -122,14 +123,14 @@ impl Saves {
 
     /// Records a failed AOF write or sync. Returns whether the last one had succeeded.
     pub(crate) fn aof_failed(&self, error: &std::io::Error) -> bool {
-        // Follow-up errors have no system error and keep the first one.
+        // Follow-up errors have no errno, so the original one is kept.
         if let Some(errno) = error.raw_os_error() {
             self.aof_errno.store(errno, Ordering::Relaxed);
         }
         self.aof_write_ok.swap(false, Ordering::Relaxed)
     }
 
-    /// Returns the error for writes while they fail.
+    /// Returns the MISCONF error with which writes are rejected.
     pub fn write_refusal(&self, settings: &Settings) -> ReplyError {
         if !settings.appendonly || self.aof_write_ok.load(Ordering::Relaxed) {
             os::identity::naming_server(ReplyError::fixed(
@@ -184,7 +185,7 @@ impl Disk {
         }
     }
 
-    /// Saves the result of a restore if there are save points, and notes when the files have it.
+    /// Starts a save after a restore if save points are configured, and records when the restored data is on disk.
     pub fn save_restored(&self, settings: &Settings) {
         let Some(unsaved) = self.data.restore().unsaved() else { return };
         let is_in_aof = |offset| offset > unsaved.log_offset || settings.appendfsync == AppendFsync::No;

@@ -65,17 +65,17 @@ pub struct Snapshots {
     queue: Mutex<Option<mpsc::Sender<Job>>>,
     /// The running BGSAVE is not needed any more, and must not replace the RDB file.
     save_cancelled: AtomicBool,
-    /// BGSAVE CANCEL has ended the BGSAVE. Unlike `save_cancelled`, this also holds for one that waits in the queue.
+    /// Set by BGSAVE CANCEL. Unlike `save_cancelled`, this also applies to a BGSAVE that is still queued.
     save_withdrawn: AtomicBool,
     /// True when the process is ending. After that, no RDB file may be created or renamed. A thread holds the lock
     /// while it creates or renames one.
     ended: Mutex<bool>,
-    /// The snapshots that run beside commands: at most one of the dataset, which has an ID, and those of migrations.
+    /// The running background snapshots: at most one full snapshot, which has an ID, plus any for slot migrations.
     running: Mutex<Vec<(Option<SnapshotId>, Arc<Collector>)>>,
     /// A job is running.
     busy: AtomicBool,
     is_writing_alone: AtomicBool,
-    /// The number of snapshots since the start.
+    /// The number of snapshots since startup.
     taken: AtomicU64,
     pub progress: Arc<Progress>,
 }
@@ -117,19 +117,19 @@ impl Snapshots {
         self.is_busy() || self.saves.saving.load(Ordering::Acquire)
     }
 
-    /// Whether a snapshot runs beside commands.
+    /// Whether a background snapshot is running.
     pub fn is_running(&self) -> bool {
         !self.running.lock().is_empty()
     }
 
-    /// Whether the running snapshot fails, because of [`Snapshots::give_up`].
+    /// Whether snapshots are running, and all of them have been aborted by [`Snapshots::give_up`].
     pub fn is_given_up(&self) -> bool {
         let running = self.running.lock();
         !running.is_empty() && running.iter().all(|(_, collector)| collector.is_closed())
     }
 
-    /// Updates the memory that the running snapshot keeps of large values. Returns how much has counted for `maxmemory` when
-    /// this began. A later figure would include the parts that commands have copied meanwhile.
+    /// Remeasures the memory that running snapshots retain for large values. Returns the usage that counted toward
+    /// `maxmemory` when the call began. A later reading would include data that commands copied in the meantime.
     pub fn measure(&self) -> u64 {
         let (guessed_bytes, running) = (UNMEASURED.bytes(), self.running.lock().clone());
         let counted_bytes = os::memory::used_bytes().saturating_sub(self.data.work_bytes());
@@ -139,7 +139,8 @@ impl Snapshots {
         counted_bytes.saturating_add_signed(-added_bytes)
     }
 
-    /// Makes the running snapshot fail, and frees its queue, even if the `snapshot` thread waits for a disk or a replica.
+    /// Aborts one running snapshot and frees its queue, even if the `snapshot` thread is blocked on a disk or a
+    /// replica.
     pub fn give_up(&self, limit_bytes: u64) {
         let running = self.running.lock().clone();
         let Some((id, collector)) = running.into_iter().find(|(_, collector)| !collector.is_closed()) else {
@@ -150,7 +151,7 @@ impl Snapshots {
              {limit_bytes} (snapshot_buffer_limit in INFO).",
             SNAPSHOT.bytes()
         ));
-        // In this order, so that the snapshot cannot be completed without the keys that the walk has not saved.
+        // Close the collector first. Otherwise the snapshot could succeed without the keys that were not yet visited.
         collector.close();
         id.into_iter().for_each(|id| self.data.keyspace().end_snapshot(id));
     }
@@ -164,7 +165,7 @@ impl Snapshots {
         self.is_writing_alone.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of snapshots since the start.
+    /// Returns the number of snapshots since startup.
     pub fn taken(&self) -> u64 {
         self.taken.load(Ordering::Relaxed)
     }
@@ -216,14 +217,14 @@ enum Walk<'w> {
     None,
     /// Commands continue, and save a slot before they change it. The walk stops when `is_wanted` returns false.
     BesideCommands { id: SnapshotId, is_wanted: &'w dyn Fn() -> bool },
-    /// No command runs. So this walk is also possible while the `snapshot` thread is in the middle of another one.
+    /// No commands run, so this works even while the `snapshot` thread is in the middle of another snapshot.
     Alone,
 }
 
 impl Snapshots {
     /// Takes a snapshot of the dataset and writes it:
     ///
-    /// 1. Calls `begin` with exclusive access. The snapshot contains the dataset of this moment.
+    /// 1. Calls `begin` with exclusive access. The snapshot captures the dataset at this point.
     /// 2. Passes the result of `begin` to `create`, which returns the writer for the snapshot.
     /// 3. Writes the functions and all keys while commands continue. Stops with an error when `is_wanted` returns false.
     ///
@@ -237,7 +238,7 @@ impl Snapshots {
     ) -> io::Result<W> {
         let mut exclusive = self.gate.enter_exclusive();
         let paused_at = clock::monotonic();
-        // This locks slots, and the result of `begin` may hold locks that come after those.
+        // Must precede `begin`: this locks slots, and `begin` may return guards that come later in the lock order.
         let encoding = self.encoding_for(format);
         let begun = begin(&mut exclusive)?;
         let moment = self.moment(&exclusive.proof().into(), format, encoding, self.progress.clone());
@@ -267,7 +268,7 @@ impl Snapshots {
     /// Like [`Snapshots::take`], while no command can change the dataset.
     fn take_alone(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, out: impl Write) -> io::Result<()> {
         self.is_writing_alone.store(true, Ordering::Relaxed);
-        // The progress in INFO may be that of a snapshot in the background.
+        // Use a separate `Progress`, because INFO may be reporting on a background snapshot.
         let result = self.write(
             &self.moment(sole, format, self.encoding_for(format), Arc::default()),
             &Walk::Alone,

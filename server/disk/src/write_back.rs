@@ -1,5 +1,4 @@
-//! Sends a snapshot file to the disk while it is written. Otherwise its final sync would write all of it at once, and
-//! the syncs of the AOF would wait for that.
+//! Incremental write-back of snapshot files. Without it, the final sync would flush the whole file and delay AOF syncs.
 
 use platform::server::give_up_pages;
 use std::fs::File;
@@ -8,7 +7,8 @@ use std::os::fd::AsFd;
 
 const STEP_BYTES: i64 = 1 << 20;
 
-/// Drops the cached pages of a file in steps. Deleting it would drop them at once, and hold a core for milliseconds.
+/// Drops a file's cached pages in steps. Deleting the file would drop them all in one call, occupying a core for
+/// milliseconds.
 pub(crate) fn drop_cache(file: &File, mut between_steps: impl FnMut()) {
     for step in 0..file.metadata().map_or(0, |metadata| metadata.len()) as i64 / STEP_BYTES {
         give_up_pages(file, step * STEP_BYTES, STEP_BYTES);

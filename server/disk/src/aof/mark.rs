@@ -1,10 +1,11 @@
-//! The sync mark: the file `replication-PORT.synced`, which tells how far the AOF was synced.
+//! The sync mark: the file `replication-PORT.synced`, which records how much of the AOF has been synced.
 //!
-//! An AOF that was cut after a seal looks like a complete one. So a node that promises its synchronous shard complete files
-//! keeps their length outside of them.
+//! An AOF that was truncated right after a seal looks complete. A node that guarantees complete files to its
+//! synchronous shard therefore stores their length separately.
 //!
-//! **Invariant:** while it is kept, the mark is written after each sync of the AOF, and before the writes are acknowledged. It
-//! is synced itself only once a second, because a second sync would double the latency of each write.
+//! **Invariant:** while the mark is maintained, it is written after each AOF sync and before the writes are
+//! acknowledged. The mark itself is synced only once per second, because an extra sync would double the latency of each
+//! write.
 
 use config::Settings;
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ pub struct SyncMark(Mutex<State>);
 #[derive(Default)]
 struct State {
     end: End,
-    /// `None` while no mark is kept, and after an error.
+    /// `None` while the mark is not maintained, or after an error.
     file: Option<Arc<File>>,
     is_synced: bool,
 }
@@ -36,7 +37,7 @@ struct End {
 }
 
 impl SyncMark {
-    /// Whether the AOF that `writer` has just opened is shorter than the last process had synced it.
+    /// Whether the AOF that `writer` has just opened is shorter than the length that the previous process synced.
     pub fn shows_cut(settings: &Settings, writer: &AofWriter<Disk>) -> bool {
         match fs::read_to_string(path(settings)) {
             Ok(text) => End::parse(&text).is_none_or(|marked| End::of(writer) < marked),
@@ -44,7 +45,8 @@ impl SyncMark {
         }
     }
 
-    /// Lets the AOF count as cut, however it is repaired. After a power failure, the damage may lie beyond the mark.
+    /// Empties the mark, so that the AOF is treated as truncated even after a repair. After a power failure, the damage
+    /// may lie beyond the marked length.
     pub fn note_damage(settings: &Settings) {
         // Most nodes have no mark.
         let _ =

@@ -16,7 +16,8 @@ use std::sync::atomic::Ordering;
 use store::Throttle;
 use threads::{ExclusiveProof, Locked};
 
-/// A rewrite usually ends with a manifest, a base and two increments. Few file descriptors are reserved.
+/// Maximum number of old files held open during a switch, because few file descriptors are reserved. This covers the
+/// usual manifest, base and two increments.
 const OPEN_FILES_MAX: usize = 4;
 
 /// The delay before another attempt, after the rewrite that creates the first base has failed.
@@ -40,8 +41,8 @@ struct Base {
 }
 
 impl Aof {
-    /// Starts a rewrite if none is running. `later` means that the caller has exclusive access, so the rewrite cannot start
-    /// before the caller has ended.
+    /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access: the rewrite
+    /// cannot start until that is released.
     pub fn ask_for_rewrite(&self, later: bool) -> Rewrite {
         let phase = if later || self.must_wait() { Phase::Scheduled } else { Phase::InProgress };
         let Some(number) = self.rewrite.request(phase) else { return Rewrite::UnderWay };
@@ -49,12 +50,13 @@ impl Aof {
         if phase == Phase::Scheduled { Rewrite::Scheduled } else { Rewrite::Started }
     }
 
-    /// Counts a write of a replica's own client. It has no replication offset, so only a rewrite can store it.
+    /// Counts a client write on a writable replica. Such a write has no replication offset, so only a rewrite can
+    /// persist it.
     pub fn note_unlogged_write(&self) {
         self.unlogged_writes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether there have been [such writes](Aof::note_unlogged_write) since the base was made.
+    /// Whether there have been [unlogged writes](Aof::note_unlogged_write) since the base was written.
     pub fn lacks_writes(&self) -> bool {
         self.unlogged_writes.load(Ordering::Relaxed) > self.unlogged_in_base.load(Ordering::Relaxed)
             && self.is_open()
@@ -104,7 +106,8 @@ impl Aof {
         !self.rewrite.is_running() && self.snapshots.is_busy_or_saving()
     }
 
-    /// Returns the AOF for rewrite `number`. An error if the AOF was switched off since, even if it is on again.
+    /// Returns the open AOF for rewrite `number`. Fails if the AOF has been disabled since the request, even if it is
+    /// enabled again.
     fn rewritten<'a>(&self, core: &'a mut Option<Core>, number: u64) -> io::Result<&'a mut Core> {
         core.as_mut()
             .filter(|_| self.rewrite.is_wanted(number))
@@ -176,7 +179,8 @@ impl Aof {
     /// Makes the temporary base the base of the AOF. It replaces all files before the current increment.
     fn install_base(&self, number: u64, base: &Base) -> io::Result<()> {
         let settings = self.config.settings_shared();
-        // Syncs wait while the files are changed. Freeing the blocks of the old ones takes long, and happens when they are closed.
+        // Syncs are blocked during the switch, and freeing the old files' blocks is slow. Holding the files open defers
+        // that until they are closed.
         let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
         let own =
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
@@ -198,7 +202,7 @@ impl Aof {
         let core = locked.as_mut().expect("the file is closed only with `lock_idle`");
         core.writer.end_switch(switch);
         core.gets_new_base = false;
-        // The checksum of the last seal is that of the old files.
+        // The last seal's checksum covers the old files, so a new seal is needed.
         core.sealer = Sealer::default();
         let removed = removed?;
         log::notice("Background AOF rewrite terminated with success");
@@ -268,8 +272,8 @@ impl Aof {
         Ok(Base { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
     }
 
-    /// Calls `link` while the files have all writes and do not change. Later writes go to a new increment, so hard links to
-    /// the files keep their content.
+    /// Writes the log to the AOF, then calls `link` while the files cannot change. Later writes go to a new increment,
+    /// so hard links to the files keep their contents.
     pub(crate) fn freeze_files<R>(
         &self,
         _: ExclusiveProof<'_>,
@@ -330,7 +334,7 @@ impl Aof {
         if !self.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
             log::warning("AOF reopen, just ignore the last error.");
         }
-        // The `aof` thread has slept while the AOF was off, which is no stall.
+        // The `aof` thread slept while the AOF was off. That time must not count as a stall.
         self.note_progress();
         self.write_bell.ring();
         self.cancel_single_rewrite();
@@ -363,8 +367,8 @@ impl Aof {
         }
     }
 
-    /// Like [`Aof::switch_on`], without a client that could get an error. After an error, clients cannot write until [`Aof::cron`]
-    /// has created the AOF.
+    /// Like [`Aof::switch_on`], for callers with no client to report an error to. After an error, writes are rejected
+    /// until [`Aof::cron`] has created the AOF.
     pub fn resume(&self, proof: ExclusiveProof<'_>) {
         if self.config.settings_shared().appendonly
             && let Err(error) = self.switch_on(proof)
@@ -393,9 +397,11 @@ impl Aof {
         }
     }
 
-    /// Starts a rewrite if the AOF has grown by `auto-aof-rewrite-percentage`, or if `appendonly` is on, but
-    /// there is no working AOF with a base. A failed rewrite or a full sync can be the reason. Also starts one after
-    /// the promotion of a replica whose AOF [lacks writes](Aof::lacks_writes).
+    /// Starts a rewrite in any of these cases:
+    ///
+    /// - The AOF has grown by `auto-aof-rewrite-percentage`.
+    /// - `appendonly` is on, but there is no working AOF with a base, as after a failed rewrite or a full sync.
+    /// - A replica whose AOF [lacks writes](Aof::lacks_writes) has been promoted.
     pub(crate) fn cron(&self, settings: &Settings) {
         let is_rewriting = self.rewrite.phase().is_some();
         let lacks_base = !self.is_open() || self.waits_for_base.load(Ordering::Relaxed) || self.has_failed();

@@ -2,9 +2,10 @@
 
 use parking_lot::Mutex;
 
-/// At most one rewrite is wanted at a time. `cancel` ends this at any moment, but a running rewrite continues
-/// until it finds that it is not wanted any more. Meanwhile, the next rewrite can be requested, so each has a
-/// number.
+/// Tracks rewrite requests. At most one rewrite is *wanted*: requested, and neither finished nor canceled.
+///
+/// A canceled rewrite keeps running until it notices the cancellation. The next one can be requested in the meantime,
+/// so rewrites are numbered.
 ///
 /// ```text
 ///            request               begin                end

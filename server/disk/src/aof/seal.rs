@@ -1,5 +1,5 @@
-//! Seals: annotations in the AOF that say which replication offset its commands have reached, so that a restart can
-//! continue with a partial resync. Other servers ignore them.
+//! Seals: AOF annotations that record the replication offset of the preceding commands, so that a restarted node can
+//! use a partial resync. Other servers ignore them.
 //!
 //! ```text
 //!  #balas-at:REPLID OFFSET CHECKSUM         after a write to the file, if another node knows the replication ID
@@ -7,8 +7,8 @@
 //!  #balas-repl:REPLID OFFSET DB CHECKSUM    after an orderly shutdown, followed by `balas-json`. Earlier builds write less
 //! ```
 //!
-//! **Invariant:** an offset is trusted only if its seal is the last line of the AOF, and its checksum is that of all
-//! bytes before it, in all files. So it does not survive an edit, a lost block, or writes of another server.
+//! **Invariant:** an offset is trusted only if its seal is the last line of the AOF, and the checksum matches all
+//! preceding bytes in all files. An edit, a lost block or a write by another server therefore invalidates the seal.
 
 use persistence::aof::AofWriter;
 use persistence::json_writers::{FINAL_SEAL as FINAL, RUNNING_SEAL as RUNNING, SIGN};
@@ -102,24 +102,25 @@ fn end_line(out: &mut Vec<u8>, checksum: u32) {
 /// The last seal that was read from a file.
 pub struct Seal {
     pub position: Position,
-    /// Another node may know the replication ID. If none does, a file has only seals of shutdowns.
+    /// Whether another node may know the replication ID. If not, the file contains only shutdown seals.
     pub is_shared: bool,
     checksum: Option<u32>,
     line: Vec<u8>,
     /// The offset in the file after the seal.
     end: u64,
-    /// The offset after the last write, unless one has followed this seal.
+    /// The replication offset after the last write command. `None` if a write follows this seal.
     quiet_from: Option<u64>,
 }
 
 impl Seal {
-    /// Returns the position in the header of an RDB base. It shows how far the AOF has come at least, but is never
-    /// [valid](Seal::is_valid).
+    /// Creates a seal from the position in an RDB base's header. It is a lower bound on the AOF's position, and is
+    /// never [valid](Seal::is_valid).
     pub fn of_base(position: Position) -> Seal {
         Seal { position, is_shared: false, checksum: None, line: Vec::new(), end: u64::MAX, quiet_from: None }
     }
 
-    /// Replaces `last` if an annotation is a seal. It begins at `start` of the file, where `db` is selected.
+    /// Parses the annotation `line` and, if it is a seal, stores it in `last`. `start` is the line's file offset, and
+    /// `db` is the database selected at that point.
     pub fn read(last: &mut Option<Seal>, line: &[u8], start: u64, db: usize) -> Option<()> {
         let text = std::str::from_utf8(line).ok()?.trim_end();
         let end = start + line.len() as u64;
@@ -175,7 +176,8 @@ impl Seal {
             && self.checksum.is_none_or(|checksum| writer.checksum().ends_with(&self.line, checksum))
     }
 
-    /// Whether the AOF ends with this seal, but has other bytes before it. Requires the same as [`Seal::is_valid`].
+    /// Whether the AOF ends with this seal, but the preceding bytes do not match its checksum. Has the same
+    /// precondition as [`Seal::is_valid`].
     pub fn shows_edit(&self, writer: &AofWriter<Disk>) -> bool {
         self.end == writer.size_bytes() && !self.is_valid(writer)
     }

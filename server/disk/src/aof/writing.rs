@@ -21,27 +21,29 @@ use write_log::Cursor;
 const CHUNK_BYTES: usize = 4 << 20;
 /// The maximum size of one write by an IO thread. It takes less than a millisecond.
 const SMALL_BYTES: usize = 256 << 10;
-/// The room for a seal after a write.
+/// Buffer space reserved for the seal that follows a write.
 const SEAL_BYTES: usize = 128;
-/// If a write by an IO thread takes longer than this, the `aof` thread writes for the time `AVOID_FILE`.
+/// If a write by an IO thread takes longer than this, the `aof` thread takes over all writes for `AVOID_FILE`.
 const SLOW_WRITE: Duration = Duration::from_millis(10);
 const AVOID_FILE: Duration = Duration::from_secs(1);
 
-/// The maximum sleep of the `aof` thread with `appendonly`. Threads other than IO threads write to the log without waking it.
+/// How long the `aof` thread may sleep while `appendonly` is on. Background threads append to the log without waking
+/// it.
 const IDLE: Duration = Duration::from_millis(100);
 /// The pause between writes while the file is being synced and replies do not wait.
 const PACE: Duration = Duration::from_millis(1);
 /// The delay after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The longest time for which an IO thread lets requests gather during a sync. A fast disk needs about as long.
+/// How long an IO thread may pause during a sync to let requests accumulate. Roughly one sync on a fast disk.
 const SYNC_PAUSE: Duration = Duration::from_micros(250);
 /// The minimum interval between the starts of two syncs with `appendfsync everysec`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// How long replies may be ahead of a busy file. Redis postpones its writes for this time during a sync.
+/// How long replies may be sent before their writes reach a file that is being synced. Redis postpones its AOF writes
+/// for the same time.
 const MAX_SLACK: Duration = Duration::from_secs(2);
-/// With `aof-strict-everysec`: the maximum age of a write that is not synced, and how far replies may be ahead of a busy
-/// file.
+/// The limits under `aof-strict-everysec`: the maximum age of an unsynced write, and the number of bytes that may be
+/// acknowledged before they reach the file.
 const STRICT_UNSYNCED: Duration = Duration::from_secs(2);
 const STRICT_SLACK_BYTES: u64 = 1 << 20;
 
@@ -55,7 +57,7 @@ pub(super) struct Core {
     cursor: Cursor,
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
-    /// As in Redis, this buffer does not count for `maxmemory`.
+    /// Memory accounting for `pending`. As in Redis, this buffer does not count toward `maxmemory`.
     pending_memory: Charge,
     /// Whether `pending` ends at the end of a command.
     is_pending_whole: bool,
@@ -72,7 +74,8 @@ pub(super) struct Core {
     unsynced_since: Option<Instant>,
     /// The time of the oldest write that the running sync covers.
     syncing_since: Option<Instant>,
-    /// The running sync is that of `everysec`. Only then does Redis acknowledge writes that are not in the file.
+    /// Whether the running sync is a periodic `everysec` sync. Only then does Redis acknowledge writes that are not yet
+    /// in the file.
     has_slack: bool,
     /// The time of the first write during the running sync that has not been reported as delayed.
     delayed_since: Option<Instant>,
@@ -179,7 +182,7 @@ impl Aof {
             && let Some(mut core) = self.core.try_lock()
         {
             let Some(core) = &mut *core else { return };
-            // Other threads see to the writes that they append meanwhile.
+            // Entries appended after this point are handled by the threads that append them.
             let (began, end) = (clock::monotonic(), self.data.log().end());
             if core.is_write_fast(self, began) {
                 let result = core.write_some(self, SMALL_BYTES, began);
@@ -200,8 +203,8 @@ impl Aof {
         self.write_bell.ring();
     }
 
-    /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, but only for a moment.
-    /// Otherwise, each request would wake it, although the reply has to wait for the disk.
+    /// With `appendfsync always`, blocks an idle IO thread until the log is synced up to `offset`, for at most
+    /// `SYNC_PAUSE`. Otherwise each request would wake the thread, even though the reply has to wait for the disk.
     pub fn pause_for_sync(&self, offset: u64) {
         let settings = self.config.settings_shared();
         if settings.syncs_each_write() && !self.avoids_syncs(&settings) {
@@ -210,7 +213,7 @@ impl Aof {
         }
     }
 
-    /// Waits until the file has the log up to its present end, and optionally syncs it. Does nothing without an AOF.
+    /// Waits until everything logged so far is in the file, and optionally syncs it. Does nothing without an AOF.
     pub fn catch_up(&self, must_sync: bool) -> io::Result<()> {
         let end = self.data.log().end();
         let is_behind = |core: &Core| core.written_offset < end.min(self.data.log().end());
@@ -236,7 +239,7 @@ impl Aof {
             self.note_progress();
             return Step::Nothing;
         };
-        // The threads that append later writes ring the bell, or write them.
+        // A thread that appends entries after this point either writes them itself or wakes this thread.
         let (now, end) = (clock::monotonic(), self.data.log().end());
         if core.syncing_since.is_some() {
             // The write can take as long as the sync.
@@ -254,7 +257,7 @@ impl Aof {
         if core.is_sync_due(self, &settings, now) {
             self.sync_bell.ring();
         }
-        // After a failed sync, a step succeeds if it has nothing to write.
+        // Success alone does not prove recovery: after a failed sync, a step with nothing to write also succeeds.
         let works = result.is_ok() && !core.writer.is_poisoned() && !core.replaces_failed;
         if works && !self.saves.aof_write_ok.swap(true, Ordering::Relaxed) {
             log::notice("AOF write error looks solved, Redis can write again.");
@@ -384,7 +387,8 @@ impl Core {
         Ok(())
     }
 
-    /// Enlarges the empty buffer for the unread log and a seal. It is charged first, or other threads would evict keys for it.
+    /// Grows the empty buffer to fit the unread log and a seal. The memory is accounted for before it is allocated, so
+    /// that other threads do not evict keys because of it.
     fn reserve(&mut self, unread_bytes: usize, most_bytes: usize) {
         if unread_bytes.min(most_bytes) + SEAL_BYTES > self.pending.capacity() {
             let bytes = (2 * unread_bytes).min(most_bytes) + SEAL_BYTES;
@@ -394,8 +398,8 @@ impl Core {
         }
     }
 
-    /// Whether the file needs a seal although there are no new commands. Pings and messages get one for each half of the
-    /// backlog, so that a partial resync is possible after a crash.
+    /// Whether the file needs a seal even without new commands. Pings and Pub/Sub messages advance the offset too, so a
+    /// seal is written for every half backlog of them. This keeps a partial resync possible after a crash.
     fn needs_seal(&self, aof: &Aof) -> bool {
         let history = aof.data.history();
         let most_bytes = (aof.config.settings().repl_backlog_bytes / 2).clamp(256 << 10, 8 << 20);
@@ -436,7 +440,7 @@ impl Core {
         }
     }
 
-    /// Handles the removal of the end of the log.
+    /// Updates the offsets after the log has been truncated.
     pub(super) fn went_back(&mut self, aof: &Aof) {
         self.written_offset = self.cursor.get();
         aof.data.set_aof_offset(Some(self.written_offset));
@@ -444,8 +448,8 @@ impl Core {
         aof.release_replies(&aof.config.settings_shared(), Some(self));
     }
 
-    /// Whether `everysec` requires a sync now. While `no-appendfsync-on-rewrite` prevents syncs, the writes
-    /// do not count as old.
+    /// Whether `everysec` requires a sync now. While `no-appendfsync-on-rewrite` suppresses syncs, this resets the age
+    /// of the unsynced writes.
     fn is_sync_due(&mut self, aof: &Aof, settings: &Settings, now: Instant) -> bool {
         if settings.appendfsync != AppendFsync::Everysec
             || self.unsynced_since.is_none()
@@ -518,13 +522,13 @@ impl Core {
         let _is_awaited = aof.open_reply_gate(&aof.config.settings_shared(), Some(self));
         aof.mailboxes.post_all(|| Mail::LogMoved);
         let (lock, ended) = &aof.sync_ended;
-        // A thread that has found the gate shut is waiting after this.
+        // Taking the lock prevents a lost wakeup: any thread that saw the gate closed is now waiting.
         drop(lock.lock());
         ended.notify_all();
     }
 
-    /// Lets replies leave before the writes are in the file, which will be busy. Their size is limited because
-    /// [writes are paused](store::Dataset::are_writes_paused) while the AOF is far behind.
+    /// Allows replies to be sent before their writes reach the file, which a sync is about to block. The unwritten data
+    /// is bounded, because [writes are paused](store::Dataset::are_writes_paused) while the AOF is far behind.
     fn give_slack(&self, aof: &Aof) {
         let settings = aof.config.settings();
         let (bytes, time) = match settings.aof_strict_everysec {

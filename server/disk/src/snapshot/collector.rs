@@ -1,7 +1,8 @@
-//! The queue of a snapshot: keys that are saved, but not written yet.
+//! A snapshot's queue: keys that have been captured but not yet written.
 //!
-//! Its memory is [work in progress](os::work_memory). That of encoded keys is known. A large value costs nothing while
-//! the keyspace has the same one, and then the parts that commands have changed or deleted. [`Collector::measure`] finds these.
+//! The queue's memory counts as [work in progress](os::work_memory). The size of encoded keys is known. A large value
+//! is shared with the keyspace, so it costs only the parts that commands have since changed or deleted.
+//! [`Collector::measure`] measures those parts.
 
 use super::Progress;
 use super::writer::{KeyEncoder, SnapshotWriter};
@@ -20,11 +21,12 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::thread::ThreadId;
 
-/// Values with more bytes are large: they are encoded later, when their slot is not locked any more.
+/// Values above this size are *large*: they are encoded later, after their slot is unlocked.
 const LARGE_BYTES: usize = 16 * 1024;
-/// The same, if a command saves the value. It may change only the name or a small part.
+/// Replaces `LARGE_BYTES` when a command captures the value, because the command may only rename it or change a small
+/// part.
 const LARGE_BYTES_FOR_COMMANDS: usize = 1024;
-/// So are those with more blocks of memory, whose size is only estimated.
+/// Values with more allocations than this are also large, because their size is only an estimate.
 const LARGE_BLOCKS: usize = 16;
 
 /// The estimated size of an encoded key with a small value.
@@ -47,9 +49,9 @@ pub(super) struct Collector {
     shared: Mutex<Vec<Weak<LargeValue>>>,
     /// The flushed slots whose memory is not known yet.
     unmeasured: Mutex<Vec<Weak<Flushed>>>,
-    /// The number of keys that it has got.
+    /// The number of keys received so far.
     keys: AtomicUsize,
-    /// What slots have added to [`SNAPSHOT`].
+    /// The memory that per-slot bookkeeping has added to [`SNAPSHOT`].
     bookkeeping_bytes: AtomicI64,
     _write_buffers: Charge,
 }
@@ -57,7 +59,7 @@ pub(super) struct Collector {
 #[derive(Default)]
 struct Queue {
     chunks: VecDeque<Chunk>,
-    /// Their keys are encoded only when no chunk waits.
+    /// Slots taken over from a flush. Their keys are encoded only when `chunks` is empty.
     flushed: Vec<Arc<Flushed>>,
 }
 
@@ -74,8 +76,8 @@ struct SmallValues {
     db: usize,
     keys: usize,
     encoded: Vec<u8>,
-    /// Copies of deleted keys. Unlike encoded keys, they fill the gaps that deletions leave in the allocator's pages. Also those
-    /// of compressed strings, which are larger when they are encoded.
+    /// Entries that are copied now and encoded later. Copies of deleted keys fill the gaps that the deletions leave in
+    /// the allocator's pages, and compressed strings would grow when encoded.
     copies: Vec<Entry>,
     copied_bytes: usize,
     charge: Charge,
@@ -110,7 +112,7 @@ struct LargeValue {
     object: SharedObject,
     /// An estimate of the memory of `object`.
     whole_bytes: usize,
-    /// In [`SNAPSHOT`] and in [`SHARED_WITH_SNAPSHOT`].
+    /// This value's contributions to [`SNAPSHOT`] and [`SHARED_WITH_SNAPSHOT`].
     charges: Mutex<(Charge, Charge)>,
 }
 
@@ -128,14 +130,15 @@ impl LargeValue {
             whole_bytes,
             charges: Mutex::new((SNAPSHOT.charge(0), SHARED_WITH_SNAPSHOT.charge(0))),
         };
-        // Eviction must see at once that it has made room.
+        // Charge a dropped value immediately, so that eviction sees that it has made room.
         value.charge(if is_dropped { whole_bytes } else { 0 });
         value
     }
 
     fn charge(&self, unshared_bytes: usize) {
         let (own, shared) = &mut *self.charges.lock();
-        /// With its reference counts, the object, and its places in the queue and in [`Collector::shared`].
+        /// The fixed overhead: this struct, the object, reference counts, and the entries in the queue and in
+        /// [`Collector::shared`].
         const OWN_BYTES: usize = size_of::<LargeValue>() + size_of::<Object>() + 2 * size_of::<Chunk>() + 48;
         own.set(unshared_bytes + OWN_BYTES + self.key.len());
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
@@ -171,7 +174,7 @@ impl Collector {
         })
     }
 
-    /// Returns the number of keys that it has got.
+    /// Returns the number of keys received so far.
     pub(super) fn keys(&self) -> usize {
         self.keys.load(Relaxed)
     }
@@ -186,8 +189,8 @@ impl Collector {
         self.queue.lock().is_none()
     }
 
-    /// Finds out how much of its flushed slots and large values only the snapshot still needs. Returns what this has added to
-    /// [`SNAPSHOT`], and what a value that it could not measure may add.
+    /// Measures the memory of flushed slots and large values that only the snapshot still references. Returns the bytes
+    /// added to [`SNAPSHOT`], plus the worst case for values that could not be measured.
     pub(super) fn measure(&self, keyspace: &Keyspace) -> i64 {
         let mut added_bytes = 0;
         let unmeasured = std::mem::take(&mut *self.unmeasured.lock());
@@ -273,7 +276,7 @@ impl Collector {
         pause: &mut impl FnMut(),
     ) -> io::Result<()> {
         let (mut rest, mut result) = (Vec::new(), Ok(()));
-        // A long string is compressed as a whole.
+        // A long string is compressed in one piece, so account for the encoder's allocations.
         let (before_bytes, mut encoding) = (memory::allocated_by_thread(), SNAPSHOT.charge(0));
         let mut write_piece = |piece: &mut Vec<u8>| {
             encoding.set((memory::allocated_by_thread() - before_bytes).max(0) as usize);
@@ -373,7 +376,7 @@ impl SlotSaver for Collector {
     fn adopt(&self, slot: FlushedSlot) {
         let flushed = Arc::new(Mutex::new((slot, SNAPSHOT.charge(0))));
         self.unmeasured.lock().push(Arc::downgrade(&flushed));
-        // Counting its memory would delay FLUSHDB.
+        // Measuring the slot now would delay FLUSHDB, so assume the worst case until `measure` runs.
         UNMEASURED.add(memory::used_bytes() as i64);
         self.edit_queue(|queue| queue.flushed.push(flushed));
     }

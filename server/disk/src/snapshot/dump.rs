@@ -1,4 +1,4 @@
-//! The RDB file of this node (`dbfilename`): SAVE and BGSAVE, and who may create or replace the file.
+//! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
 use super::{Purpose, Recipient, SnapshotFormat, Snapshots};
 use crate::write_back::WriteBack;
@@ -16,8 +16,7 @@ const DUMP: SnapshotFormat =
     SnapshotFormat { recipient: Recipient::OwnFiles, purpose: Purpose::Dump, is_commands: false };
 
 impl Snapshots {
-    /// Prepares a BGSAVE. From now on, INFO shows its progress, and it can be cancelled, even if the `snapshot`
-    /// thread begins with it a little later.
+    /// Prepares a BGSAVE, so that it appears in INFO and can be canceled even before the `snapshot` thread picks it up.
     fn prepare_save(&self) {
         self.save_cancelled.store(false, Ordering::Relaxed);
         self.progress.begin(self.data.keyspace().len() as u64);
@@ -93,7 +92,7 @@ impl Snapshots {
         true
     }
 
-    /// Ends the BGSAVE that is running or waits for another snapshot. Returns false if there is none.
+    /// Cancels the running or queued BGSAVE. Returns false if there is none.
     pub fn withdraw_save(&self) -> bool {
         let is_saving = self.saves.saving.load(Ordering::Acquire);
         if is_saving {

@@ -40,9 +40,9 @@ pub struct Encoding {
 /// The server that will load a snapshot. It decides the dialect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recipient {
-    /// The server for which this node writes its files. Backups are for it, too.
+    /// The server that this node's own files must be compatible with. Also used for backups.
     OwnFiles,
-    /// A replica that does not tell its version: Redis 7.0 to 7.4.
+    /// A replica that does not report its version: Redis 7.0 to 7.4.
     Redis7,
     /// A Balas replica that reads all dialects.
     Balas,
@@ -69,7 +69,7 @@ impl Snapshots {
             (self.dialect_for(format), self.saves.dialect.get(&self.config.settings_shared()));
         let reader = match format.recipient {
             Recipient::Named(named) if named.fork() == Some(Fork::Valkey) => named,
-            // Redis 8.0 to 8.12 cannot be told apart, so the folder decides.
+            // Redis 8.0 to 8.12 cannot be distinguished, so follow the data directory's dialect.
             Recipient::Named(Dialect::Redis88) if own.backlens() == Backlens::Short => own,
             Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
             _ => dialect,
@@ -77,8 +77,8 @@ impl Snapshots {
         Encoding { dialect, backlens: reader.backlens() }
     }
 
-    /// Returns the dialect of a snapshot that begins now. Files get that of the folder, and replicas the oldest one that
-    /// carries the dataset.
+    /// Returns the dialect for a snapshot that begins now. Files use the data directory's dialect. Replicas get the
+    /// oldest dialect that can represent the dataset.
     fn dialect_for(&self, format: &SnapshotFormat) -> Dialect {
         let (settings, folder) = (self.config.settings_shared(), &self.saves.dialect);
         let features = match format.purpose {
@@ -91,15 +91,15 @@ impl Snapshots {
         match format.recipient {
             Recipient::OwnFiles => oldest(folder.fork(&settings)),
             Recipient::Redis7 | Recipient::Balas => oldest(Fork::Redis),
-            // All replicas get the same snapshot of plain data, so that they can share it.
+            // Unless the data needs fork-specific types, all replicas get the same dialect and can share a snapshot.
             Recipient::Named(dialect) => {
                 dialect.form_for(features).filter(|form| form.fork().is_some()).unwrap_or(oldest(Fork::Redis))
             }
         }
     }
 
-    /// Returns the values for the auxiliary fields at the beginning of an RDB file. Its replication ID and offset belong to the
-    /// dataset, because no command runs.
+    /// Returns the auxiliary fields for an RDB header. The replication ID and offset match the dataset, because no
+    /// command is running.
     pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SavedBy {
         let (history, log) = (self.data.history(), self.data.log());
         // After a restart, the stream of the master can continue at this offset without another SELECT.

@@ -11,20 +11,22 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, Scope, ScopedJoinHandle};
 
 const BATCH_ENTRIES: usize = 1024;
-/// With more, the threads wait less often for each other.
+/// The capacity of the channel to the helper thread. A larger one makes the threads block less often.
 const QUEUED_BATCHES: usize = 16;
 /// The number of entries whose buckets are prefetched together.
 const PREFETCHED: usize = 16;
 
 type Batch<'k> = (&'k Db, Vec<Entry>);
 
-/// **Invariant:** entries are inserted in their order, so the last one of a key counts.
+/// Inserts entries in batches.
+///
+/// **Invariant:** entries are inserted in order, so the last entry for a key wins.
 pub(super) struct Inserter<'scope, 'k> {
     scope: &'scope Scope<'scope, 'k>,
     /// A duplicate key replaces the other one. Otherwise, it is an error.
     replaces: bool,
     batch: Option<Batch<'k>>,
-    /// Starts with the first full batch, so a small file needs none.
+    /// The helper thread. It is spawned for the first full batch, so small files need no thread.
     helper: Option<Helper<'scope, 'k>>,
     may_start_helper: bool,
 }
@@ -39,7 +41,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         Inserter { scope, replaces, batch: None, helper: None, may_start_helper: true }
     }
 
-    /// An error can be that of an earlier entry.
+    /// Queues an entry for insertion. A returned error may come from an earlier entry.
     #[inline]
     pub(super) fn add(&mut self, db: &'k Db, entry: Entry) -> Result<(), EntryError> {
         let is_due =
@@ -90,7 +92,7 @@ fn insert((db, entries): Batch<'_>, replaces: bool) -> Result<(), EntryError> {
     let places = Vec::from_iter(entries.iter().map(|entry| (Slot::of(entry.key()), hash(entry.key()))));
     let mut entries = entries.into_iter();
     for some in places.chunks(PREFETCHED) {
-        // The files of Balas and of cluster nodes are sorted by slot, so their tables are in the cache.
+        // Files from Balas and from cluster nodes are sorted by slot. The table is then already in the CPU cache.
         if some[0].0 != some[some.len() - 1].0 {
             db.prefetch_keys(some);
         }

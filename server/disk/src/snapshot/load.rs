@@ -45,9 +45,9 @@ pub struct DatasetLoader<'s> {
 
 /// Where a [`DatasetLoader`] stores functions.
 enum Functions<'s> {
-    /// In the libraries of the server.
+    /// In the server's live libraries.
     Current(&'s SoleAccess<'s>),
-    /// In a set that does not replace them yet.
+    /// In a separate set that will replace the live libraries later.
     Staged(&'s mut LibrarySet),
 }
 
@@ -99,13 +99,13 @@ impl<'s> DatasetLoader<'s> {
         std::thread::sleep(Duration::from_micros(micros));
     }
 
-    /// Loads an RDB file. Then records the new keys, and updates INFO, the log and the dialect of the folder.
+    /// Loads an RDB file. Then records the new keys, logs a summary, and updates INFO and the data directory's dialect.
     pub fn load(mut self, reader: &mut Reader<'_>) -> Result<Loaded, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
             let (keyspace, inserter) = (self.keyspace, Inserter::new(scope, self.replaces));
             let mut loading = Loading { loader: &mut self, keyspace, inserter };
             let report = rdb::load(reader, &mut loading);
-            // The keys before an error stay, as in Redis.
+            // As in Redis, keys that were read before an error are kept.
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         self.disk.data.finish_compressing_loaded(self.keyspace);
@@ -142,7 +142,7 @@ impl<'s> DatasetLoader<'s> {
     }
 }
 
-/// A [`DatasetLoader`] at work.
+/// The RDB sink of a running [`DatasetLoader`].
 struct Loading<'l, 's, 'scope, 'k> {
     loader: &'l mut DatasetLoader<'s>,
     keyspace: &'k Keyspace,
@@ -283,7 +283,8 @@ impl Disk {
         }
     }
 
-    /// Loads an RDB file into the current dataset. `replaces`: a duplicate key is no error.
+    /// Loads an RDB file into the current dataset. If `replaces` is set, a duplicate key overwrites the existing one
+    /// instead of failing.
     pub fn read_into_dataset(
         &self,
         sole: &SoleAccess<'_>,
@@ -304,7 +305,8 @@ impl Disk {
         Ok(loader.load(&mut Reader::new(file, self.read_options()))?)
     }
 
-    /// Takes the dialect of the folder from an RDB file that is not loaded, unless it is known already.
+    /// Sets the data directory's dialect from an RDB file's header without loading the file, unless the dialect is
+    /// already known.
     pub fn note_dialect_of(&self, path: &Path) {
         let Ok(file) = File::open(path) else { return };
         let mut reader = Reader::new(file, self.read_options());
@@ -361,7 +363,7 @@ impl Sink for DryRun<'_> {
     }
 }
 
-/// A loaded dataset that does not replace the current one yet.
+/// A loaded dataset that has not yet replaced the current one.
 pub struct Staged {
     pub keyspace: Keyspace,
     pub libraries: LibrarySet,
@@ -369,7 +371,7 @@ pub struct Staged {
 
 /// The metadata of an RDB file.
 pub struct Loaded {
-    /// The dialect of the server that has written the file, and that of the file's header.
+    /// The dialect of the server that wrote the file. `written_in` is the dialect in the file's header.
     pub producer: Dialect,
     pub written_in: Dialect,
     pub replication: SavedPosition,
@@ -382,7 +384,7 @@ pub struct Loaded {
     pub restore_note: Option<Vec<u8>>,
 }
 
-/// What an RDB file says about the replication position of its dataset.
+/// The replication position recorded in an RDB file.
 #[derive(Default)]
 pub struct SavedPosition {
     id: Option<String>,

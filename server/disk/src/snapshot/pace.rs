@@ -6,7 +6,8 @@ use std::time::Duration;
 /// Makes a snapshot slow, for tests, as `rdb-key-save-delay` requires. A positive value is a delay for each key, in
 /// microseconds. A negative value is a number of keys for which the delay is one microsecond.
 ///
-/// Waits before so many keys, or until the setting changes. Returns false if the snapshot is not needed any more.
+/// Sleeps for the delay of `keys` keys, or until the setting changes. Returns false if the snapshot is no longer
+/// needed.
 pub(super) fn delay_keys(config: &Config, keys: usize, is_wanted: impl Fn() -> bool) -> bool {
     /// The interval at which the delay checks whether the snapshot is still needed.
     const STEP: Duration = Duration::from_millis(10);

@@ -1,5 +1,5 @@
-//! Snapshots of single slots, for a migration. Each has an offset of its own, and needs no exclusive access. So they neither
-//! wait for a snapshot of the dataset, nor make one wait.
+//! Single-slot snapshots for slot migration. Each has its own log offset and needs no exclusive access, so these
+//! snapshots and full snapshots never block each other.
 
 use super::collector::Collector;
 use super::pace::delay_keys;
@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use store::Throttle;
 
-/// Takes snapshots of one slot after the other, on the thread that has created it.
+/// Snapshots one slot at a time. Must be used on the thread that created it.
 pub struct SlotSnapshots<'s> {
     snapshots: &'s Snapshots,
     collector: Arc<Collector>,

@@ -21,7 +21,7 @@ pub(super) enum KeyEncoder {
     Rdb(Encoder),
     /// The commands that create the keys.
     Commands,
-    /// The same, for the target of a slot migration.
+    /// Like `Commands`, for the target of a slot migration.
     Migration,
 }
 
