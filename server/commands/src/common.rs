@@ -159,7 +159,8 @@ impl Draw {
     }
 }
 
-/// Lets `write` reply with `count` random elements, some at a time, because a client may ask for more than a reply can have.
+/// Calls `write` in batches to reply with `count` random elements. Stops early if the reply would exceed its size
+/// limit.
 pub(crate) fn random_rounds(
     reply: &mut Reply<'_>,
     count: usize,
@@ -302,7 +303,8 @@ impl Scanned<'_> {
     }
 }
 
-/// Replies to HSCAN, SSCAN or ZSCAN. `visit` offers the elements at a cursor, and returns the next cursor.
+/// Replies to HSCAN, SSCAN or ZSCAN. `visit` passes the elements at a cursor to [`Scanned::offer`], and returns the
+/// next cursor.
 pub(crate) fn reply_scan(
     reply: &mut Reply<'_>,
     options: &ScanOptions<'_>,

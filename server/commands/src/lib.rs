@@ -1,4 +1,11 @@
-//! All commands. Each file with handlers ends with their declarations, see `common::row`.
+//! Command handlers, and the executor that checks and runs them.
+//!
+//! Start with [`Executor::execute`]. Each IO thread has an [`Executor`], which takes an [`Invocation`], runs it against
+//! the server state captured in a [`Batch`], and returns an [`Outcome`]. [`Loader`] loads the AOF or RDB file at
+//! startup, and [`Figures`] holds the metrics behind INFO and Prometheus. Call [`register`] before using any of them.
+//!
+//! Handlers are in the `types`, `keys`, `clients`, `scripting`, `search` and `admin` modules. Each file ends with a
+//! table that declares its commands; see `common::row`.
 
 #[macro_use]
 extern crate command_table;
@@ -30,7 +37,7 @@ use crate::common::type_commands::TypeCommands;
 use crate::exec::handlers::CommandSpec;
 use keyspace::{Type, with_type};
 
-/// The command tables that belong to no type of value.
+/// The command tables that do not belong to a data type.
 const FAMILIES: &[&[CommandSpec]] = &[
     admin::acl::COMMANDS,
     admin::cluster::COMMANDS,

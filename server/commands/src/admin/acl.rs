@@ -1,4 +1,4 @@
-//! ACL and its subcommands, and what changed ACL rules mean for connected clients.
+//! ACL and its subcommands, and applying rule changes to connected clients.
 
 use crate::common::help::help;
 use crate::common::prelude::*;
@@ -123,7 +123,7 @@ fn acl_digest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Adds the fields of the main selector to the reply, and a field with the others. The caller has begun the map.
+/// Adds the root selector's fields and the `selectors` field to the reply. The caller writes the map header.
 fn reply_selectors(cx: &mut Cx<'_>, rules: &Rules, shows_databases: bool) {
     reply_selector(cx, &rules.root, shows_databases);
     cx.reply.text("selectors");
@@ -134,7 +134,7 @@ fn reply_selectors(cx: &mut Cx<'_>, rules: &Rules, shows_databases: bool) {
     }
 }
 
-/// Adds the fields of a selector to the reply. The caller has begun the map.
+/// Adds a selector's fields to the reply. The caller writes the map header.
 fn reply_selector(cx: &mut Cx<'_>, selector: &Selector, shows_databases: bool) {
     cx.reply.text("commands");
     cx.reply.text(&selector.describe_commands());
@@ -516,9 +516,9 @@ pub(crate) fn apply_to_sessions(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>) {
     });
 }
 
-/// Whether a client has started MONITOR or CLIENT TRACKING with BCAST, and its user may not run this command any
-/// more. Such a client would continue to receive all commands, or the names of changed keys. It is not enough to stop
-/// sending them: a client that hears of no changes continues to use outdated values from its cache.
+/// Whether a client is using MONITOR or CLIENT TRACKING BCAST but has lost permission to run that command. It would
+/// keep receiving all commands, or the names of changed keys. Merely stopping the messages is not enough: without
+/// invalidations, the client would keep using stale cached values.
 fn receives_forbidden_data(session: &Session) -> bool {
     let may_run = |name: &str, argv: &[&[u8]]| {
         let command = table().each().find(|command| command.spec.name == name);
@@ -540,7 +540,8 @@ fn disconnect_users(cx: &mut Cx<'_>, proof: ExclusiveProof<'_>, removed: &[Arc<U
     let server = cx.server.clone();
     let is_removed = |session: &Session| removed.iter().any(|user| session.is_user(user));
     if is_removed(cx.session) {
-        // The session keeps its user, so that the rest of a transaction does not get the rights of the default user.
+        // The session keeps its user, so that the rest of a transaction does not run with the default user's
+        // permissions.
         cx.session.close_after_reply();
     }
     cx.each_other_client(proof, |thread, conn| {

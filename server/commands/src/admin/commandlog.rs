@@ -7,7 +7,7 @@ use stats::LogKind;
 /// The number of entries that SLOWLOG GET shows without a count.
 const COUNT_DEFAULT: usize = 10;
 
-/// Reads the number of entries. -1 stands for all.
+/// Parses the number of entries. -1 means all.
 fn parse_count(args: &mut Args<'_>) -> Result<usize, ReplyError> {
     let count = args.i64().ok().filter(|&count| count >= -1);
     let count = count.ok_or(ReplyError::fixed("ERR count should be greater than or equal to -1"))?;

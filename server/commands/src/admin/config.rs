@@ -54,8 +54,8 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Whether a pattern shows the alias of a parameter. Tools for Redis, such as exporters, recognize passwords by their
-/// names, and would publish `primaryauth`.
+/// Whether a glob pattern may return a parameter's alias. Redis tools such as exporters recognize passwords by
+/// parameter name, and would publish `primaryauth`.
 fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
     let is_password = || PARAMS[row].flags.sensitive && !cx.server.config.text_of(row).is_empty();
     cx.settings.identity == Identity::Valkey || !is_password()
@@ -64,7 +64,7 @@ fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
 /// CONFIG SET: sets all the given parameters, or none of them.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let rows = rows_to_set(cx, args.clone())?;
-    // Operators and client libraries set the same values again and again.
+    // Skip unchanged values, which operators and client libraries set repeatedly.
     if rows
         .iter()
         .all(|&(row, _, value)| !PARAMS[row].flags.rereads_files && cx.server.config.has(row, text_of(value)))
@@ -195,7 +195,8 @@ pub(super) fn rewrite_file(server: &Server, file: &Path) -> io::Result<()> {
         .inspect_err(|error| os::log::warning(&format!("CONFIG REWRITE failed: {}", config::strerror(error))))
 }
 
-/// Waits only briefly for [`rewrite_file`]. Until a promoted server answers its Sentinel, no master accepts writes.
+/// Runs [`rewrite_file`] on another thread, and waits only briefly for it. A slow disk must not delay a promoted
+/// server's reply to its Sentinel, because no master accepts writes until then.
 fn rewrite_in_background(server: &Arc<Server>, file: &Path) -> io::Result<()> {
     const PATIENCE: Duration = Duration::from_millis(500);
     let (server, file, (done, result)) = (server.clone(), file.to_owned(), mpsc::channel());

@@ -78,7 +78,7 @@ fn debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// For settings of mechanisms that do not exist here. Clients see no difference.
+/// Replies OK to subcommands that tune Redis internals that Balas does not have.
 fn without_effect(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.reply.ok();
     Ok(())
@@ -197,7 +197,7 @@ fn digest_value(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Replies with the given text as an error. It includes the error code.
+/// Replies with the argument as an error. The argument includes the error code.
 fn error(_: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Err(ReplyError::new(args.bytes()?))
 }
@@ -286,7 +286,7 @@ fn quicklist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Lists here have no such nodes, so the threshold is checked but not used.
+/// Validates the threshold and ignores it: Balas' lists have no equivalent of plain quicklist nodes.
 fn quicklist_packed_threshold(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = String::from_utf8_lossy(args.bytes()?).into_owned();
     match config::memory_bytes(&text) {
@@ -315,7 +315,7 @@ fn populate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             value.resize(size, 0);
         }
         cx.keys.insert(&key, NewValue::Str(&value), None);
-        // Slots are locked on demand. Without this, all of them would be locked in the end.
+        // Slots are locked on demand. Unlock after each key to avoid accumulating all slot locks.
         cx.keys.unlock();
     }
     cx.reply.ok();

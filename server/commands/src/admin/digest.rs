@@ -1,5 +1,5 @@
-//! DEBUG DIGEST: twenty bytes that are equal exactly when two datasets are, in stock's own way, so that a stock
-//! server and this one can be compared.
+//! DEBUG DIGEST: a 20-byte hash of the dataset. It uses the same algorithm as Redis and Valkey, so datasets can be
+//! compared across servers.
 
 use crate::common::digest::Digest;
 use crate::common::prelude::Identity;
@@ -11,7 +11,7 @@ use keyspace::{Entry, Keyspace, ValueRef, with_type};
 use os::identity;
 
 impl Digest {
-    /// A value and whether it expires, after whatever was mixed in before.
+    /// Mixes an entry's type and value into the digest, and whether it has a TTL.
     pub(crate) fn mix_value(&mut self, entry: &Entry) {
         self.mix(&with_type!(entry.type_of(), T => T::DIGEST_NUMBER).to_be_bytes());
         match entry.value() {
@@ -53,7 +53,7 @@ impl Digest {
     }
 }
 
-/// The digest of everything. To be of one moment, access must be exclusive.
+/// Returns the digest of all databases. A point-in-time result requires exclusive access.
 pub(super) fn of_dataset(keyspace: &Keyspace) -> Digest {
     let mut all = Digest::default();
     for db in keyspace.dbs().iter().filter(|db| !db.is_empty()) {

@@ -114,7 +114,7 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns the fields of HOTKEYS GET between the slots and the keys.
+/// Returns the summary fields of HOTKEYS GET, which come between the slot list and the key lists.
 fn figures(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
     let Recording { options, all, selected, sampled, .. } = recording;
     let has_slots = options.slots.is_some();

@@ -1,4 +1,4 @@
-//! INFO: the [figures](crate::figures) of the node as text, in sections.
+//! INFO: the node's [metrics](crate::figures) as text, in sections.
 
 mod text;
 
@@ -9,13 +9,13 @@ use protocol::ReplyError;
 use session::SessionFlags;
 use text::Text;
 
-/// The requests that include a section, besides those that name it. Each includes the ones before it.
+/// When a section is included in the reply. Each level also covers the cases listed before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Shown {
     ByName,
-    /// `everything`
+    /// Included by `INFO everything`.
     WithEverything,
-    /// `all` and `everything`
+    /// Included by `INFO all` and `INFO everything`.
     WithAll,
     ByDefault,
 }
@@ -65,7 +65,7 @@ const SECTIONS: &[Section] = &[
 /// The sections that a Sentinel has.
 const OF_SENTINEL: [&str; 7] = ["server", "clients", "cpu", "stats", "sentinel", "dashboard", "setup"];
 
-/// Returns the text of the requested sections; of the default ones if none is requested.
+/// Renders the requested sections, or the default sections if none are requested.
 pub(super) fn info<'a>(
     cx: &mut Cx<'_>,
     requested: impl Iterator<Item = &'a [u8]>,

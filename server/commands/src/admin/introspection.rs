@@ -22,7 +22,8 @@ fn command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Many cluster clients send this when they start. The reply never changes, so it is kept.
+/// Replies with all commands. The reply is cached, because it never changes and many cluster clients request it at
+/// startup.
 fn reply_all(reply: &mut Reply<'_>) {
     static BY_VERSION: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
     let bytes = BY_VERSION[usize::from(reply.resp == Resp::V3)].get_or_init(|| {
@@ -83,7 +84,7 @@ fn reply_statuses(reply: &mut Reply<'_>, names: &[String]) {
     names.iter().for_each(|name| reply.simple(name));
 }
 
-/// Writes the fields of a map that have a text.
+/// Writes map entries for the fields that are `Some`.
 fn reply_texts(reply: &mut Reply<'_>, fields: &[(&str, Option<&str>)]) {
     for (field, text) in fields {
         let Some(text) = text else { continue };

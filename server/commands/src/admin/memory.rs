@@ -31,7 +31,8 @@ fn number(reply: &mut Reply<'_>, name: &str, n: f64) {
     reply.double_text(&double_text(n));
 }
 
-/// The further fields of MEMORY STATS in Valkey. They measure structures that Balas lacks, or counts elsewhere.
+/// Valkey's additional MEMORY STATS fields. They are always 0, because Balas lacks these structures or counts them
+/// elsewhere.
 const STATS_OF_VALKEY: &[&str] = &[
     "replicas.repl.buffer",
     "cluster.slot_import",

@@ -39,7 +39,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ReplyError::fixed("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(host).into_owned();
-    // A Sentinel names the successor of a master. An operator wants the dataset of that server, whatever it is.
+    // A Sentinel only points to the old master's successor. An operator explicitly chooses that server's dataset,
+    // whatever it contains.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
     let accept = || {
         if !is_sentinel {
@@ -56,7 +57,8 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(exclusive) = &mut cx.exclusive {
         server.replication.follow(&mut **exclusive, Master::at(&host, port), is_sentinel);
     }
-    // A transaction goes on logging its writes. They belong to the old history, because the new link waits for its end.
+    // An enclosing transaction keeps logging its writes. They belong to the old history, because the new link waits for
+    // the transaction to end.
     accept();
     cx.reply.ok();
     Ok(())
@@ -137,7 +139,8 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// A full sync replaces the data of a replica, which the Sentinels may be about to promote instead of this master.
+/// Refuses a full sync until the Sentinels have confirmed this master's role. The sync would overwrite a replica that
+/// they may be about to promote.
 fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
     let Some(watched) = cx.server.replication.watched() else { return Ok(()) };
     watched.replica_asks(replica.to_owned());
@@ -147,7 +150,7 @@ fn check_role_is_known(cx: &Cx<'_>, replica: &str) -> HandlerResult {
     Ok(())
 }
 
-/// The master of a synchronous shard may have lost writes in a restart that this replica has.
+/// Refuses a full sync if this synchronous master has restarted and may have lost writes that the replica still has.
 fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     let replica = node_id.and_then(|id| cluster_bus::NodeId::parse(id.as_bytes()));
     match cx.server.cluster.as_ref().zip(replica) {
@@ -158,7 +161,8 @@ fn check_has_all_writes(cx: &Cx<'_>, node_id: Option<&str>) -> HandlerResult {
     }
 }
 
-/// Refuses a full sync that would be in vain. After this error, a replica keeps its data, logs the text and tries again.
+/// Refuses a full sync if the replica could not load the snapshot. On NOMASTERLINK, a replica keeps its data, logs the
+/// message and retries.
 fn check_readable(cx: &Cx<'_>) -> HandlerResult {
     let Some(said) = cx.session.replica() else { return Ok(()) };
     let admitted = cx.server.replication.admit_full_sync(said, cx.session.peer());
@@ -268,7 +272,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     if cx.server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while failing over"));
     }
-    // A full sync is about to replace the dataset.
+    // Stale data cannot be served while a full sync is about to replace it.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
         && cx.session.replica().is_some_and(|said| said.snapshot_only && said.accepts_stale);
     if cx.server.replication.is_link_down() && !may_be_stale {
@@ -334,7 +338,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if is("set-cluster-node-id") {
             handshake.node_id = cluster_bus::NodeId::parse(value).map(|id| id.to_string());
         } else if is("capa") && value == replication::CAPABILITY.as_bytes() {
-            // All releases read this dialect, and it has a place for the state of streams.
+            // Every Balas release reads this dialect, and it can carry the extra state of streams.
             (handshake.is_balas, handshake.dialect) = (true, Some(Dialect::Redis74));
             reply = replication::CAPABLE_REPLY;
         } else if is("version") {
@@ -355,7 +359,7 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF HISTORY: tells a replica who this node is, and the lineage of its dataset.
+/// REPLCONF HISTORY: replies to a replica with this node's identity and its dataset's lineage.
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     let address = replication::replica_label(cx.session.replica(), cx.session.peer());
     cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
@@ -368,8 +372,8 @@ fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF BACKUP-PAUSE: holds writes for at most so many milliseconds, and replies with the replication ID and offset.
-/// With 0, ends the pause of this connection, and replies whether it has lasted until now.
+/// REPLCONF BACKUP-PAUSE: pauses writes for at most `value` milliseconds, and replies with the replication ID and
+/// offset. A value of 0 ends this connection's pause, and replies whether it was still in effect.
 fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let timeout_ms = parse_i64(value).filter(|ms| (0..=replication::BACKUP_PAUSE_MAX_MS).contains(ms));
     let timeout_ms = timeout_ms.ok_or(ReplyError::TIMEOUT_NOT_INTEGER)?;
@@ -399,7 +403,8 @@ fn backup_pause(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     Ok(())
 }
 
-/// REPLCONF BACKUP-TIME: notes the Unix time of a complete backup, in milliseconds. 0 says only that backups are expected.
+/// REPLCONF BACKUP-TIME: records the Unix time of a completed backup, in milliseconds. 0 only declares that backups are
+/// expected.
 fn backup_time(cx: &mut Cx<'_>, value: &[u8]) -> HandlerResult {
     let unix_ms = parse_i64(value).filter(|ms| *ms >= 0).ok_or(ReplyError::NOT_INTEGER)?;
     // A time in the future would silence the alert.
@@ -426,7 +431,7 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         b"eof" => handshake.eof = true,
         b"stale-snapshot" => handshake.accepts_stale = true,
         b"psync2" => handshake.psync2 = true,
-        // Redis has this since 8.0, and does not tell its version. The channel is only an offer.
+        // Redis does not send its version, but this capability implies 8.0 or later. Using the channel is optional.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
         _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
         _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,
@@ -490,7 +495,8 @@ fn wait_deadline_ms(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Option<i64>, Rep
 }
 
 fn wait_for_replicas(cx: &mut Cx<'_>, replicas: i64, deadline_ms: Option<i64>, disks: Option<Disks>) {
-    // Not while writes are paused, because a failover may be waiting for a replica to reach the end of the log.
+    // Requesting acks grows the log. Skip it while writes are paused, because a failover may be waiting for a replica
+    // to reach the end of the log.
     if !cx.batch.writes_paused {
         cx.server.replication.request_acks();
     }

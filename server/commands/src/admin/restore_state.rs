@@ -20,7 +20,8 @@ fn text<'a>(args: &mut Args<'a>) -> Result<&'a [u8], ReplyError> {
         .ok_or(ReplyError::fixed("ERR The text is too long"))
 }
 
-/// With the same `rename-command`, another version would fail at the logged note. The tool then uses a key.
+/// Whether the restore note can be logged, which uses EVAL. If EVAL is renamed, another server version with the same
+/// `rename-command` would fail to replay it, so `balas restore` stores the note in a key instead.
 fn can_log_note() -> bool {
     command_table::table().find(b"eval").is_some()
 }
@@ -85,21 +86,22 @@ fn end(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     if cx.session.is(SessionFlags::AOF_REPLAY) {
         cx.server.data.restore().replace(None);
     } else if remove_note(cx) || can_log_note() {
-        // A replica can have a note that its master lacks, after a failover to a version that has skipped it.
+        // Propagate even without a note: a replica may still have one after a failover to a version that ignores notes.
         propagate(cx, None);
     }
     cx.reply.ok();
     Ok(())
 }
 
-/// Ends the restore of a node that leaves its cluster, so that it does not stop the backups of the next one.
+/// Ends any restore when the node leaves its cluster, so that it does not block backups of the next cluster that the
+/// node joins.
 pub(super) fn abandon(cx: &mut Cx<'_>) {
     if remove_note(cx) {
         propagate(cx, None);
     }
 }
 
-/// Returns whether there was one.
+/// Removes the restore note, and returns whether there was one.
 fn remove_note(cx: &Cx<'_>) -> bool {
     let data = &cx.server.data;
     let had_note = data
@@ -111,7 +113,7 @@ fn remove_note(cx: &Cx<'_>) -> bool {
     had_note
 }
 
-/// Like each command that writes, END is also in `@write`.
+/// Checks that the user may run CLAIM. Otherwise `+@write` alone would allow END, as it does every write command.
 fn check_may_claim(cx: &Cx<'_>) -> HandlerResult {
     let words = ArgVec::from_iter([&b"RESTORE-STATE"[..], b"CLAIM", b"", b"0"]);
     let claim = command_table::table().original(b"restore-state").and_then(|all| all.subcommand(b"claim"));
@@ -141,7 +143,8 @@ fn restore_state_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     )
 }
 
-/// A claim lifts `maxmemory` and a note stops backups, so the right to write keys is not enough.
+/// These are ADMIN commands, because a claim lifts `maxmemory` and a note blocks backups. Permission to write keys is
+/// not enough.
 const SUBCOMMANDS: &[CommandSpec] = &[
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .all_keys(key!(UPDATE))

@@ -206,7 +206,7 @@ const OPTIONS: [&str; 7] = [
     "loglevel",
 ];
 
-/// The setting that no pattern shows, because most versions of Redis lack it.
+/// A setting that is returned only when requested by exact name, because most Redis versions lack it.
 const HIDDEN_OPTION: &str = "tls-verify-hostnames";
 
 fn config(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -279,7 +279,7 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let (config, proof) = (&cx.server.config, cx.proof());
     let (result, saved) = sentinel(cx).change(|machine, cx| {
-        // Before the save, which follows this call.
+        // Update the configuration inside the closure, because `change` saves the file right after it.
         machine.set_options(cx, options).map(|()| {
             config.replace(proof, values);
             log::configure(&config.settings());
@@ -457,7 +457,7 @@ const SENTINEL: &[CommandSpec] = &[
         .since("2.8.4")
         .summary("Checks whether enough Sentinels are reachable for a failover.")
         .syntax("master-name"),
-    // Exclusive, because it reads all settings, changes some, and stores all.
+    // Exclusive, because it does a read-modify-write of all settings.
     row::sentinel("config", -4, flags!(ADMIN | SENTINEL | ONLY_SENTINEL | EXCLUSIVE), config)
         .syntax("action(SET=set{parameter value}...|GET=parameter...)")
         .since("6.2.0")

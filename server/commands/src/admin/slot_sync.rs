@@ -1,4 +1,4 @@
-//! CLUSTER SYNCSLOTS and TRIMSLOTS, which a master sends to its replicas while stock nodes move slots by their atomic
+//! CLUSTER SYNCSLOTS and TRIMSLOTS, which a Redis or Valkey master sends to its replicas during an atomic slot
 //! migration.
 
 use super::cluster::arguments::slot;
@@ -36,7 +36,7 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Deletes the keys of slots outside a cluster, where other slots are in the same tables.
+/// Deletes the keys of `slots` in standalone mode, where several slots share a table.
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
     let (keyspace, selected) = (cx.server.data.keyspace(), cx.keys.db());
     for db in keyspace.dbs() {
@@ -65,7 +65,7 @@ fn trimslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     {
         return Err(ReplyError::new(format!("ERR the slot {slot} is served by this node")));
     }
-    // Each deletion is logged as DEL, which all replicas have.
+    // Each deletion is logged as DEL, which all replicas support.
     cx.keys.unlock();
     let keys_before = cx.server.data.keyspace().len();
     if cx.settings.cluster_enabled {

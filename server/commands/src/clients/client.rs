@@ -98,7 +98,7 @@ fn client_no_touch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     client_switch(cx, args, ClientMode::NoTouch)
 }
 
-/// CLIENT CAPA. Unknown capabilities are ignored, because they are those of later versions.
+/// CLIENT CAPA. Unknown capabilities are ignored for forward compatibility.
 fn client_capa(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     for name in args.rest() {
         if name.eq_ignore_ascii_case(b"redirect") {
@@ -126,7 +126,7 @@ fn at_most_two(args: &Args<'_>) -> HandlerResult {
     if args.left() > 2 { Err(ReplyError::subcommand_syntax(argv.get(0), argv.get(1))) } else { Ok(()) }
 }
 
-/// CLIENT UNBLOCK: ends a blocking command as after its timeout, or with an error.
+/// CLIENT UNBLOCK: ends a blocking command as if it had timed out, or with an error.
 fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     at_most_two(args)?;
     let id = args.i64()?;

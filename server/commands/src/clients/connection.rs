@@ -10,7 +10,7 @@ use protocol::{Argv, Resp};
 use session::{ClientMode, Request};
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // A slow script on another thread must show here too: monitoring and Sentinels find it in this way.
+    // Reply BUSY even if the slow script runs on another thread. Monitoring tools and Sentinels use PING to detect it.
     if cx.server.data.busy().is_any() && cx.may_wait() {
         return Err(cx.server.data.busy().refusal());
     }
@@ -235,7 +235,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | SENTINEL | ALLOW_BUSY),
         hello,
     )
-    // Also without the version of the protocol, which is an error.
+    // Search from argument 1, to redact the password even if the protocol version was omitted by mistake.
     .secrets(Secrets::At(|argv| secrets::after_words(argv, 1, &[("AUTH", 2)])))
     .since("6.0.0")
     .summary("Selects the protocol version, and optionally authenticates.")

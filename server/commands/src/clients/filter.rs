@@ -7,10 +7,10 @@ use protocol::number::parse_i64;
 use session::{ClientType, Session, View};
 use std::sync::Arc;
 
-/// The letters of all flags of clients in Redis and Valkey.
+/// All client flag letters in Redis and Valkey.
 const FLAGS: &[u8] = b"AbBcdeEiIMNOPrRStTuUx";
 
-/// One condition. Each has a negation, whose name begins with `NOT-`, except those for times.
+/// One filter condition. All except MAXAGE and IDLE can be negated with a `NOT-` prefix.
 enum Condition<'a> {
     Ids(Vec<u64>),
     Type(ClientType),
@@ -22,7 +22,7 @@ enum Condition<'a> {
     LibName(&'a [u8]),
     LibVersion(&'a [u8]),
     Db(usize),
-    /// The client has all of these letters.
+    /// The client has all the flags with these letters.
     Flags(&'a [u8]),
     Capabilities(&'a [u8]),
     MinAgeSeconds(i64),
@@ -139,7 +139,7 @@ fn parse_letters<'a>(
 pub(super) struct Filter<'a> {
     /// Each condition, with the name of its filter.
     conditions: Vec<(String, Condition<'a>)>,
-    /// The client of the command, if it is left out.
+    /// The calling client's ID, if SKIPME excludes it.
     skipped: Option<u64>,
     now_ms: i64,
 }
@@ -162,7 +162,7 @@ impl<'a> Filter<'a> {
             }
             let name = String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase();
             let mut condition = Condition::parse(cx, &name, args)?;
-            // A repeated filter replaces the earlier one. Only Valkey adds IDs to each other.
+            // A repeated filter replaces the earlier one, except that Valkey merges ID lists.
             let earlier =
                 conditions.iter().position(|(other, _)| *other == name).map(|at| conditions.remove(at).1);
             if let (Some(Condition::Ids(earlier)), Condition::Ids(ids), Identity::Valkey) =

@@ -15,7 +15,7 @@ fn info(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The lines of clients in one text, and the ID and the range of each line, sorted by ID.
+/// CLIENT LIST lines in one buffer, indexed by client ID and byte range. The index is sorted by ID.
 struct Lines {
     text: String,
     ranges: Vec<(u64, Range<usize>)>,

@@ -81,9 +81,10 @@ fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// PUBLISH of a Sentinel on a server. A [`Notice`] is for the server itself.
+/// Handles PUBLISH sent by a Sentinel. A [`Notice`] is addressed to the server itself, and is not delivered to
+/// subscribers.
 fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    /// A Sentinel publishes every two seconds.
+    /// How long INFO reports the outdated login. A Sentinel publishes every two seconds.
     const REPORT_MS: i64 = 5000;
     if cx.session.has_outdated_login() {
         let until_ms = os::clock::steady_ms() + REPORT_MS;
@@ -144,7 +145,8 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
     Ok(())
 }
 
-/// Whether subscribers may have got this message from the last process. The AOFs of formats 1 to 4 contain messages.
+/// Whether subscribers may already have received this message before the restart. AOF formats 1 to 4 contain published
+/// messages.
 fn is_from_before_start(cx: &Cx<'_>) -> bool {
     cx.session.is(SessionFlags::AOF_REPLAY)
         || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()
@@ -153,7 +155,8 @@ fn is_from_before_start(cx: &Cx<'_>) -> bool {
 /// Whether a message goes into the write log, where a replica also finds it after a partial resync.
 fn goes_to_replicas(cx: &Cx<'_>) -> bool {
     if cx.session.is(SessionFlags::SENTINEL) {
-        // Sentinels repeat their messages. These do not wait for the end of a pause, during which the log must not grow.
+        // Sentinel messages bypass a pause, but the log must not grow during one. Dropping them is safe, because
+        // Sentinels repeat them.
         return cx.server.replication.has_replicas() && !cx.batch.writes_paused;
     }
     cx.server.data.log().has_backlog()

@@ -67,7 +67,8 @@ fn run(cx: &mut Cx<'_>, multi: &mut Multi) -> HandlerResult {
         }
         if clock::has_waited() {
             if !cx.batch.writes_paused && cx.server.data.are_writes_paused() {
-                // The lease has ended meanwhile, for example. The transaction must be admitted again.
+                // Writes were paused during the wait, for example because the lease expired. The transaction must be
+                // admitted again.
                 return Err(ReplyError::NEEDS_EXCLUSIVE);
             }
             cx.read_clock();
@@ -167,7 +168,7 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn unwatch_command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    // A transaction has stopped watching before it runs its commands.
+    // EXEC has already unwatched all keys before running the queued commands.
     if !cx.in_transaction {
         cx.server.data.unwatch(cx.session);
     }

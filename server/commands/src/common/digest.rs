@@ -1,7 +1,6 @@
-//! `Digest`: twenty bytes that stand for some data, computed as in stock's DEBUG DIGEST.
+//! `Digest`: a 20-byte content hash, computed as in Redis' DEBUG DIGEST.
 //!
-//! Parts whose order does not matter are xor'ed; a part that follows another is mixed: digest = SHA1(digest xor
-//! SHA1(part)).
+//! Unordered parts are combined with XOR. Ordered parts are mixed: `digest = SHA1(digest xor SHA1(part))`.
 
 use sha1::{Digest as _, Sha1};
 use std::fmt;
@@ -20,7 +19,7 @@ impl Digest {
         self.0 = Sha1::digest(self.0).into();
     }
 
-    /// Returns the digest of two parts, the second of which belongs to the first.
+    /// Returns the digest of an ordered pair, such as a field and its value.
     pub(crate) fn of_pair(first: &[u8], second: &[u8]) -> Digest {
         let mut pair = Digest::default();
         pair.mix(first);

@@ -24,7 +24,7 @@ impl ExpiryUnit {
         WORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|(_, unit)| *unit)
     }
 
-    /// Returns the length of the unit.
+    /// Returns the number of milliseconds per unit.
     pub(crate) fn ms(self) -> i64 {
         match self {
             ExpiryUnit::Ex | ExpiryUnit::ExAt => 1000,
@@ -62,7 +62,7 @@ pub(crate) enum Expiry {
     At(i64),
 }
 
-/// `EX`, `PX`, `EXAT` or `PXAT` with a time that has not been checked, or the word that a command has instead of them.
+/// A parsed expiry option: `EX`, `PX`, `EXAT` or `PXAT` with an unvalidated time, or `KEEPTTL` or `PERSIST`.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum ExpiryOption<'a> {
     #[default]
@@ -98,7 +98,7 @@ impl<'a> ExpiryOption<'a> {
         Ok(())
     }
 
-    /// Checks the time of a string command. `usual` is what the command does without an option.
+    /// Validates a string command's option, and returns its effect. `usual` is the command's default behavior.
     pub(crate) fn resolve(self, usual: Expiry, cx: &Cx<'_>) -> Result<Expiry, ReplyError> {
         match self {
             ExpiryOption::Missing => Ok(usual),
@@ -109,7 +109,7 @@ impl<'a> ExpiryOption<'a> {
 }
 
 impl Expiry {
-    /// Returns the effect of KEEPTTL or PERSIST on a command that would do this.
+    /// Returns the effect of KEEPTTL or PERSIST on a command whose default behavior is `self`.
     pub(crate) fn opposite(self) -> Expiry {
         if self == Expiry::Keep { Expiry::Remove } else { Expiry::Keep }
     }
@@ -176,7 +176,7 @@ impl Conditions {
     }
 }
 
-/// Whether a key with this new expiry is deleted at once. On a replica, only the master decides that.
+/// Whether setting this expiry deletes the key immediately. A replica leaves that decision to its master.
 pub(crate) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.import_mode
 }

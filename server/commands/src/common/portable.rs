@@ -5,8 +5,8 @@ use keyspace::types::number::{append_double, parse_double_bound};
 use protocol::request::{Limits, Progress, Step};
 use protocol::{ArgVec, Argv};
 
-/// Whether a text is a number, or the bound of a range, that only the servers which use `strtod` accept: it is hexadecimal or empty, or
-/// has white space or a zero byte. Redis 7 also refuses to sort subnormal numbers.
+/// Whether `text` is a number or range bound that only servers using `strtod` accept: it is hexadecimal or empty, or
+/// contains whitespace or NUL. Subnormal numbers also count, because Redis 7 refuses to sort them.
 pub(crate) fn is_unusual_number(text: &[u8]) -> bool {
     unusual_number(text).is_some() || parse_double_bound(text).is_some_and(f64::is_subnormal)
 }
@@ -17,7 +17,7 @@ fn unusual_number(text: &[u8]) -> Option<f64> {
     is_unusual.then(|| parse_double_bound(number))?
 }
 
-/// Runs `write`. If it changes something, the numbers at these positions of the command are logged as decimal ones.
+/// Runs `write`. If it changes data, the arguments selected by `is_number` are logged in plain decimal form.
 #[inline]
 pub(crate) fn with_decimal_numbers(
     cx: &mut Cx<'_>,
@@ -46,7 +46,7 @@ pub(crate) fn with_decimal_numbers(
     Ok(())
 }
 
-/// Logs a command that has replaced a key as DEL, and the commands that create the new value.
+/// Logs the replacement of `key` as a DEL followed by commands that rebuild its new value.
 pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
     if !cx.keys.is_logged() {

@@ -1,5 +1,5 @@
-//! `Room`: refuses a value that would not fit into memory. A short command can ask for a Bloom filter of any size, or
-//! copy a value to a million places in a document.
+//! `Room` rejects values that would not fit in memory, before they are allocated. A short command can request a Bloom
+//! filter of any size, or copy a value to a million places in a JSON document.
 
 use super::prelude::*;
 use node::Server;
@@ -24,7 +24,7 @@ impl<'a> Room<'a> {
         Room { server: cx.server, must_obey: cx.session.must_obey() }
     }
 
-    /// Fails if there is no room for so many more bytes.
+    /// Fails if an additional `bytes` bytes would not fit in memory.
     pub(crate) fn check(self, bytes: u64) -> HandlerResult {
         if !self.must_obey {
             return self.check_for_client(bytes);
@@ -35,8 +35,9 @@ impl<'a> Room<'a> {
         Ok(())
     }
 
-    /// Returns whether a value that could be shared gets copies of so many bytes. It needs them after a restart, so they must count
-    /// for `maxmemory` at once. Without room, a client gets an error, and a command of the master or the AOF shares the value.
+    /// Returns whether to make real copies, totaling `bytes`, of a value that could be shared. Sharing does not survive
+    /// a restart, so the copies must count toward `maxmemory` now. If they do not fit, a client gets an error, while a
+    /// command from the master or the AOF shares the value.
     pub(crate) fn for_copies(self, bytes: u64) -> Result<bool, ReplyError> {
         match self.check_for_client(bytes) {
             Err(_) if self.must_obey => Ok(false),
@@ -52,7 +53,8 @@ impl<'a> Room<'a> {
         let exceeds_maxmemory = match AtLimit::of(data, &settings) {
             AtLimit::Exempt if !self.must_obey => false,
             AtLimit::Refuse => data.lacks_room_for(bytes),
-            // The next commands evict other keys. Those of one transaction or script do not, so their sum has a limit too.
+            // Later commands will evict keys to make room. There is no eviction within a transaction or script, so
+            // total usage is also capped, at twice `maxmemory`.
             _ => store::exceeds(bytes.max(bytes.midpoint(data.counted_bytes())), settings.maxmemory_bytes),
         };
         if exceeds_maxmemory {

@@ -1,4 +1,4 @@
-//! The beginning of each row in a command table: one function for each group of COMMAND DOCS.
+//! Constructors for command table rows, one per COMMAND DOCS group.
 //!
 //! ```text
 //! row::string("strlen", 2, flags!(READONLY | FAST), strlen)     name, arity, flags, handler
@@ -9,8 +9,8 @@
 //!     .syntax("key:key"),                                       required if there are arguments
 //! ```
 //!
-//! [`command_table::Row`] has the other parts. The command is in the ACL category of its group, unless
-//! the row says otherwise with `acl`.
+//! See [`command_table::Row`] for the other builder methods. A command is in its group's ACL category, unless the row
+//! overrides that with `acl`.
 
 use crate::exec::Cx;
 use crate::exec::handlers::{CommandSpec, Handler, HandlerResult};

@@ -1,15 +1,15 @@
-//! `TypeCommands`: the commands of a type of value, and its part in the commands for keys of any type.
+//! `TypeCommands`: a data type's commands, and its hooks for generic commands such as OBJECT and RESTORE.
 
 use super::prelude::*;
 use keyspace::object::TypedValue;
 use keyspace::types::Limits;
 
 pub(crate) trait TypeCommands: TypedValue {
-    /// The command tables of the files in the type's folder.
+    /// The command tables from the type's modules.
     const COMMANDS: &'static [&'static [CommandSpec]];
-    /// The class of its keyspace events.
+    /// The type's keyspace notification class.
     const EVENTS: Classes;
-    /// The number with which stock begins the digest of such a value.
+    /// The type number that Redis mixes into DEBUG DIGEST before the value.
     const DIGEST_NUMBER: u32;
 
     /// Returns the reply to OBJECT ENCODING.
@@ -17,7 +17,7 @@ pub(crate) trait TypeCommands: TypedValue {
         self.encoding_name()
     }
 
-    /// Returns the end of the reply to DEBUG OBJECT.
+    /// Returns the type-specific suffix of the DEBUG OBJECT reply.
     fn debug_details(&self, _: &Limits) -> String {
         String::new()
     }
@@ -27,6 +27,6 @@ pub(crate) trait TypeCommands: TypedValue {
         None
     }
 
-    /// Logs the commands that add what stock servers do not find in the logged payload of RESTORE.
+    /// Logs extra commands after a RESTORE, to recreate state that stock servers cannot read from the logged payload.
     fn log_restored(_: &mut Cx<'_>, _key: &[u8]) {}
 }

@@ -16,7 +16,7 @@ use session::{Gate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-/// A command that was found in the table, and what the checks have found out about it.
+/// A command that has been looked up, with the results of its pre-execution checks.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
     pub command: &'static Command,
@@ -44,7 +44,7 @@ impl Found {
         Found { command, flags, target, is_out_of_memory: false }
     }
 
-    /// Whether the reply can depend on keys. So can an error: ASK shows that a key is missing.
+    /// Whether the reply can reveal the state of keys. Errors count too: ASK reveals that a key is missing.
     #[inline]
     fn shows_keys(&self) -> bool {
         const READS_OTHERS: Flags = Flags::WALKS.union(Flags::RUNS_SCRIPT).union(Flags::RUNS_QUEUE);
@@ -98,7 +98,7 @@ pub(super) fn admit(
                 return Break(Outcome::Compression);
             }
             Ok(is_out_of_memory) => found.is_out_of_memory = is_out_of_memory,
-            // Until FAILOVER has ended, the new master would send the client back.
+            // Until FAILOVER completes, the new master would redirect the client back here.
             Err(error)
                 if error.code() == b"REDIRECT"
                     && batch.writes_paused
@@ -117,7 +117,7 @@ pub(super) fn admit(
         }
     }
     if queue::takes(session, command) {
-        // The commands of a transaction that cannot run any more need no memory, and must not decide the reply to EXEC.
+        // Do not queue commands for an aborted transaction: they would waste memory and must not affect EXEC's reply.
         if let Some(multi) = session.viable_multi() {
             queue::push(multi, &found, invocation, batch.settings.databases);
         }
@@ -130,7 +130,7 @@ pub(super) fn admit(
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
     {
-        // The hold ends only a moment after REPLICAOF, and the master's commands must not fail meanwhile.
+        // The hold is released slightly after REPLICAOF, and the master's commands must not fail in between.
         let can_fail = !session.is(SessionFlags::MASTER) && can_grow_log(session, &found);
         return Break(match server.data.holds().overdue().filter(|_| can_fail) {
             Some(wait) => executor.refuse(session, Some(command), &held_too_long(wait), out),
@@ -139,7 +139,7 @@ pub(super) fn admit(
     }
     if command.spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE | Flags::EXCLUSIVE) {
         if session.thread() != 0 && calls_library_with_state(&server.scripts, session, command, argv) {
-            // A slow script prevents the move.
+            // The client cannot move to the first thread while a slow script is running.
             return Break(match server.data.busy().is_any() {
                 true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
                 false => Outcome::NeedsFirstThread,
@@ -203,7 +203,7 @@ fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, FindError
     Ok(command)
 }
 
-/// Whether a script has exactly one key. Most scripts have.
+/// Whether a script call declares exactly one key, which is the common case.
 fn names_one_key(argv: Argv<'_>) -> bool {
     argv.len() > 3 && argv.get(2) == b"1"
 }
@@ -260,7 +260,7 @@ fn is_stalled(batch: &Batch, session: &Session, found: &Found) -> bool {
         && !is_for_operators
 }
 
-/// Whether a load balancer may have sent this write to a former master, which cannot redirect the client.
+/// Whether a load balancer may have sent this write to a former master that cannot redirect the client.
 #[inline]
 fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &Found) -> bool {
     !session.must_obey()
@@ -280,7 +280,7 @@ pub(super) fn pause(batch: &Batch, session: &Session, found: &Found) -> Option<O
         _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
         PauseScope::All => Some(Outcome::Postponed),
         _ if can_grow_log(session, found) => Some(Outcome::Postponed),
-        // It does not wait for the other holds of writes.
+        // Not `Postponed`: a read must not also wait for holds that only pause writes.
         PauseScope::Keys if shows_data(found.command) => Some(Outcome::Stalled),
         PauseScope::Keys | PauseScope::Writes => None,
     }
@@ -312,7 +312,7 @@ fn runs_script(session: &Session, command: &Command) -> bool {
         && !session.is(SessionFlags::AOF_REPLAY)
 }
 
-/// Whether a command, or the transaction that it runs, calls a function whose library keeps values between calls.
+/// Whether a command, or the transaction that it runs, calls a function whose library keeps state between calls.
 fn calls_library_with_state(scripts: &Scripts, session: &Session, command: &Command, argv: Argv<'_>) -> bool {
     let calls = |command: &Command, argv: Argv<'_>| {
         command.has(Flags::RUNS_FUNCTION)

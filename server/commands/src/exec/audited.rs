@@ -1,4 +1,4 @@
-//! Runs administrative commands, and records them in the audit log. Other commands have no part in this.
+//! Runs administrative commands, and records them in the audit log. Other commands bypass this module.
 
 use super::handlers::{HandlerResult, unaudited_handler_of};
 use super::{Cx, needs_exclusive};
@@ -6,7 +6,7 @@ use command_table::table;
 use protocol::Args;
 use std::sync::Arc;
 
-/// The handler of all administrative commands. Calls the command's own handler.
+/// Wraps the handler of every administrative command to add audit logging.
 pub(super) fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let argv = args.argv();
     let command = table().resolve(argv).unwrap_or(cx.command);
@@ -14,7 +14,7 @@ pub(super) fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let before = cx.server.audit.file();
     let user = cx.session.user().cloned();
     let result = handler(cx, args);
-    // The master or the node that has written the AOF has recorded its commands itself.
+    // Commands from the master or the AOF were already audited where they first ran.
     if cx.session.must_obey() || needs_exclusive(&result) {
         return result;
     }

@@ -1,4 +1,4 @@
-//! The state of the server that all commands of a batch share.
+//! The server state shared by a batch: the commands that an IO thread runs between two polls of its sockets.
 
 use cluster::Routing;
 use command_table::{Command, Flags};
@@ -63,10 +63,10 @@ pub struct Batch {
     pub(super) run_calls: u32,
     /// A snapshot is running, so locking a slot for a write can take long.
     pub(super) has_snapshot: bool,
-    /// The limit of most clients.
+    /// The reply size limit for normal clients.
     pub(super) reply_limit: ReplyLimit,
     access: AccessClock,
-    /// Whether lookups remove expired keys: those of commands that only read, and those of the others.
+    /// Whether lookups remove expired keys. Index 0 is for read-only commands, and index 1 for writes.
     removes_expired: [bool; 2],
     /// A session with one of these flags sees expired keys.
     sees_expired: SessionFlags,
@@ -147,7 +147,7 @@ impl Batch {
         self.update_pauses(server);
     }
 
-    /// Begins a batch that runs beside a slow script. Most of its commands fail with BUSY.
+    /// Begins a batch while a slow script is running. Most of its commands fail with BUSY.
     pub fn begin_busy(server: &Server) -> Batch {
         let mut batch = Batch::begin(server);
         batch.conditions.insert(Conditions::BUSY);
@@ -160,7 +160,7 @@ impl Batch {
         self.conditions.intersects(conditions)
     }
 
-    /// Reads the pauses again. They include the wait for a lease, and for the end of a stall.
+    /// Refreshes the pause state, which includes waiting for a lease or for a stall to end.
     pub fn update_pauses(&mut self, server: &Server) {
         self.paused = server.data.paused();
         self.writes_paused = self.paused >= PauseScope::Writes;
@@ -198,12 +198,13 @@ impl Batch {
     }
 }
 
-/// Keeps the batches that replace that of a running command, for as long as the command can refer to them.
+/// Owns the replacement batches created when a transaction changes settings, so that they outlive the running command's
+/// references to them.
 #[derive(Default)]
 pub(crate) struct LaterBatches(OnceCell<Box<(Batch, LaterBatches)>>);
 
 impl LaterBatches {
-    /// Adds a batch with the current settings. Returns it, and the place for the next one.
+    /// Adds a batch with the current settings. Returns the batch and the list tail that will hold the next one.
     pub(super) fn add(&self, batch: &Batch, server: &Server, now_ms: i64) -> &(Batch, LaterBatches) {
         self.0
             .get_or_init(|| Box::new((batch.with_current_settings(server, now_ms), LaterBatches::default())))
@@ -211,7 +212,7 @@ impl LaterBatches {
 }
 
 impl Drop for LaterBatches {
-    /// Uses no recursion, because a transaction can have any length.
+    /// Drops the list iteratively, because a long transaction could otherwise overflow the stack.
     #[inline]
     fn drop(&mut self) {
         while let Some(mut first) = self.0.take() {

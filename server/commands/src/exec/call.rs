@@ -20,16 +20,16 @@ pub(crate) fn call(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
     call_in_run(cx, command, argv);
 }
 
-/// Like [`call`], if the timer knows of the command already.
+/// Like [`call`], for a command that has already been announced to the timer.
 pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv<'_>) {
-    // The commands that it calls move the timer's mark.
+    // Save the start time, because nested commands move the timer's mark.
     let began = command.spec.flags.intersects(CALLS_OTHERS).then(|| cx.timer.mark());
     let dirty_before = cx.keys.changes();
     let start = cx.reply.out.len();
     let skipped = if command.is_subcommand() { 2 } else { 1 };
     let is_monitored = cx.server.monitors.is_any();
-    // A script is shown before the commands that it calls. It must be shown once, so it needs exclusive
-    // access: otherwise, its handler could ask for that, and be called again.
+    // MONITOR shows a script before the commands that it calls, and must show it only once. Take exclusive access up
+    // front, because the handler could otherwise request it and be called again.
     if is_monitored && command.has(Flags::RUNS_SCRIPT) {
         if cx.exclusive.is_none() && !cx.in_transaction && !cx.session.is(SessionFlags::AOF_REPLAY) {
             cx.wait = Some(Wait::Exclusive);
@@ -88,8 +88,8 @@ pub(crate) fn needs_exclusive(result: &HandlerResult) -> bool {
     result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NeedsExclusive)
 }
 
-/// Records the running time of a command that has ended. `began` is given if it has called other commands. Its reply
-/// begins at `start`.
+/// Records the execution time of a finished command. `began` is set for commands that call other commands. `start` is
+/// the offset of the reply in the output buffer.
 #[inline(always)]
 fn record_time(
     cx: &mut Cx<'_>,
@@ -118,7 +118,7 @@ fn record_time(
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
         cx.session.count_slow(nanos / 1000);
-        // The thread that runs a search logs it, with its whole time.
+        // The search thread writes the slow log entry, with the search's total time.
         if matches!(cx.wait, Some(Wait::Search)) && command.has(Flags::READONLY) {
             return;
         }

@@ -1,7 +1,7 @@
 //! The checks before a command runs, in the same order as in Redis, because clients see the first error.
 //!
-//! Checks look at the flags of a command, never at its name. Each has a trigger, without which it does not run. Most
-//! commands meet no trigger, and skip the whole list with one test that is derived from it.
+//! Checks depend on a command's flags, never its name. Each check runs only if its trigger is present. Most commands
+//! match no trigger, and skip all checks with a single test of the combined triggers.
 
 use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, Refusal, Writer};
@@ -35,7 +35,7 @@ pub(crate) struct Checked<'a> {
     pub is_out_of_memory: Cell<bool>,
 }
 
-/// The circumstances in which a check can fail. It runs only if one of them is present.
+/// The conditions under which a check can fail. The check runs only if at least one holds.
 #[derive(Clone, Copy)]
 struct Trigger {
     conditions: Conditions,
@@ -99,7 +99,7 @@ checks! {
     authenticated if session_differs_in(SessionFlags::AUTHENTICATED);
 }
 
-// The others are not for the master and the AOF.
+// The remaining checks are skipped for commands from the master or the AOF.
 checks! {
     fn check_before_routing, const BEFORE_ROUTING;
     allowed_in_multi if command_has(Flags::NO_MULTI);
@@ -127,8 +127,8 @@ checks! {
 
 const ALL_BUT_ROUTING: Trigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING);
 
-/// Whether a check can fail. For most commands, none can. The commands of a Sentinel are always checked, because
-/// they show whether it is one.
+/// Whether any check can fail, which is false for most commands. A client that claims to be a Sentinel is always
+/// checked, because its commands may disprove the claim.
 #[inline]
 pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
     const { ALL_BUT_ROUTING.or(ROUTING).or(session_differs_in(SessionFlags::SENTINEL)) }
@@ -168,7 +168,7 @@ pub(crate) fn after_blocking(
     if let Some(routing) = &c.batch.routing {
         crate::exec::route::check_within(routing, c, exists)?;
     }
-    // Keys cannot be evicted while slots are locked. The next command does it.
+    // Keys cannot be evicted while slots are locked, so eviction is left to the next command.
     if c.batch.is(Conditions::MEMORY_LIMIT)
         && c.does(Flags::DENYOOM)
         && store::is_full(&c.server.data, &c.batch.settings)

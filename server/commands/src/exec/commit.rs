@@ -1,5 +1,5 @@
-//! Finds out which writes the reply and the messages of a command show, so that they wait until these are
-//! [committed](store).
+//! Determines which writes a command's reply and messages reveal, so that this output can be held until those writes
+//! are [committed](store).
 
 use super::Cx;
 use command_table::{Command, Flags};
@@ -14,7 +14,8 @@ pub(crate) fn shows_data(command: &Command) -> bool {
     !command.spec.keys.is_empty() || command.spec.flags.intersects(READS)
 }
 
-/// Returns `ticket` with the writes that a command shows, and gives it to the command's messages. Its effects are in the log, up to `end`.
+/// Extends `ticket` to cover the writes that a command reveals, attaches it to the command's messages, and returns it.
+/// `end` is the log offset after the command's own effects, if it had any.
 pub(super) fn add_shown(
     mut ticket: Ticket,
     commits: &Commits,
@@ -26,9 +27,9 @@ pub(super) fn add_shown(
     let has_written = end.is_some() && keys.changes() > 0;
     let offset = match end {
         Some(end) if has_written => end,
-        // The transaction with which a Sentinel changes the role must not wait for replicas that are gone.
+        // A Sentinel's role-change transaction must not wait for replicas that are gone.
         _ if command.has(Flags::RUNS_QUEUE) && !keys.effects().queue_shows_data() => 0,
-        // The removal of a key that the command has found expired is among these writes.
+        // This includes the deletion of any key that the command found expired.
         _ if shows_data(command) => keys.last_write_shown(),
         _ => 0,
     };
@@ -37,7 +38,7 @@ pub(super) fn add_shown(
     ticket
 }
 
-/// Lets the reply and the messages of a command wait.
+/// Holds a command's reply and messages until the writes that they reveal are committed.
 #[inline(never)]
 pub(super) fn hold_output(cx: &mut Cx<'_>, term: u32, end: Option<u64>) {
     if !cx.session.must_obey() {

@@ -63,8 +63,9 @@ impl<'a> Cx<'a> {
         ExclusiveProof::of(self.exclusive.as_ref().expect("the command has the flag EXCLUSIVE"))
     }
 
-    /// Must be called by a command that has to see all slots at one moment. If other threads run commands, it fails, and the
-    /// command runs again with exclusive access. For a transaction or script, the command's flags decide this.
+    /// Ensures a point-in-time view of all slots. If other threads may be running commands, this returns an error that
+    /// reruns the command with exclusive access. In a transaction or script, the command's flags have already decided
+    /// on exclusive access.
     pub(crate) fn stop_other_threads(&self) -> Result<(), ReplyError> {
         let is_alone = self.exclusive.is_some() || self.server.gate.threads() == 1;
         if is_alone || !self.may_wait() { Ok(()) } else { Err(ReplyError::NEEDS_EXCLUSIVE) }
@@ -94,16 +95,16 @@ impl<'a> Cx<'a> {
         self.now_ms - data_clock::offset_ms()
     }
 
-    /// Gives the command the present time, for a command that has waited for its slots after it was called.
+    /// Refreshes the command's time after it has waited for slot locks.
     ///
-    /// Requires: it has not looked at a key yet.
+    /// Requires: the command has not accessed any key yet.
     pub(crate) fn read_clock(&mut self) {
         self.now_ms = data_clock::now_ms();
         let access = AccessClock::new(self.settings, self.now_ms);
         self.keys.replace_rules(store::Rules { now_ms: self.now_ms, access, ..*self.keys.rules() });
     }
 
-    /// Applies the settings that a command of a transaction has changed to the following ones.
+    /// Makes settings changed inside a transaction apply to its remaining commands.
     pub(crate) fn follow_settings(&mut self) {
         if std::ptr::eq(self.settings, &*self.server.settings()) {
             return;
@@ -120,7 +121,8 @@ impl<'a> Cx<'a> {
         self.keys.select(db);
     }
 
-    /// Whether the connection can send strings itself (`Request::SendStrings`). Otherwise, the reply must contain them.
+    /// Whether the connection can send large strings directly (`Request::SendStrings`). Otherwise, they must be copied
+    /// into the reply.
     pub(crate) fn takes_strings(&self) -> bool {
         !self.in_transaction && self.takes_compressed_strings()
     }

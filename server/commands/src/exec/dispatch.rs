@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Instant;
 use store::{Effects, ExpiryHelper, Guards, Keys};
 
-/// The maximum number of keys that are prefetched. The processor's cache has room for the memory of as many.
+/// The maximum number of keys to prefetch: roughly as many as fit in the CPU cache.
 const PREFETCHED_MAX: usize = 2048;
-/// Fewer keys are not prefetched, because this would cost more than it saves.
+/// The minimum number of keys for which prefetching saves more than it costs.
 const PREFETCHED_MIN: usize = 3;
 
 /// A command as it was received.
@@ -31,7 +31,7 @@ pub struct Invocation<'a> {
     pub argv: Argv<'a>,
     /// The slot of the first argument, if it is known already.
     pub slot: Option<Slot>,
-    /// The arguments that have memory of their own, which keys and the write log can share.
+    /// Large arguments with their own allocations, which the keyspace and the write log can share without copying.
     pub large: Option<&'a LargeArguments>,
 }
 
@@ -46,11 +46,11 @@ impl<'a> From<Argv<'a>> for Invocation<'a> {
 #[derive(Default)]
 pub struct Replies {
     pub bytes: Vec<u8>,
-    /// They can depend on keys, and so on the writes of other clients.
+    /// Whether the replies may depend on keys, and therefore on other clients' writes.
     pub show_keys: bool,
 }
 
-/// What the calling thread offers to commands that need more than the locks of their slots.
+/// Optional capabilities that the calling thread provides to commands that need more than slot locks.
 #[derive(Default)]
 pub struct SpecialAccess<'e, 'b> {
     pub exclusive: Option<&'e mut dyn ExclusiveAccess>,
@@ -72,9 +72,10 @@ pub enum Outcome {
     Postponed,
     /// The command must be called again when the node can serve. It has not changed anything.
     Stalled,
-    /// The command must be called again when its slot has been handed over, or is kept. It has not changed anything.
+    /// The command must be called again when its slot's handover completes or is aborted. It has not changed anything.
     SlotHeld,
-    /// The command must be called again when another thread has indexed what it would search. It has not changed anything.
+    /// The command must be called again when another thread has cleared the indexing backlog of the index that it
+    /// searches. It has not changed anything.
     Backlog,
     /// The command must be called again when compression has freed memory, or cannot. It has not changed anything.
     Compression,
@@ -101,7 +102,7 @@ impl Executor {
         Executor::with_stats(server.stats.thread(), server, seed)
     }
 
-    /// Requires: no other thread counts in `stats`.
+    /// Requires: no other thread updates `stats`.
     pub(super) fn with_stats(stats: Arc<ThreadStats>, server: Arc<Server>, seed: u64) -> Executor {
         Executor {
             stats,
@@ -117,7 +118,7 @@ impl Executor {
         }
     }
 
-    /// Frees the room that large commands and scripts have needed on this thread.
+    /// Releases buffer capacity left over from large commands and scripts on this thread.
     pub fn shrink(&mut self) {
         self.places.shrink_if_sparse();
         self.prefetched.shrink_if_sparse();
@@ -133,13 +134,15 @@ impl Executor {
         self.batch_began
     }
 
-    /// Must be called after the last command of a batch. Returns the time at which that has ended.
+    /// Must be called after the last command of a batch. Returns the time at which that command ended.
     pub fn end_batch(&mut self) -> Instant {
         self.timer.end_run(&self.stats);
         self.timer.mark()
     }
 
-    /// Removes expired keys for the writes of a batch, if the expire cycles are behind. Requires: the batch has just ended.
+    /// Removes expired keys in proportion to the batch's writes, if active expiry is falling behind.
+    ///
+    /// Requires: the batch has just ended.
     #[inline]
     pub fn help_expiry(&mut self, batch: &Batch) {
         let took = self.timer.mark().duration_since(self.batch_began);
@@ -147,8 +150,8 @@ impl Executor {
         self.stats.expired.add(expired);
     }
 
-    /// Gives the following commands the present time. Must be called after input was read, because a client may have sent it
-    /// after the last reading.
+    /// Refreshes the time seen by subsequent commands. Must be called after reading input, because the client may have
+    /// sent it after the clock was last read.
     #[inline]
     pub fn read_clock(&mut self, batch: &mut Batch) {
         read_clock(&self.server, &mut self.timer, batch);
@@ -208,7 +211,7 @@ impl Executor {
     #[inline(always)]
     fn assert_admitted(&self, batch: &Batch, session: &Session, command: &Command, is_exclusive: bool) {
         debug_assert!(is_exclusive || !command.has(Flags::EXCLUSIVE), "{} lacks access", command.full_name);
-        // The AOF is replayed outside the gate.
+        // AOF replay runs without an IO thread's lock, so the role can change meanwhile.
         debug_assert!(
             session.is(SessionFlags::AOF_REPLAY) || batch.role_is_replica == self.server.data.is_replica(),
             "the role has changed during a batch"
@@ -307,7 +310,7 @@ impl Executor {
                 ),
                 command,
                 argv,
-                // A `match` is necessary because of the lifetimes.
+                // `Option::map` would not compile: the reborrow must shorten the trait object's lifetime.
                 exclusive: match exclusive {
                     Some(exclusive) => Some(&mut *exclusive),
                     None => None,
@@ -343,7 +346,7 @@ impl Executor {
 
     /// Prefetches the memory of a command's keys. Their slots are in `places`, in the same order.
     ///
-    /// A lookup waits three times for memory. After this, all keys have waited together.
+    /// Each lookup incurs three cache misses. Prefetching overlaps the misses of all keys.
     fn prefetch(&mut self, command: &Command, argv: Argv<'_>, db: usize) {
         let Some(db) = self.server.data.keyspace().db(db) else { return };
         let (mut slots, keys) = (self.places.iter().take(PREFETCHED_MAX), &mut self.prefetched);
@@ -418,7 +421,7 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
         server.data.tracking().tell(&server.mailboxes, effects.invalidations(), cx.session, pushes);
     }
     if cx.keys.changes() > 0 {
-        // On a read-only replica, only PFCOUNT changes something: its cached count.
+        // Read-only replicas are excluded: their only local change is PFCOUNT's cached count.
         if cx.batch.role_is_replica && !cx.session.must_obey() && !cx.settings.replica_read_only {
             server.disk.aof().note_unlogged_write();
         }

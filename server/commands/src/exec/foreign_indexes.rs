@@ -1,17 +1,18 @@
 //! The index commands that the search modules of Redis and Valkey write to their AOF and their replicas.
 //!
-//! **Invariant:** such a command never stops a start or a replication link. It is applied, or skipped with a warning. An index
-//! can be built again from the keys, and the modules log the deletion of an index's keys as commands of their own.
+//! **Invariant:** these commands never abort startup or break a replication link. Each is applied, or skipped with a
+//! warning. Skipping is safe because an index can be rebuilt from the keys, and the modules log any key deletions as
+//! separate commands.
 
 use os::log;
 use protocol::{Argv, ReplyError};
 use session::Session;
 
-/// The commands after `FT.` that must not be skipped: those that write keys, and those that only Balas logs.
+/// Commands that must not be skipped, without their `FT.` prefix. They write keys, or are logged only by Balas.
 const ESSENTIAL: [&str; 9] =
     ["add", "addhash", "safeadd", "safeaddhash", "del", "sugadd", "sugdel", "_merge", "_purge"];
 
-/// Whether a command of a log concerns only indexes. Redis logs these commands with a leading underscore.
+/// Whether a logged command affects only indexes. Redis logs these commands with a leading underscore.
 pub(super) fn is_index_command(name: &[u8]) -> bool {
     let name = name.strip_prefix(b"_").unwrap_or(name);
     name.split_at_checked(3).is_some_and(|(prefix, rest)| {

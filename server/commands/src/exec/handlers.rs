@@ -14,7 +14,7 @@ pub(crate) type CommandSpec = Row<Handler>;
 
 /// The handlers, by [`Command::id`].
 static HANDLERS: OnceLock<Box<[Handler]>> = OnceLock::new();
-/// The same, without the audit log.
+/// The same handlers, without the audit log wrapper.
 static UNAUDITED: OnceLock<Box<[Handler]>> = OnceLock::new();
 
 /// Registers all commands. Must be called once, before the first command.

@@ -9,7 +9,7 @@ use protocol::{Argv, Slot};
 use session::{ExclusiveAccess, Mail, Session};
 use std::sync::Arc;
 
-/// Closes the connection of the source when it is dropped.
+/// Applies the commands of a slot import. Dropping it closes the source's connection.
 pub(crate) struct Importer {
     executor: Executor,
     batch: Batch,
@@ -34,7 +34,7 @@ impl Importer {
 impl Applier for Importer {
     fn begin_batch(&mut self) {
         self.batch = Batch::begin(&self.executor.server);
-        // For subscribers, these keys do not change.
+        // Suppress keyspace notifications: the keys are only moving, not changing.
         if self.batch.settings.notify != Default::default() {
             self.batch.settings =
                 Arc::new(Settings { notify: Default::default(), ..Settings::clone(&self.batch.settings) });

@@ -1,4 +1,4 @@
-//! What the executor does for the search indexes before and after a command.
+//! Executor hooks that wait for search indexes to catch up, before and after a command.
 
 use super::{Cx, queue};
 use command_table::{Acl, Command, Flags};
@@ -9,10 +9,10 @@ use session::Session;
 use std::sync::Arc;
 use store::{Fields, IndexSet, LiveIndex};
 
-/// Lets a transaction or script wait before it runs, if it may search an index with a backlog. Otherwise, it would index the
-/// backlog with exclusive access, and so stop replication. Returns whether it waits.
+/// Delays a transaction or script that may search an index with pending changes. Otherwise, it would index that backlog
+/// under exclusive access and stall replication. Returns whether the command must wait.
 ///
-/// Requires: exclusive access, so that no backlog begins before it runs.
+/// Requires: exclusive access, so that no new backlog can form before the command runs.
 #[cold]
 pub(super) fn awaits_backlog(
     server: &Server,
@@ -20,7 +20,7 @@ pub(super) fn awaits_backlog(
     command: &Command,
     argv: Argv<'_>,
 ) -> bool {
-    // In a cluster, it cannot search.
+    // In cluster mode, transactions and scripts cannot search.
     if session.must_obey() || server.cluster.is_some() {
         return false;
     }
@@ -53,7 +53,7 @@ fn searched<'s>(
     named.into_iter().chain(all.into_iter().flatten())
 }
 
-/// Whether the code of a script, or the start of an argument, has the name of a search command.
+/// Whether a search command's name appears in a script's code or at the start of one of its arguments.
 fn may_search(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> bool {
     let text = argv.get(1);
     let is_in_code = if command.has(Flags::RUNS_FUNCTION) {
@@ -66,7 +66,7 @@ fn may_search(scripts: &Scripts, command: &Command, argv: Argv<'_>) -> bool {
     is_in_code || argv.tail(3).iter().any(|arg| arg.get(..3).is_some_and(names_search_command))
 }
 
-/// Slows a client down that writes faster than the search indexes follow.
+/// Throttles a client that writes faster than the search indexes can keep up.
 #[cold]
 pub(super) fn await_indexes(cx: &mut Cx<'_>) {
     let lagging = cx.keys.effects().take_lagging();

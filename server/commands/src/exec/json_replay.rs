@@ -1,4 +1,5 @@
-//! Tells the replay of an AOF [who has logged](persistence::json_writers) each JSON write.
+//! Determines [which server logged](persistence::json_writers) each JSON write in the AOF, so that it is replayed with
+//! that server's semantics.
 //!
 //! If the writer is not certain, the loader makes up to three [attempts](Attempt).
 
@@ -21,12 +22,13 @@ pub(super) struct JsonReplay {
     /// The paths of all files, in the order of loading.
     paths: Vec<String>,
     base: Base,
-    /// The first file is a base that a rewrite has made of commands.
+    /// The first file is an AOF base in command format rather than RDB format.
     has_command_base: bool,
-    /// `json-log-rules`.
+    /// The `json-log-rules` setting, if any.
     given: Option<Rules>,
     boundaries: Boundaries,
-    /// `boundaries` has all of them, not only those that the replay has passed. They are searched at the first JSON write.
+    /// Whether `boundaries` is complete, rather than limited to the part replayed so far. The rest of the AOF is
+    /// scanned at the first JSON write.
     has_searched: bool,
     /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write without a mark.
     attempts: Vec<Attempt>,
@@ -44,7 +46,7 @@ struct Progress {
 }
 
 impl JsonReplay {
-    /// Reads what the base tells, and lets the server mark its own writes if that is necessary.
+    /// Reads the base file's metadata, and makes this server mark its own JSON writes if necessary.
     pub(super) fn new(server: &Server, storage: &impl Storage, files: &[PlannedFile]) -> JsonReplay {
         let settings = server.settings();
         let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();
@@ -79,7 +81,7 @@ impl JsonReplay {
         }
     }
 
-    /// Tells the session the writer of the command that it runs next.
+    /// Records in the session which server logged the next command.
     #[inline]
     pub(super) fn prepare(
         &mut self,
@@ -187,7 +189,7 @@ impl JsonReplay {
         ))
     }
 
-    /// Returns the annotation that must follow the tail, so that later starts give it the same rules.
+    /// Returns the annotation to append to the AOF, so that future startups replay its tail with the same rules.
     pub(super) fn note(&self) -> Option<String> {
         let attempt = self.attempts.first()?;
         (attempt.writer() != Writer::Balas || self.given.is_some()).then(|| note(attempt.rules()))

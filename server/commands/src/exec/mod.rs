@@ -3,7 +3,7 @@
 //! ```text
 //!  Executor::execute ─▶ admission ─┬─▶ dispatch: lock ─▶ call ─▶ handler ─▶ write log ─▶ serve ─▶ ending
 //!               checks, route, ◀──╯├─▶ queue, inside MULTI
-//!               rights, writes     ╰─▶ refusal
+//!          permissions, writes     ╰─▶ refusal
 //! ```
 
 pub(crate) mod route;

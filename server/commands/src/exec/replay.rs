@@ -25,7 +25,7 @@ use std::time::Instant;
 use store::{Files, Position, SlotImports};
 use threads::{ExclusiveProof, SoleAccess};
 
-/// Loads the files of the working directory into the dataset. A check passes a storage that does not change them.
+/// Loads the dataset from the working directory. `check-config` passes a storage that leaves the files unchanged.
 pub struct Loader<'a, S> {
     server: &'a Arc<Server>,
     sole: &'a SoleAccess<'a>,
@@ -41,8 +41,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         Loader { server, sole, storage, names: aof_names(&settings), settings, json: RefCell::default() }
     }
 
-    /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and begins a new AOF with
-    /// its contents. Files that a power failure has cut end within one batch after the point that is returned.
+    /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it. If
+    /// a power failure truncated the files, they end at most one batch after the returned replication position.
     pub fn open_aof(&self) -> Result<Files, LoadError> {
         let found = plan(&self.storage, &self.names)?;
         self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
@@ -70,7 +70,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             }
         };
         self.json.borrow().warning().inspect(|warning| log::warning(warning));
-        // The base may consist of commands, which show no dialect.
+        // A base in command format does not reveal its dialect, so check the RDB file.
         self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
@@ -125,7 +125,9 @@ impl<'a, S: Storage> Loader<'a, S> {
         writer.sync()
     }
 
-    /// Begins a new AOF with the RDB file. Requires: the AOF is open, and has no data.
+    /// Replaces an empty AOF with a new one created from the RDB file.
+    ///
+    /// Requires: the AOF is open and has no data.
     pub fn replace_blank_aof(&self) -> Result<Files, LoadError> {
         let (data, exclusive) = (&self.server.data, self.server.gate.enter_exclusive());
         self.server.disk.aof().switch_off(exclusive.proof());
@@ -156,8 +158,8 @@ impl<'a, S: Storage> Loader<'a, S> {
         self.load_dump()
     }
 
-    /// Opens the AOF for writing after its files were loaded. Continues the replication history if the last seal of
-    /// the last file is valid. Also returns whether the AOF was cut.
+    /// Opens the loaded AOF for writing. Resumes the replication history if the last file's final seal (its offset and
+    /// checksum annotation) is valid. Returns how the AOF ends, and whether it was truncated.
     fn begin(&self, found: Plan, seal: Option<&Seal>) -> io::Result<(End, bool)> {
         if self.server.config.is_check {
             return Ok((End::Open, false));
@@ -246,7 +248,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         input: (impl Read, u64),
         exclusive: Option<&mut dyn ExclusiveAccess>,
     ) -> Result<Option<Seal>, LoadError> {
-        // The commands are no traffic. As in Redis, only their changes and lookups count.
+        // Replayed commands are not client traffic. As in Redis, only their changes and key lookups are counted.
         let replayed = Arc::new(ThreadStats::unlisted());
         let executor = Executor::with_stats(replayed.clone(), self.server.clone(), 0);
         let result = self.replay_with(executor, path, file, input, exclusive);
@@ -350,7 +352,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             }
             self.json.borrow_mut().prepare(&mut session, command, argv, &self.storage, (path, start))?;
             replies.bytes.clear();
-            // A `match` is necessary because of the lifetimes.
+            // `Option::map` would not compile: the reborrow must shorten the trait object's lifetime.
             let is_exclusive: Option<&mut dyn ExclusiveAccess> = match &mut exclusive {
                 Some(exclusive) => Some(&mut **exclusive),
                 None => None,
@@ -419,8 +421,11 @@ fn acts_outside(command: &Command) -> bool {
     is_admin && command.full_name != "cluster|syncslots" || command.full_name == "migrate"
 }
 
-/// Fails unless any server would skip the command at `offset`. An intact AOF can have such commands: it lacks the writes that a
-/// script has kept out with `redis.set_repl`, and those of a writable replica can conflict with its master's.
+/// Logs a command that failed because of the dataset's state, as any server would, and returns an error for other
+/// failures.
+///
+/// State errors can occur in an intact AOF: it lacks writes that a script excluded with `redis.set_repl`, and a
+/// writable replica's own writes can conflict with its master's.
 fn check_failure(
     failure: &Failure,
     argv: Argv<'_>,
@@ -454,17 +459,17 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     found.files.iter().try_for_each(|file| loader.load_file(file, Some(&mut *exclusive)).map(|_| ()))
 }
 
-/// Prefetches the memory of the keys that the next commands probably have, as an IO thread does for a pipeline.
+/// Prefetches the likely keys of upcoming commands, as an IO thread does for a pipeline.
 #[derive(Default)]
 struct Prefetcher {
-    /// The offset of the first command that was not looked at.
+    /// The offset of the first command that has not been prefetched.
     end: u64,
     progress: Progress,
     keys: Vec<(Slot, u64)>,
 }
 
 impl Prefetcher {
-    /// `ahead` begins at `offset` of the file.
+    /// Prefetches keys for the commands in `ahead`, which starts at file offset `offset`.
     fn advance(&mut self, db: &Db, offset: u64, ahead: &[u8]) {
         const COMMANDS: usize = 16;
         const LIMITS: Limits = Limits { bulk_max: 4096, unauthenticated: false };
@@ -493,7 +498,7 @@ fn seconds_since(started: Instant) -> String {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     Sealed,
-    /// With a seal that has other bytes before it.
+    /// The AOF ends with a seal, but the bytes before it have been modified.
     Edited,
     Open,
 }

@@ -1,4 +1,4 @@
-//! The limit of a client's replies, and the end of a command whose reply has exceeded it.
+//! Reply size limits, and the handling of commands that exceed them.
 
 use super::Cx;
 use acl::Resource;
@@ -11,9 +11,10 @@ use protocol::{Reply, ReplyError};
 use session::{ClientType, Mail, Request, SMALL_REPLIES_BYTES, Session, SessionFlags, View};
 use stats::ThreadStats;
 
-/// More than a socket accepts at once. This part of a reply does not count for the memory of its client.
+/// An upper bound on what one socket write accepts. This much of a reply does not count toward the client's memory
+/// limit.
 const SOCKET_BYTES: u64 = 16 << 20;
-/// A longer reply would not fit into the memory of Lua.
+/// The maximum reply size inside a script. A larger reply would not fit in Lua's memory.
 const SCRIPT_BYTES_MAX: usize = 1 << 30;
 
 /// A session without these flags has the [`ordinary`] limit.
@@ -24,7 +25,7 @@ pub(super) const SPECIAL: SessionFlags = SessionFlags::MASTER
     .union(SessionFlags::LIMITED)
     .union(SessionFlags::NO_EVICT);
 
-/// Returns the length from which the client would be disconnected anyway. In the arguments, 0 is no limit.
+/// Returns the reply size at which the client would be disconnected anyway. An argument of 0 means no limit.
 #[inline]
 fn limit(output_bytes: u64, memory_bytes: u64) -> ReplyLimit {
     let mut bytes_max =
@@ -59,8 +60,9 @@ pub(crate) fn in_script(start: usize) -> ReplyLimit {
     ReplyLimit { bytes_max: start + SCRIPT_BYTES_MAX, has_memory_for }
 }
 
-/// Drops the incomplete reply that begins at `start`. As in Redis, a client that exceeds its limit is disconnected, and its
-/// command or transaction has its full effect. If memory is missing, a command that only reads gets an error instead.
+/// Discards the incomplete reply that begins at `start`. As in Redis, a client that exceeds its limit is disconnected,
+/// and its command or transaction still takes full effect. If the server is short of memory, a read-only command gets
+/// an error instead.
 #[cold]
 #[inline(never)]
 pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
@@ -86,17 +88,18 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
     cx.stats.error_replies.add(1);
 }
 
-/// Also drops the replies to earlier commands of a pipeline, and keeps later ones from running.
+/// Disconnects the client, discarding earlier replies in its pipeline and skipping the remaining commands.
 fn disconnect(cx: &mut Cx<'_>) {
     note_disconnection(cx.stats, &View::own(cx.session), cx.real_ms());
     cx.reply.out.clear();
     cx.session.take_request();
     cx.session.close_after_reply();
-    // The flag waits for unread output, and a blocked client's command has only a copy of the session.
+    // `close_after_reply` is not enough: it waits for unread output, and a blocked client's command has only a copy of
+    // the session.
     cx.server.mailboxes.post(cx.session.thread(), Mail::Kill { client: cx.session.id() });
 }
 
-/// Logs and counts the end of a client whose output exceeds its limit.
+/// Logs and counts the disconnection of a client that exceeded its output limit.
 pub fn note_disconnection(stats: &ThreadStats, client: &View<'_>, now_ms: i64) {
     stats.output_limit_disconnections.add(1);
     log::warning(&format!(

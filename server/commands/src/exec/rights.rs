@@ -16,7 +16,7 @@ pub(crate) fn restricted_user(session: &Session) -> Option<&User> {
 
 /// A login has failed.
 pub struct WrongPassword {
-    /// How long the reply must wait.
+    /// How long to delay the error reply.
     pub delay_ms: u64,
 }
 
@@ -29,7 +29,7 @@ pub fn check_password(
     (name, password): (&[u8], &[u8]),
     context: Context,
 ) -> Result<Arc<User>, WrongPassword> {
-    // The permissions of a Unix socket's file decide who may use it, so nobody else can guess passwords there.
+    // Unix socket clients have no address and are not delayed: file permissions already limit who can guess passwords.
     let address = session.peer().parse::<SocketAddr>().ok().map(|peer| peer.ip());
     let user = server.acl.authenticate(name, password);
     server.audit.login(&server.acl, session, argv, name, user.is_some());
@@ -102,7 +102,8 @@ fn check_and_log(
     Err((denied, deny(server, session, (command, argv), context, (denied, object))))
 }
 
-/// Records a denial in the ACL log and the audit log, and returns its text. `object` is what the user may not use.
+/// Records a denial in the ACL log and the audit log, and returns the error text. `object` is the denied command, key,
+/// channel or database.
 pub(crate) fn deny(
     server: &Server,
     session: &Session,

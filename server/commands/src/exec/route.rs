@@ -76,8 +76,8 @@ fn each_command(c: &Checked<'_>, mut f: impl FnMut(&Command, Argv<'_>, Target)) 
     }
 }
 
-/// Decides for slots that are not simply owned by this node. The order is that of Redis, because several
-/// rules can apply.
+/// Routes a command whose slot is not stably owned by this node. Several rules can apply, so they are checked in the
+/// same order as in Redis.
 #[cold]
 fn decide(
     routing: &Routing,
@@ -98,7 +98,7 @@ fn decide(
     let reads_here =
         (c.session.is(SessionFlags::READONLY) || names_shard_channels(c)) && !c.does(Flags::WRITE);
     let is_served = routing.is_mine(slot) || reads_here && routing.is_in_my_shard(slot);
-    // A replica can have the open slots of its master.
+    // A replica can also know its master's migrating and importing slots.
     let migrating_to = routing.migrating_to(slot).filter(|_| is_served);
     let is_importing = migrating_to.is_none()
         && routing.importing_from(slot).is_some()
@@ -128,7 +128,7 @@ fn decide(
     Err(redirect(c, owner, |host, port| ReplyError::moved(slot, host, port)))
 }
 
-/// While slots are held, a command that can change keys without naming them waits too.
+/// While slots are being handed over, also delays commands that can change keys without naming them.
 pub(crate) fn check_unnamed_keys(c: &Checked<'_>) -> Result<(), ReplyError> {
     let mut reaches_any = false;
     each_command(c, |command, argv, _| {
@@ -160,15 +160,15 @@ fn served_when_down(c: &Checked<'_>) -> Result<(), ReplyError> {
     }
 }
 
-/// Adds to an error what this node waits for, if it has not served since its start.
+/// Appends what this node is waiting for to `error`, if it has not served requests since startup.
 fn with_cause(c: &Checked<'_>, error: ReplyError) -> ReplyError {
     let Some(wait) = c.batch.routing.as_ref().and_then(|routing| routing.restart_wait) else { return error };
     let cause = format!(": this node {}. 'balas cluster check' shows what to do", wait.cause());
     ReplyError::new([error.as_bytes(), cause.as_bytes()].concat())
 }
 
-/// The number of keys of a command that exist on this node, and that do not. `are_several`: there are at
-/// least two different keys.
+/// How many of a command's keys are present on this node, and how many are absent. `are_several` is true if there are
+/// at least two distinct keys.
 #[derive(Default)]
 struct Count {
     present: usize,

@@ -29,7 +29,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
     let ServeContext { server, batch, stats, mut timer } = tools;
     let (mut runs, later_batches) = (Runs::default(), &super::LaterBatches::default());
     let mut free = &mut runs.first;
-    // The new binding has a shorter lifetime, so that a `Cx` can hold both it and a run.
+    // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `Run`.
     let mut keys = keys;
     keys.begin_writes();
     while let Some((db, key)) = keys.effects().next_ready() {
@@ -100,7 +100,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
             }
             server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
-            // After the reply, because the client may track the key that its own command has changed.
+            // Send invalidations after the reply, because the client may track the key that its own command changed.
             if receipt.is_some() {
                 server.data.tracking().post(&server.mailboxes, tracked, receipt);
             }
@@ -152,7 +152,7 @@ fn next(
             return None;
         }
         let found = keys.type_in(db, key, data_clock::now_ms());
-        // There can be thousands, so they are searched at once.
+        // There can be thousands of waiters, so search them in a single call.
         let clients = keys.waiting_for(db, key).get(*at..)?;
         let (skipped, waiter) = waiters.first_met_by(clients, found)?;
         *at += skipped;
@@ -164,9 +164,9 @@ fn next(
     }
 }
 
-/// A command that is being run, with everything that its [`Cx`] borrows. The guards of the slots move from
-/// one `Cx` to the next, so all these values must live until the end. They form a linked list, because that
-/// can grow while its elements are borrowed.
+/// A blocked command that is being retried, with everything that its [`Cx`] borrows. Slot guards move from one `Cx` to
+/// the next, so these values must live until all waiters are served. They form a linked list, which can grow while its
+/// elements are borrowed.
 struct Run {
     waiter: Arc<Waiter>,
     session: Session,

@@ -20,7 +20,7 @@ pub(super) fn run_calls(settings: &Settings, stats: &Stats) -> u32 {
     if is_fine { 1 } else { RUN_CALLS }
 }
 
-/// For which slot the time of a call counts.
+/// The slot to which a call's time is attributed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
     /// The call has not been [assigned](Timer::assign) yet, or slots are not counted.
@@ -32,16 +32,16 @@ enum Owner {
 /// Measures the running time of commands. Reading the clock takes about 5 % of the time of a GET, so
 /// consecutive calls of the same O(1) command are timed together. These calls are a *run*.
 ///
-/// For CLUSTER SLOT-STATS, the time of a run counts for the slot of one of its calls, which is chosen at random.
+/// For CLUSTER SLOT-STATS, a run's time is attributed to the slot of a randomly chosen call in the run.
 pub(crate) struct Timer {
     mark: Instant,
     /// The command of the current run, and the number of its calls.
     run: Option<(&'static Command, u32)>,
-    /// The owner of each call of the current run.
+    /// The slot attribution of each call in the current run.
     owners: [Owner; RUN_CALLS as usize],
-    /// The time of the runs that have ended before their owner was known. It belongs to the latest command.
+    /// Time from runs that ended before their slot was known. It is attributed to the latest command.
     unassigned_nanos: u64,
-    /// How long after `mark` the time of the batch is still right.
+    /// How long after `mark` the batch's cached time remains valid.
     valid_nanos: u64,
 }
 
@@ -61,7 +61,8 @@ impl Timer {
         self.mark
     }
 
-    /// Declares that the time of the batch is right for so long. The first run that ends later [notes a wait](clock::note_wait).
+    /// Marks the batch's cached time as valid for `nanos`. The first run to end after that [requests a clock
+    /// refresh](clock::note_wait).
     #[inline]
     pub(super) fn expire_time_in(&mut self, nanos: u64) {
         self.valid_nanos = nanos;
@@ -105,7 +106,7 @@ impl Timer {
         nanos
     }
 
-    /// Counts the time of the latest command for a slot, now or when its run ends.
+    /// Attributes the latest command's time to `slot`, either now or when its run ends.
     #[inline]
     pub(super) fn assign(&mut self, slot: Slot, counters: &SlotCounters) {
         if self.unassigned_nanos > 0 {
@@ -130,10 +131,10 @@ impl Timer {
         }
     }
 
-    /// Counts the time of a run for the owner of one of its calls.
+    /// Attributes a run's time to the slot of one of its calls.
     #[inline(never)]
     fn assign_run(&mut self, nanos: u64, calls: u32, stats: &ThreadStats) {
-        // The lowest digits of the time are random.
+        // The low bits of the duration serve as a source of randomness.
         let chosen = (nanos.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % calls;
         match self.owners[chosen as usize] {
             Owner::Unknown => self.unassigned_nanos += nanos,
@@ -143,7 +144,7 @@ impl Timer {
         self.owners.fill(Owner::Unknown);
     }
 
-    /// Lets the time of the next command begin now.
+    /// Starts timing the next command from now.
     pub(crate) fn restart(&mut self) {
         if self.run.take().is_some() {
             self.owners.fill(Owner::Unknown);

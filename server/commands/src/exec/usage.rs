@@ -1,4 +1,4 @@
-//! Records what commands use: for CLUSTER SLOT-STATS, HOTKEYS, and the logs of large commands.
+//! Records each command's resource usage for CLUSTER SLOT-STATS, HOTKEYS and COMMANDLOG.
 
 use super::{Batch, Cx, Executor, Invocation, Outcome};
 use command_table::{Command, Flags};
@@ -26,7 +26,7 @@ impl Sizes {
         self.request + self.reply
     }
 
-    /// Adds the strings that the connection sends by itself.
+    /// Adds the size of large strings that the connection sends directly, bypassing the reply buffer.
     fn with_sent_strings(mut self, session: &Session) -> Sizes {
         if let Some(Request::SendStrings(strings)) = session.request() {
             self.reply += strings.iter().map(|(_, string)| string.range.len()).sum::<usize>();
@@ -39,7 +39,7 @@ impl Executor {
     /// Records a command of a connection that has just been executed. Only needed if its sizes reach
     /// [`Settings::recorded_from_bytes`](config::Settings::recorded_from_bytes).
     ///
-    /// Requires: the session has no [`Request`], and is not that of the master.
+    /// Requires: the session has no pending [`Request`], and is not the master link.
     #[inline(always)]
     pub fn record(
         &mut self,
@@ -96,7 +96,7 @@ impl Executor {
         }
     }
 
-    /// Records a blocked command that has got its reply.
+    /// Records a blocked command that has completed.
     pub fn record_unblocked(&self, batch: &Batch, waiter: &Waiter, reply_bytes: usize) {
         let argv = waiter.argv.as_argv();
         let sizes = Sizes { request: command_len(argv.iter()), reply: reply_bytes };
@@ -108,7 +108,7 @@ impl Executor {
         }
     }
 
-    /// Counts the last command for a slot, with what it sends to replicas.
+    /// Attributes the last command's time and traffic to `slot`, including the bytes sent to replicas.
     #[inline(always)]
     fn count_for_slot(&mut self, slot: Slot, Sizes { request, mut reply }: Sizes) {
         if let Some(bytes) = self.effects.take_appended_bytes() {
@@ -151,7 +151,8 @@ pub(crate) fn log_if_large(
     }
 }
 
-/// Records a call for HOTKEYS. Its reply begins at `start`. The calls of a script count for its declared keys.
+/// Records a call for HOTKEYS. Its reply begins at `start`. Commands called by a script are attributed to the script's
+/// declared keys.
 #[cold]
 pub(super) fn note_keys(cx: &Cx<'_>, command: &Command, argv: Argv<'_>, start: usize, nanos: u64) {
     let mut keys = Vec::new();

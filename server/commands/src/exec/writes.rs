@@ -9,7 +9,7 @@ use session::Session;
 pub(crate) const CONDITIONS: Conditions =
     Conditions::DISK_FAILED.union(Conditions::NEEDS_REPLICAS).union(Conditions::READ_ONLY);
 
-/// The source of a write. If there are several reasons to refuse it, Redis names another one to a script.
+/// The source of a write. When several refusal reasons apply, Redis prioritizes them differently for scripts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writer {
     Command,

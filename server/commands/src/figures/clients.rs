@@ -1,4 +1,4 @@
-//! The sections Clients and Hotkeys.
+//! The Clients and Hotkeys sections of INFO.
 
 use super::Source;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The sections Cluster and Bus, and the figures of CLUSTER INFO.
+//! The Cluster and Bus sections of INFO, and the CLUSTER INFO metrics.
 
 use super::values::{Counts, Status};
 use super::{Reader, Source};

@@ -1,4 +1,5 @@
-//! The sections Commandstats, Latencystats and Errorstats, and the figures of SLOWLOG, COMMANDLOG and LATENCY LATEST.
+//! The Commandstats, Latencystats and Errorstats sections of INFO, and metrics for SLOWLOG, COMMANDLOG and LATENCY
+//! LATEST.
 
 use super::values::{Decimal, Histogram, Percentiles, Total, safe_name};
 use super::{Reader, Source};
@@ -23,7 +24,7 @@ figures! {
         failed_calls: u64 = failed => counter("redis_commands_failed_calls_total");
     }
 
-    /// The running times of a command. `total` is known only if the reader wants more than INFO.
+    /// A command's latency statistics. `total` is set only for HTTP readers, because INFO does not need it.
     pub struct Latency(command: &'static Command, times: &Distribution, wanted: &[f64], total: Option<Total>) {
         cmd: &'static str = &command.full_name => label("cmd").names_line("latency_percentiles_usec_");
         /// Command latency percentiles since startup, in microseconds.
@@ -117,7 +118,7 @@ impl Latency {
 
 impl Errors {
     pub fn all(source: &Source<'_>) -> Vec<Errors> {
-        // Different codes can have the same name here.
+        // Different error codes can map to the same sanitized name.
         let mut counts = BTreeMap::<String, u64>::new();
         for (code, count) in source.server.stats.errors() {
             *counts.entry(safe_name(&code)).or_default() += count;

@@ -1,4 +1,4 @@
-//! How figures are declared, and how a [`View`] gets them.
+//! The macro that declares metrics, and the [`View`] trait that formats them.
 //!
 //! ```text
 //! /// Clients that wait for a key.          the documentation, which is also the help text of the metric
@@ -7,11 +7,11 @@
 //!     => gauge("redis_blocked_clients");    its metric, if it has one
 //! ```
 //!
-//! A figure whose type is an `Option` may be absent. One whose type is another group, or a `Vec` of groups, stands for their
-//! figures.
+//! A row of type `Option` may be absent. A row whose type is another group, or a `Vec` of groups, expands to the rows
+//! of those groups.
 
-/// Declares groups of figures. Each becomes a struct with a function `read`, which has the parameters of the group. The
-/// statements after `with` run before the rows.
+/// Declares groups of metrics. Each group becomes a struct with a `read` function that takes the group's parameters.
+/// The statements after `with` run before the rows are evaluated.
 macro_rules! figures {
     ($(
         $(#[doc = $doc:literal])*
@@ -66,31 +66,31 @@ macro_rules! figures {
     )*};
 }
 
-/// A row of a group, without its value.
+/// A metric's static description: one row of a group, without its value.
 pub struct Figure {
     pub name: &'static str,
     pub help: &'static str,
     pub role: Role,
-    /// The rows of the group that it stands for, if any.
+    /// The rows of the nested group, if this row is a group.
     pub members: &'static [Figure],
 }
 
-/// What a figure is in INFO and for Prometheus.
+/// How a metric is exposed in INFO and to Prometheus.
 #[derive(Clone, Copy)]
 pub struct Role {
     pub info: InInfo,
     pub prometheus: InPrometheus,
-    /// It is a list that clients can make as long as they like.
+    /// The row is a list whose length clients can increase without limit.
     pub is_unbounded: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum InInfo {
     Field,
-    /// A field whose name cannot be that of a row.
+    /// A field with an explicit name, for names that cannot be used as a row identifier.
     Named(&'static str),
-    /// The prefix and the value are the name of a field, whose value consists of the other figures of the group, as in
-    /// `cmdstat_get:calls=1,usec=2`.
+    /// Starts a single-line group. The prefix and this value form the field name, and the group's other rows form its
+    /// value, as in `cmdstat_get:calls=1,usec=2`.
     Line {
         prefix: &'static str,
     },
@@ -99,13 +99,13 @@ pub enum InInfo {
 
 #[derive(Clone, Copy)]
 pub enum InPrometheus {
-    /// The value of the metric is that of the figure, divided by `divisor`.
+    /// Exported as the row's value divided by `divisor`.
     Metric {
         name: &'static str,
         kind: MetricKind,
         divisor: f64,
     },
-    /// A label of the following metrics of the group, including those of the groups in it.
+    /// A label on all subsequent metrics in the group, including nested groups.
     Label(&'static str),
     Absent,
 }
@@ -130,7 +130,7 @@ impl MetricKind {
     }
 }
 
-/// A field of INFO without a metric. Rows without a role have this one.
+/// An INFO field that is not exported to Prometheus. This is the default for a row.
 pub(crate) const fn plain() -> Role {
     Role { info: InInfo::Field, prometheus: InPrometheus::Absent, is_unbounded: false }
 }
@@ -156,7 +156,7 @@ pub(crate) const fn label(name: &'static str) -> Role {
 }
 
 impl Role {
-    /// Converts the unit for the metric: 1e6 turns microseconds into seconds.
+    /// Converts the unit for Prometheus: 1e6 turns microseconds into seconds.
     pub const fn divided_by(self, divisor: f64) -> Role {
         let InPrometheus::Metric { name, kind, .. } = self.prometheus else {
             panic!("only metrics have a unit")
@@ -178,7 +178,7 @@ impl Role {
     }
 }
 
-/// The value of one figure.
+/// The value of one metric.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
     Integer(i128),
@@ -186,23 +186,23 @@ pub enum Value<'a> {
         number: f64,
         decimals: usize,
     },
-    /// A word that stands for good or bad, such as `up` or `down`. Its metric is 1 or 0.
+    /// A health status such as `up` or `down`, exported to Prometheus as 1 or 0.
     Status {
         word: &'static str,
         is_good: bool,
     },
     Text(&'a dyn std::fmt::Display),
-    /// Numbers whose names are known only at run time. Each is appended to the name of the metric.
+    /// Numbers whose names are known only at run time. Each name is appended to the metric's name.
     Named(&'a [(String, u64)]),
     Percentiles(&'a super::values::Percentiles),
     Histogram(&'a super::values::Histogram),
 }
 
-/// A format. It gets the figures in their order.
+/// An output format, which visits the metrics in declaration order.
 pub trait View {
-    /// Whether the view shows a figure. If it is a group, this decides about all its figures.
+    /// Whether to output a metric. For a nested group, this applies to all its metrics.
     fn wants(&self, figure: &Figure) -> bool;
-    /// Returns how many of the elements of a list the view shows.
+    /// Returns how many elements of a list to output.
     fn limit(&mut self, _list: &Figure, len: usize) -> usize {
         len
     }
@@ -211,14 +211,14 @@ pub trait View {
     fn end_group(&mut self);
 }
 
-/// A struct of [`figures!`].
+/// A group of metrics, generated by [`figures!`].
 pub trait Group {
     const FIGURES: &[Figure];
 
     fn show(&self, view: &mut dyn View);
 }
 
-/// The type of a row.
+/// A type that can be the value of a row.
 pub(crate) trait Shown {
     /// See [`Figure::members`].
     const MEMBERS: &[Figure] = &[];

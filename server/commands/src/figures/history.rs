@@ -1,4 +1,5 @@
-//! The sections History and Dashboard, which Redis does not have. Only INFO shows them, for the dashboard and `balas top`.
+//! The Balas-specific History and Dashboard sections. They appear only in INFO, and are read by the dashboard and
+//! `balas top`.
 
 use super::Source;
 use super::replication::Failovers;
@@ -7,7 +8,7 @@ use os::clock;
 use stats::{Reading, Traffic};
 
 figures! {
-    /// Rates are those since the sample before, so the first sample has none.
+    /// One history sample. Rates are relative to the previous sample, so the first sample has none.
     pub struct Sample(number: usize, reading: &Reading, earlier: Option<&Reading>, now_ms: i64) with {
         let rate = |counter: fn(&Traffic) -> u64| earlier.map(|earlier| Decimal(reading.rate_since(earlier, counter)));
     } {
@@ -32,7 +33,7 @@ figures! {
         replica_lag_bytes: Option<u64> = reading.replica_lag_bytes;
     }
 
-    /// What the dashboard of another node needs for a link to this one, and for its list of changes.
+    /// The data that another node's dashboard needs to link to this node and to list recent changes.
     pub struct Dashboard(source: &Source<'_>) with {
         let failovers = source.server.sentinel.is_none().then(|| Failovers::read(source));
     } {

@@ -21,7 +21,7 @@ figures! {
         build: u8 = 1 => gauge("balas_build_info");
     }
 
-    /// Texts of other sections, as labels.
+    /// Text fields from other sections, exported as Prometheus labels.
     pub struct Description(source: &Source<'_>) with {
         let Source { server, settings, .. } = source;
         let (has_data, is_valkey) = (server.sentinel.is_none(), settings.identity == Identity::Valkey);

@@ -1,10 +1,10 @@
-//! The section Keyspace.
+//! The Keyspace section of INFO.
 
 use super::{Reader, Source};
 use ::keyspace::Db;
 use config::Identity;
 
-/// Metrics name this many databases even if they are empty, as redis_exporter does.
+/// Number of databases exported to Prometheus even when empty, matching redis_exporter.
 const EMPTY_DATABASES_MAX: usize = 16;
 
 figures! {

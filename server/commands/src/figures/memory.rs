@@ -1,4 +1,4 @@
-//! The section Memory.
+//! The Memory section of INFO.
 
 use super::Source;
 use super::values::{Decimal, HumanBytes, Percent};
@@ -11,7 +11,7 @@ use scripting::Scripts;
 use std::sync::atomic::Ordering::Relaxed;
 use store::lazyfree;
 
-/// This is not `jemalloc`, because tools then expect what only jemalloc has.
+/// The reported allocator. Claiming `jemalloc` would make tools expect jemalloc-specific features.
 const ALLOCATOR: &str = "mimalloc-3";
 
 figures! {
@@ -142,7 +142,7 @@ figures! {
     }
 }
 
-/// The figures that both INFO and MEMORY STATS show.
+/// The memory metrics shared by INFO and MEMORY STATS.
 pub(crate) struct Usage {
     pub used: u64,
     pub peak: u64,
@@ -150,8 +150,7 @@ pub(crate) struct Usage {
     /// The resident memory without the program and its libraries.
     pub allocator_resident: u64,
     pub startup: u64,
-    /// Memory outside of the dataset: what was in use after the start, the write log, connections, the
-    /// cluster bus and a snapshot.
+    /// Memory outside the dataset: the startup baseline, the write log, connections, the cluster bus and any snapshot.
     pub overhead: u64,
     /// The whole write log.
     pub log: u64,
@@ -159,7 +158,7 @@ pub(crate) struct Usage {
     pub log_for_readers: u64,
     /// The part of the write log that is kept for replicas, beyond the backlog.
     pub replicas: u64,
-    /// What only the running snapshot needs.
+    /// Memory retained only for the running snapshot.
     pub snapshot: u64,
     pub clients: u64,
     /// The links of the cluster bus.
@@ -216,7 +215,7 @@ impl Usage {
         self.resident as i64 - self.used as i64
     }
 
-    /// Allocated memory is not resident before it is written, so this and the ratio have a minimum.
+    /// Clamped to 0, because allocated memory is not resident until it is written. The ratio is therefore at least 1.
     pub(crate) fn allocator_fragmentation_bytes(&self) -> i64 {
         self.allocator_resident.saturating_sub(self.used) as i64
     }

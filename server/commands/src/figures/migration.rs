@@ -1,4 +1,4 @@
-//! The section Migration: atomic slot migrations.
+//! The Migration section of INFO: atomic slot migrations.
 
 use super::Source;
 use migration::{Job, Migrations};

@@ -1,16 +1,16 @@
-//! The figures of a node, as one typed value. INFO, Prometheus and JSON are views of it.
+//! A node's metrics, as one typed value. INFO, Prometheus and JSON are views of it.
 //!
 //! ```text
-//!  Server ──▶ Source ──▶ Figures: sections, with one row for each figure ─┬─▶ admin::info      INFO
+//!  Server ──▶ Source ──▶ Metrics: sections, with one row for each metric ─┬─▶ admin::info      INFO
 //!                                                                         ├─▶ web::prometheus  /metrics
 //!                                                                         └─▶ serde            /figures
 //! ```
 //!
-//! A figure is one row in the file of its section; see [`declare`]. Names and order are those of INFO in Redis. Figures
-//! without a meaning here have the value of an idle Redis server. Metrics that begin with `redis_` have the names, types and
-//! labels of redis_exporter, and those that it lacks begin with `balas_`.
+//! Each metric is one row in its section's file; see [`declare`]. Names and order match Redis' INFO. Fields that do not
+//! apply to Balas have the value that an idle Redis server would report. Prometheus metrics prefixed with `redis_`
+//! match redis_exporter's names, types and labels. All others are prefixed with `balas_`.
 //!
-//! **Invariant:** reading figures needs neither the gate nor a slot, so any thread can do it at any time.
+//! **Invariant:** reading metrics takes no IO thread lock or slot lock, so any thread can do it at any time.
 
 #[macro_use]
 pub(crate) mod declare;
@@ -38,7 +38,7 @@ use node::Server;
 use os::clock;
 use threads::Loading;
 
-/// What figures are read from.
+/// The inputs needed to read metrics.
 pub struct Source<'a> {
     pub server: &'a Server,
     pub settings: &'a Settings,
@@ -47,10 +47,10 @@ pub struct Source<'a> {
     pub reader: Reader,
 }
 
-/// The reader of the figures.
+/// The kind of client that requested the metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reader {
-    /// A client that has sent INFO. Figures that INFO does not show are left out if they cost time.
+    /// A client that has sent INFO. Expensive metrics that INFO does not show are skipped.
     Client,
     /// A Sentinel that has sent INFO.
     Sentinel,
@@ -59,7 +59,7 @@ pub enum Reader {
 }
 
 figures! {
-    /// All figures. The sections about data are absent in a Sentinel. The comments are the headings of
+    /// All metrics. A Sentinel omits the data-related sections. The field comments become the headings of
     /// `docs/reference/metrics.md`.
     pub struct Figures(source: &Source<'_>) with {
         let has_data = source.server.sentinel.is_none();
@@ -120,7 +120,7 @@ figures! {
 }
 
 impl Figures {
-    /// Reads all figures, for a client of the HTTP port.
+    /// Reads all metrics, for a client of the HTTP port.
     pub fn of(server: &Server) -> Figures {
         let (settings, loading) = (server.settings(), server.data.loading().get());
         Figures::read(&Source {

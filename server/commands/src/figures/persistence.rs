@@ -1,4 +1,4 @@
-//! The section Persistence.
+//! The Persistence section of INFO.
 
 use super::Source;
 use super::values::{Decimal, Status};

@@ -1,4 +1,4 @@
-//! The section Replication, and the failovers of this node.
+//! The Replication section of INFO, and this node's failover metrics.
 
 use super::values::{Decimal, Status};
 use super::{Reader, Source};
@@ -82,7 +82,7 @@ figures! {
         uncommitted_errors: u64 = commits.errors() => counter("balas_uncommitted_errors_total");
     }
 
-    /// The figures that only a replica has.
+    /// The metrics that only a replica has.
     pub struct AsReplica(source: &Source<'_>, address: (String, u16)) with {
         let Source { server, settings, .. } = source;
         let (replication, failure) = (&server.replication, server.replication.failure());
@@ -139,7 +139,7 @@ figures! {
     pub struct Transfer(server: &Server) with {
         let transfer = &server.stats.transfer;
         let (total, read) = (transfer.total_bytes.load(Relaxed), transfer.read_bytes.load(Relaxed));
-        // The stream follows the snapshot.
+        // The byte count can include the start of the replication stream, which follows the snapshot.
         let read = if total > 0 { read.min(total) } else { read };
     } {
         /// The size of the snapshot that the replica is receiving, or 0 if the master has not announced it.

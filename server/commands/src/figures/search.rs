@@ -1,4 +1,4 @@
-//! The section Search.
+//! The Search section of INFO.
 
 use super::Source;
 

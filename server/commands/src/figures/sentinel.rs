@@ -1,4 +1,4 @@
-//! The section Sentinel.
+//! The Sentinel section of INFO.
 
 use super::Source;
 use ::sentinel::{MasterSummary, PendingScript, Summary};
@@ -27,7 +27,7 @@ figures! {
         #[serde(skip)]
         number: usize = index => plain().names_line("master");
         name: String = master.name.replace(['\r', '\n'], " ") => label("master_name");
-        // Before the address, so that these counters continue after a failover.
+        // Declared before the address label, so that these counters keep the same labels after a failover.
         failovers: Failovers = Failovers::read(master) => plain().not_in_info();
         #[serde(flatten)]
         quorum_check: QuorumCheck = QuorumCheck::read(master) => plain().not_in_info();

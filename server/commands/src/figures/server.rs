@@ -1,4 +1,4 @@
-//! The sections Server and CPU.
+//! The Server and CPU sections of INFO.
 
 use super::values::Decimal;
 use super::{Reader, Source};
@@ -12,7 +12,7 @@ static EXECUTABLE: LazyLock<String> = LazyLock::new(|| text_of(std::env::current
 pub(super) const BUILD_ID: &str = "0000000000000000";
 
 figures! {
-    /// The section Server.
+    /// The Server section.
     pub struct Process(source: &Source<'_>) with {
         let Source { server, settings, now_ms, .. } = source;
         let is_valkey = settings.identity == Identity::Valkey;

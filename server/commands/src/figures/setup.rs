@@ -1,4 +1,4 @@
-//! The section Setup, which Redis does not have: what works only until the next restart or connection.
+//! The Balas-specific Setup section of INFO: configuration that would not survive a restart or reconnect.
 
 use super::Source;
 use super::values::safe_name;
@@ -9,7 +9,7 @@ use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
-    /// Spaces separate the names in a list.
+    /// Lists in this section are space-separated.
     pub struct Setup(source: &Source<'_>) with {
         let (config, acl) = (&source.server.config, &source.server.acl);
     } {

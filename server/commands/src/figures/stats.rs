@@ -1,4 +1,4 @@
-//! The sections Stats and Debug.
+//! The Stats and Debug sections of INFO.
 
 use super::Source;
 use super::values::Decimal;
@@ -154,7 +154,7 @@ figures! {
         evicted_scripts: u64 = server.scripts.cache.evicted.load(Relaxed) => counter("redis_evicted_scripts_total");
     }
 
-    /// The section Debug: details about the time that the event loop spends.
+    /// The Debug section: event loop timings.
     pub struct EventLoop(source: &Source<'_>) with {
         let stats = &source.server.stats;
     } {

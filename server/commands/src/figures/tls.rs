@@ -1,4 +1,4 @@
-//! The section TLS, with the field names of Valkey.
+//! The TLS section of INFO, with Valkey's field names.
 
 use super::Source;
 use os::seconds_left;

@@ -1,4 +1,4 @@
-//! The section Users, which Redis does not have: what each user consumes.
+//! The Balas-specific Users section of INFO: resource usage per ACL user.
 
 use super::Source;
 use super::values::safe_name;
@@ -6,7 +6,7 @@ use acl::User as AclUser;
 use std::sync::atomic::Ordering::Relaxed;
 
 figures! {
-    /// The threads report what they have done for a user at least once a second.
+    /// One user's resource usage. IO threads update it at least once per second.
     pub struct User(user: &AclUser) with {
         let (usage, totals) = (&user.usage, &user.usage.totals);
     } {
@@ -42,7 +42,8 @@ impl User {
     }
 }
 
-/// Returns a name as text. Bytes that are not UTF-8 become ` xFF`: names contain no spaces, so no two have the same text.
+/// Converts a username to a string, escaping invalid UTF-8 bytes as ` xFF`. The result is unique, because usernames
+/// cannot contain spaces.
 fn text_of(name: &[u8]) -> String {
     let mut text = String::new();
     for chunk in name.utf8_chunks() {

@@ -1,4 +1,4 @@
-//! The types that a figure can have.
+//! The value types of metrics.
 
 use super::declare::{Figure, Shown, Value, View};
 use config::text_of;
@@ -27,7 +27,7 @@ shown!(Counts => |counts| Value::Named(&counts.0));
 shown!(Percentiles => |percentiles| Value::Percentiles(percentiles));
 shown!(Histogram => |histogram| Value::Histogram(histogram));
 
-/// A number that is shown with this many decimals.
+/// A number displayed with `DECIMALS` decimal places.
 #[derive(Clone, Copy, Serialize)]
 pub struct Decimal<const DECIMALS: usize>(pub f64);
 
@@ -68,7 +68,7 @@ impl Serialize for HumanBytes {
     }
 }
 
-/// Something that is good or bad, with its word in INFO.
+/// A health status, with the word that INFO shows for it.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
 pub struct Status {
@@ -87,7 +87,7 @@ impl Status {
     }
 }
 
-/// Numbers with names.
+/// A list of named counters.
 pub struct Counts(pub Vec<(String, u64)>);
 
 impl Serialize for Counts {
@@ -106,7 +106,7 @@ pub struct Total {
 /// Percentiles of the running time of a command.
 #[derive(Serialize)]
 pub struct Percentiles {
-    /// A percentage of the calls, and the microseconds that they took at most.
+    /// Pairs of a percentile and its latency in microseconds.
     pub usec: Vec<(f64, f64)>,
     #[serde(skip)]
     pub total: Total,
@@ -115,13 +115,13 @@ pub struct Percentiles {
 /// The distribution of the running time of a command.
 #[derive(Serialize)]
 pub struct Histogram {
-    /// Microseconds, and the number of calls that took at most this time.
+    /// Cumulative buckets: an upper bound in microseconds, and the number of calls within it.
     pub buckets: Vec<(u64, u64)>,
     #[serde(flatten)]
     pub total: Total,
 }
 
-/// Returns text of a client as a part of a field's name. As in Redis, `_` replaces what has a meaning in INFO.
+/// Sanitizes client-supplied text for use in an INFO field name. As in Redis, special characters are replaced with `_`.
 pub(crate) fn safe_name(text: &[u8]) -> String {
     text_of(text).replace(|c| matches!(c, ':' | '#') || breaks_line(c), "_")
 }

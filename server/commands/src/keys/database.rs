@@ -10,13 +10,13 @@ fn dbsize(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Empties databases. A background thread frees them with ASYNC, and without an option if they are large.
+/// Empties databases. They are freed in the background with ASYNC, or if they are large and SYNC is not given.
 fn flush(cx: &mut Cx<'_>, args: &mut Args<'_>, dbs: std::ops::Range<usize>) -> HandlerResult {
     let sync = args.flag("SYNC");
     let in_background = !sync && args.flag("ASYNC");
     args.finish()?;
     cx.server.migrations.iter().for_each(|migrations| migrations.note_flush(None));
-    // In a cluster, the other shards still have keys for the indexes.
+    // Keep the indexes in cluster mode, because other shards still have keys in them.
     if dbs.contains(&0) && cx.server.cluster.is_none() {
         cx.server.data.indexes().clear();
     }

@@ -19,12 +19,12 @@ use std::io::{self};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// MIGRATE sends an expiry from this time on as an absolute time. The target's clock can be later, and Redis
-/// drops a key if the sum of its clock and the time to live overflows.
+/// MIGRATE sends expiry times at or above this value as absolute times. The target's clock may be ahead, and Redis
+/// drops a key if its clock plus the TTL overflows.
 const VERY_LATE_MS: i64 = i64::MAX / 2;
 
-/// The target does not tell its version. So a value that not all servers can read is offered in these dialects, until
-/// the target accepts it.
+/// The RDB dialects to try, in order, for a value that not all servers can read. The target's version is unknown, so
+/// MIGRATE retries until one is accepted.
 const GUESSES: [Dialect; 3] = [Dialect::Redis88, Dialect::Redis74, Dialect::Valkey9];
 
 fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -150,9 +150,9 @@ pub(crate) fn cached_connections() -> usize {
 /// What is known about the target of a MIGRATE.
 struct Target {
     db: Option<i64>,
-    /// What the target is assumed to read. It has refused the dialects that come before this one in [`GUESSES`].
+    /// The dialect that the target is assumed to read. It has rejected the earlier entries of [`GUESSES`].
     dialect: Dialect,
-    /// Its dialect by INFO. It is asked only for a value that a wrong guess would make it crash on.
+    /// The dialect according to the target's INFO. It is queried only if a wrong guess could crash the target.
     reported: Option<Dialect>,
 }
 
@@ -211,7 +211,7 @@ impl<'a> Migration<'a> {
         Ok(of(Fork::Valkey, "valkey_version:").or_else(|| of(Fork::Redis, "redis_version:")))
     }
 
-    /// Encodes AUTH and SELECT, as far as they are needed. Also returns their number.
+    /// Encodes AUTH and SELECT, if needed. Returns the bytes and the number of commands.
     fn preliminaries(&self, target: &Target) -> (Vec<u8>, usize) {
         let (mut out, selects) = (Vec::new(), target.db != Some(self.db));
         if !self.auth.is_empty() {
@@ -223,8 +223,8 @@ impl<'a> Migration<'a> {
         (out, usize::from(!self.auth.is_empty()) + usize::from(selects))
     }
 
-    /// Appends the command that stores a key on the target. Returns the feature of its value, or `None` if
-    /// the key does not exist.
+    /// Appends the RESTORE command for a key. Returns the version-specific feature that its value needs, if any, or
+    /// `None` if the key does not exist.
     fn restore(
         &self,
         cx: &mut Cx<'_>,
@@ -260,7 +260,8 @@ impl<'a> Migration<'a> {
     }
 }
 
-/// Returns the oldest dialect in which a target of `dialect` gets a value with `features`, or else the oldest that has them.
+/// Returns the oldest dialect that can encode `features` for a target that reads `dialect`. Falls back to the oldest
+/// dialect that supports them at all.
 fn form_for(dialect: Dialect, features: Features) -> Dialect {
     let form = dialect.form_for(features).filter(|&form| form != Dialect::Redis72);
     form.unwrap_or_else(|| Dialect::Redis70.or_newer(features, Fork::Redis))
@@ -418,7 +419,7 @@ fn migrated_keys(argv: Argv<'_>, f: &mut dyn FnMut(usize, KeyFlags)) {
     while at < argv.len() {
         let is = |word: &str| argv.get(at).eq_ignore_ascii_case(word.as_bytes());
         if is("keys") && !argv.get(3).is_empty() {
-            // The handler refuses keys in both places.
+            // The handler rejects a command with both a key argument and KEYS.
             return;
         } else if is("keys") {
             return (at + 1..argv.len()).for_each(|pos| f(pos, flags));

@@ -112,7 +112,7 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     }
     if replaces {
-        // Only Valkey 9.2 has the option.
+        // Only Valkey 9.2 supports REPLACE, so log UNLINK and a plain MOVE.
         if let Some(old) = cx.keys.in_database(to, |keys| keys.remove(key)) {
             store::lazyfree::drop_entry(old);
             cx.keys.effects().rewrite(to, &[b"UNLINK", key]);

@@ -27,11 +27,11 @@ pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, R
     })
 }
 
-/// Returns the entry of COPY as a restart would load it, so that `maxmemory` counts it at once. Returns `None` if it can go on
-/// sharing the memory of its source, or must because there is no room.
+/// Makes a deep copy for COPY, so that `maxmemory` immediately counts the memory that it would need after a restart.
+/// Returns `None` if the entry may keep sharing its source's memory, or must because memory is short.
 pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     let shared = copy.object_arc().filter(|_| cx.settings.maxmemory_bytes > 0)?;
-    // The COPY of a client has been admitted like any write, so it may exceed `maxmemory`.
+    // A client's COPY has already passed the normal OOM check, so it may exceed `maxmemory`.
     match Room::of(cx).for_copies(2 * copy.memory_bytes() as u64) {
         Ok(true) => {}
         Err(error) if error == ReplyError::OOM => {}
@@ -43,19 +43,19 @@ pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
     }
     let value = rdb::restore_unverified(&rdb::dump(copy.value(), false), &limits).ok()?;
     let entry = value.into_entry(key, copy.expire_at_ms());
-    // A copy has the encoding of its source, but loading makes a collection compact if it has shrunk.
+    // A copy must keep its source's encoding, but reloading converts a collection that has shrunk to the compact one.
     let encoding = entry.value().object().map_or("raw", |object| object.encoding_name());
     (encoding == shared.encoding_name()).then_some(entry)
 }
 
-/// A value in a form that both forks can read.
+/// A RESTORE payload that both Redis and Valkey can read.
 pub(super) struct Portable {
     payload: Vec<u8>,
     of: Type,
 }
 
 impl Portable {
-    /// Encodes the value that was restored from `payload`. Returns `None` if both forks can read that payload.
+    /// Re-encodes the value restored from `payload`. Returns `None` if Redis and Valkey can both read the original.
     pub(super) fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<Portable> {
         let value = entry.value();
         if Feature::of(&value).is_none()
@@ -74,7 +74,7 @@ impl Portable {
         &self.payload
     }
 
-    /// Logs what the payload lacks.
+    /// Logs commands for the state that the portable payload cannot hold.
     pub(super) fn log_rest(&self, cx: &mut Cx<'_>, key: &[u8]) {
         with_type!(self.of, T => T::log_restored(cx, key));
     }

@@ -46,7 +46,8 @@ fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sample = args.flag("USAGE").then(|| UsageSample::parse(cx, args)).transpose()?;
     let options = ScanOptions::parse(args, ScanTarget::Keys, cx.settings.identity)?;
     if cursor == 0 {
-        // Only the first call can be a whole scan. Between two calls, keys change with any number of threads.
+        // Only the first call can cover the whole database, so only it needs a point-in-time view. Keys can change
+        // between calls anyway.
         cx.stop_other_threads()?;
     }
     let slots = slots_of(options.pattern);
@@ -60,12 +61,12 @@ fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The option `USAGE one-in bytes`, with which `balas memory` learns about keys without counting hits. The larger a key
-/// is, the more likely it is in the reply.
+/// SCAN's `USAGE one-in bytes` option, which lets `balas memory` sample keys without counting keyspace hits. Larger
+/// keys are more likely to be sampled.
 struct UsageSample {
-    /// The smallest keys have a chance of one in this number.
+    /// The smallest keys are sampled with probability `1 / one_in`.
     one_in: u64,
-    /// A key of this size is always in the reply.
+    /// Keys of at least this size are always sampled.
     certain_bytes: u64,
     /// `None` if the client may read all keys.
     readable: Option<Vec<Box<[u8]>>>,
@@ -73,7 +74,7 @@ struct UsageSample {
 }
 
 impl UsageSample {
-    /// Longer names are cut off.
+    /// Longer key names are truncated.
     const NAME_BYTES_MAX: usize = 1024;
 
     fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<UsageSample, ReplyError> {
@@ -83,13 +84,13 @@ impl UsageSample {
         Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng().fork() })
     }
 
-    /// If a key is drawn, writes its name, type, bytes, expiry time, and the number of keys that it stands for. Writes
-    /// an empty array for one that the client may not read.
+    /// If the key is sampled, writes its name, type, size, expiry time and sampling weight, and returns true. Writes an
+    /// empty array instead if the client may not read the key.
     fn write(&mut self, entry: &Entry, reply: &mut Reply<'_>) -> bool {
         let (name, bytes) = (entry.key(), entry.memory_bytes() as u64);
         let is_readable =
             self.readable.as_ref().is_none_or(|all| all.iter().any(|pattern| glob::matches(pattern, name)));
-        // The chance of a hidden key does not depend on its size, which it would reveal.
+        // An unreadable key is sampled at a fixed rate, so that its size does not leak.
         let weight =
             if is_readable { (self.certain_bytes / bytes.max(1)).clamp(1, self.one_in) } else { self.one_in };
         if self.rng.u64(..weight) != 0 {
@@ -111,14 +112,14 @@ impl UsageSample {
 
 /// The result of one call of SCAN.
 pub(crate) struct FoundKeys {
-    /// 0 at the end.
+    /// The next cursor, or 0 if the scan is complete.
     pub cursor: u64,
     pub count: usize,
     /// The keys, encoded as replies.
     pub replies: Vec<u8>,
 }
 
-/// Continues a scan of `slots`. In a cluster, the remainder of a cursor by the number of slots is its slot.
+/// Continues a scan of `slots`. In cluster mode, `cursor % SLOT_COUNT` is the current slot.
 pub(crate) fn scan_keys(
     cx: &mut Cx<'_>,
     cursor: u64,
@@ -131,7 +132,7 @@ pub(crate) fn scan_keys(
     })
 }
 
-/// Calls `write` for each key that matches the options. It returns whether it has written an item.
+/// Calls `write` for each key that matches the options. `write` returns whether it wrote an item.
 fn scan_with(
     cx: &mut Cx<'_>,
     cursor: u64,

@@ -35,8 +35,8 @@ fn can_read_all_keys(cx: &Cx<'_>, argv: Argv<'_>) -> bool {
     !cx.session.is(SessionFlags::RESTRICTED) || cx.session.user().is_none_or(may)
 }
 
-/// Whether this is a cluster, and a pattern can refer to a key in another slot than that of `key`. It cannot if it has a
-/// hash tag of that slot before its `*`.
+/// Whether, in cluster mode, `pattern` can refer to a key outside the slot of `key`. A hash tag for that slot before
+/// the `*` rules this out.
 fn may_leave_slot(cx: &Cx<'_>, key: &[u8], pattern: &[u8]) -> bool {
     if !cx.settings.cluster_enabled {
         return false;
@@ -144,7 +144,7 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// Prefetches the keys for several elements, from number `first` on. Must be called for each number in order.
+    /// Prefetches the keys for a group of elements starting at index `first`. Must be called for each index in order.
     fn prefetch(&self, cx: &Cx<'_>, elements: &Texts, first: usize) {
         const TOGETHER: usize = 32;
         let Pattern::Key { before, after, .. } = self else { return };
@@ -192,8 +192,8 @@ impl<'a> Pattern<'a> {
             }
             _ => None,
         };
-        // With exclusive access, slots are locked on demand. Without this, thousands could be locked in the
-        // end.
+        // With exclusive access, slots are locked on demand. Unlock after each lookup to avoid accumulating thousands
+        // of locks.
         if cx.exclusive.is_some() {
             cx.keys.unlock();
         }
@@ -201,12 +201,12 @@ impl<'a> Pattern<'a> {
     }
 }
 
-/// Texts in a single allocation.
+/// A list of byte strings in a single buffer.
 #[derive(Default)]
 struct Texts {
     bytes: Vec<u8>,
     ends: Vec<usize>,
-    /// The texts that were stored as empty ones, each with the number of an equal one.
+    /// Maps the index of each deduplicated string, which is stored as empty, to the index of its first occurrence.
     repeats: HashMap<usize, usize>,
 }
 
@@ -294,7 +294,7 @@ fn directed(order: Ordering, descending: bool) -> Ordering {
 
 /// Returns the items that sorting would put into the `wanted` range, in any order.
 ///
-/// Requires: `compare` returns `Equal` for no two items.
+/// Requires: `compare` never returns `Equal` for distinct items.
 fn select_part<T>(
     mut items: Vec<T>,
     wanted: Range<usize>,
@@ -356,7 +356,7 @@ fn by_text(cx: &mut Cx<'_>, texts: &Texts, options: &Options<'_>, wanted: Range<
         return sorted_texts(keyed, texts, options.descending, wanted);
     };
     let (mut weights, mut keyed) = (Texts::default(), Vec::with_capacity(texts.len()));
-    // A list can have an element many times. If its weight is long, it is kept once.
+    // A list can contain the same element many times. Store a long weight only once.
     const LONG_BYTES: usize = 256;
     let mut firsts = HashMap::default();
     for i in all {
@@ -452,7 +452,7 @@ fn store<'t>(
     sorted: impl ExactSizeIterator<Item = &'t [u8]>,
     options: &Options<'_>,
 ) -> HandlerResult {
-    // With GET, the result can be far larger than the dataset. A smaller one is admitted like any write.
+    // With GET, the result can be far larger than the dataset. Results up to this size need only the normal OOM check.
     const ADMITTED_BYTES: usize = 64 << 20;
     let (mut found, mut admitted_bytes) = (Texts::default(), ADMITTED_BYTES);
     for element in sorted {

@@ -22,7 +22,7 @@ const SESSIONS_MAX: usize = 16;
 
 static SESSIONS: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts a session as long as it exists.
+/// Counts a debugging session toward `SESSIONS_MAX` until dropped.
 struct Counted;
 
 impl Counted {
@@ -84,7 +84,7 @@ impl Eval {
         let (names, args) = (argv.tail(3).head(self.numkeys), argv.tail(3 + self.numkeys));
         let (mut rng, mut effects, mut out) =
             (fastrand::Rng::with_seed(os::random::seed()), Effects::default(), Vec::new());
-        // This also waits for the replies to earlier commands of the client, which its thread sends in its batch.
+        // This also waits for the client's IO thread to finish its batch and send the replies to earlier commands.
         let exclusive = original.gate.enter_exclusive();
         let batch = Batch::begin(original);
         let rules = batch.rules(&self.session, self.command);

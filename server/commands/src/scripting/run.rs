@@ -1,4 +1,4 @@
-//! Runs scripts and functions: the checks before a run, and those for the commands that it calls.
+//! Runs scripts and functions, with the checks for the script itself and for each command that it calls.
 
 use crate::exec::checks::Checked;
 use crate::exec::writes::{self, Refusal, Writer};
@@ -91,8 +91,9 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &Task<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-/// After a script of the AOF or the master, forgets the failed calls that may have failed in its first run too. Returns the kind
-/// for an error of the script itself. Redis before 7.0 logs a script that has written, even if it fails afterwards.
+/// After replaying a script from the AOF or the master, discards call failures that may also have occurred in the
+/// original run. Returns the error kind to use if the script itself failed. Redis before 7.0 logs any script that has
+/// written, even if it then fails.
 #[cold]
 fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize, u64)) -> ErrorKind {
     let mut failures = cx.session.take_failures(earlier_failures);
@@ -102,25 +103,26 @@ fn settle_failures(cx: &mut Cx<'_>, (earlier_failures, earlier_changes): (usize,
     if cx.keys.changes() > earlier_changes { ErrorKind::State } else { last }
 }
 
-/// Whether a script needs exclusive access. It runs without only if it is certain to get all that it can ask for.
+/// Whether a script needs exclusive access. It runs concurrently only if it is guaranteed to get every lock that it may
+/// need.
 fn must_run_alone(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     match task.reach {
         // The user of a debugger can run any command.
         _ if cx.session.debugger().is_some() => true,
         Reach::Everything => true,
-        // Without a key, it would hold nothing by which other clients notice that it is slow.
+        // This needs a key: other clients detect a slow script through the slot locks that it holds.
         Reach::DeclaredKeys if !task.keys.is_empty() => false,
         Reach::NamedKeys if is_confined_to_slot(cx, task) => false,
         Reach::DeclaredKeys | Reach::NamedKeys => {
             let has_other_threads = cx.server.gate.threads() > 1;
-            // Otherwise, it is counted when it gets exclusive access.
+            // With several threads, this is counted when the script gets exclusive access.
             cx.stats.exclusive_needs.add(u64::from(!has_other_threads));
             has_other_threads
         }
     }
 }
 
-/// Whether a cluster refuses all keys outside the slot of the declared ones.
+/// Whether cluster mode restricts the script to the slot of its declared keys.
 fn is_confined_to_slot(cx: &Cx<'_>, task: &Task<'_>) -> bool {
     !task.may_cross_slots() && !task.keys.is_empty() && cx.batch.routing.is_some() && !cx.session.must_obey()
 }
@@ -202,7 +204,7 @@ struct Run<'r, 'c> {
     /// The debugging session, if the script is being debugged.
     debugger: Option<Box<Debugger>>,
     stop_reason: Option<StopReason>,
-    /// A buffer for the places of a command's keys.
+    /// A reusable buffer for the slots of a command's keys.
     places: Vec<DbSlot>,
 }
 
@@ -210,7 +212,7 @@ impl<'r, 'c> Run<'r, 'c> {
     fn new(cx: &'r mut Cx<'c>, task: &'r Task<'r>) -> Run<'r, 'c> {
         let has = |flag| task.flags.contains(flag);
         cx.timer.restart();
-        // If a single slot of a cluster is locked, it is that of the declared keys.
+        // In cluster mode, a single locked slot must be the slot of the declared keys.
         let locked = cx.keys.only_slot().filter(|_| cx.batch.routing.is_some());
         let first_key = task.keys.iter().next().map(|key| (key, locked.unwrap_or_else(|| Slot::of(key))));
         Run {
@@ -265,7 +267,7 @@ impl<'r, 'c> Run<'r, 'c> {
         }
     }
 
-    /// Returns the slot of a key. That of the first declared key, which is the most frequent one, is known.
+    /// Returns a key's slot. The slot of the first declared key is cached, because scripts use that key most.
     fn slot_of(&self, key: &[u8]) -> Slot {
         match self.first_key {
             Some((first, slot)) if first == key => slot,
@@ -401,7 +403,7 @@ impl<'r, 'c> Run<'r, 'c> {
     fn lock_places(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
         if self.cx.exclusive.is_some() {
             if command.spec.flags.intersects(UNBOUNDED) {
-                // The command locks slots by itself. Nobody else does meanwhile.
+                // The command locks slots itself. Unlocking is safe under exclusive access.
                 self.cx.keys.unlock();
             }
             return Ok(());
@@ -418,7 +420,8 @@ impl<'r, 'c> Run<'r, 'c> {
         Ok(())
     }
 
-    /// Reports a bug in the analysis of scripts. The call could deadlock, or see half of another command.
+    /// Refuses a call that static analysis of the script did not predict, which is a bug. The call could deadlock, or
+    /// see another command's partial effects.
     #[cold]
     fn refuse_beyond_reach(&self, command: &Command) -> CallResult {
         let (script, name) = (self.task.name(), &command.full_name);
@@ -430,7 +433,7 @@ impl<'r, 'c> Run<'r, 'c> {
         CallResult::Refused("Script attempted a call for which the server holds no lock. See the server log")
     }
 
-    /// Registers the run as slow. From now on, other clients are served meanwhile, and it can be killed.
+    /// Registers the script as slow. From then on, other clients get replies while it runs, and it can be killed.
     #[cold]
     fn become_slow(&mut self, elapsed: Duration) {
         let task = self.task;
@@ -562,8 +565,8 @@ impl Host for Run<'_, '_> {
             };
             busy_server.attend(exclusive);
         }
-        // As in Redis, TIME goes on once other clients are served. Otherwise, a script that waits for a
-        // certain time would never end.
+        // As in Redis, unfreeze TIME once other clients are being served. Otherwise, a script that waits for a certain
+        // time would never end.
         self.cx.frozen_time_us = None;
     }
 

@@ -48,7 +48,7 @@ impl Sandbox {
         Sandbox { original, server, copied_keys: RefCell::default(), copied_dbs: RefCell::default() }
     }
 
-    /// Copies what a command can access to `copy`, the keys of the sandbox.
+    /// Copies the keys that a command can access into `copy`, the sandbox's keyspace.
     pub(super) fn prepare(
         &self,
         copy: &mut Keys<'_>,

@@ -6,7 +6,7 @@ use command_table::table;
 use persistence::aof::wrapped::Plan;
 use protocol::Argv;
 
-/// Does what the script would do. Requires: the slot of its key is locked.
+/// Emulates the wrapper script. Requires: the slot of its key is locked.
 pub(super) fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
     let result = match (attempt(cx, plan.first.as_argv()), plan.on_success, plan.on_failure) {
         (Ok(()), Some(next), _) | (Err(_), _, Some(next)) => attempt(cx, next.as_argv()),
@@ -14,7 +14,8 @@ pub(super) fn run(cx: &mut Cx<'_>, plan: Plan) -> HandlerResult {
     };
     cx.keys.effects().keep_out_of_log();
     cx.reply.null();
-    // The script ignores errors for the sake of servers that lack the commands. This one must have them.
+    // The wrapper ignores errors so that servers without these commands can skip them. Balas must support them, so only
+    // state errors are ignored.
     result.or_else(|error| if error.kind() == ErrorKind::State { Ok(()) } else { Err(error) })
 }
 

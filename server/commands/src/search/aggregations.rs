@@ -98,11 +98,11 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-/// Reads the index and the ID of a cursor, which is the request.
+/// Parses an index name and a cursor ID into a query whose `request` is the ID.
 fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
     let (index, patterns) = (find(cx, args, Use::Search)?, readable_patterns(cx, args));
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
-    // An alias may have moved since the cursor was opened.
+    // The alias may point to a different index than when the cursor was opened.
     let is_alias = args.argv().get(2) != index.definition.name();
     let index = cx.server.searches.index_of_cursor(request).filter(|_| is_alias).unwrap_or(index);
     Ok(Query { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })

@@ -1,4 +1,4 @@
-//! The commands that nodes send each other for search. [`indexing`] has the forms of FT._SHARD.
+//! Internal search commands that nodes send to each other. [`indexing`] documents the forms of FT._SHARD.
 
 use super::common::{
     NOT_IN_TRANSACTION, delete_documents, deletes_in_steps, find, merge, refusal, reply_later,
@@ -79,7 +79,8 @@ fn answer<Q: Question>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveInde
     })
 }
 
-/// From the master or the AOF, it comes [wrapped](persistence::aof::wrapped) and without exclusive access: no other client writes then.
+/// FT._MERGE. From the master or the AOF, it arrives [wrapped](persistence::aof::wrapped) and runs without exclusive
+/// access, which is safe because no other client is writing.
 fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match args.bytes()? {
         b"" if cx.session.must_obey() => cx.server.data.indexes().clear(),

@@ -1,4 +1,4 @@
-//! How a command changes the catalog: at once, or in a cluster during a turn of this node.
+//! Applies changes to the index catalog: immediately, or in a cluster when it is this node's turn among the masters.
 
 use super::common::{merge, unknown_index};
 use super::rights::{self, Use};
@@ -10,7 +10,7 @@ use search::Definition;
 use session::Wait;
 use store::IndexSet;
 
-/// The edits, and a number if the reply is not OK.
+/// The catalog edits, and the integer to reply with (`None` replies OK).
 pub(super) type Change = Result<(Vec<Edit>, Option<usize>), ReplyError>;
 
 /// Makes a change, if the user may change the indexes that have these names or aliases.
@@ -28,10 +28,11 @@ pub(super) fn change(
         Some(count) => reply.integer(count as i64),
         None => reply.ok(),
     };
-    // A transaction cannot wait for a turn. Its change reaches the other masters afterwards.
+    // A transaction cannot wait for this node's turn. Its change is applied locally and reaches the other masters
+    // later.
     if !cx.may_wait() || !cx.server.searches.has_other_masters() {
         let (mut edits, count) = edit(&set)?;
-        // Only a turn must write the parts of a list that do not change.
+        // Drop unchanged parts of word lists. Only a change coordinated with other masters must rewrite them.
         edits.retain(|(kind, name, words)| {
             *kind == Kind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
         });
@@ -43,7 +44,7 @@ pub(super) fn change(
     let prefixes = |set: &IndexSet, name: &[u8]| Some(set.resolve(name)?.definition.prefixes().to_vec());
     let checked = names.iter().filter(|_| cx.session.is(SessionFlags::RESTRICTED));
     let checked: Vec<_> = checked.map(|name| (name.to_vec(), prefixes(&set, name))).collect();
-    // The memory limit of searches does not apply, because it could end a change halfway.
+    // The search memory limit does not apply, because it could abort a change halfway.
     cx.server.searches.submit(Reach::OtherNodes, None, cx.session, move |searches, out| {
         let count = searches.change_catalog(|set| {
             let change = edit(set)?;

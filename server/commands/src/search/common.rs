@@ -1,4 +1,4 @@
-//! What the FT commands have in common.
+//! Helpers shared by the FT commands.
 
 use super::rights::{self, Use};
 use crate::common::prelude::*;
@@ -23,13 +23,13 @@ pub(super) fn refusal(error: search::Error) -> ReplyError {
     SearchError::from(error).into()
 }
 
-/// Returns the error for an index that does not exist. Libraries look for each of its wordings.
+/// Returns the error for a missing index. The message combines all the phrases that client libraries match on.
 pub(super) fn unknown_index(name: &[u8]) -> ReplyError {
     ReplyError::new([b"Unknown index name: ", name, b": no such index, not found"].concat())
         .with_kind(ErrorKind::State)
 }
 
-/// Reads the name or an alias of an index, and returns the index if the client may use it. Other databases than 0 have none.
+/// Parses an index name or alias, and returns the index if the client may use it. Only database 0 has indexes.
 pub(super) fn find(cx: &Cx<'_>, args: &mut Args<'_>, purpose: Use) -> Result<Arc<LiveIndex>, ReplyError> {
     let (name, set) = (args.bytes()?, cx.server.data.indexes().current());
     let index = set.resolve(name).filter(|_| cx.session.db() == 0).ok_or_else(|| unknown_index(name))?;
@@ -52,7 +52,7 @@ pub(super) fn query_of<Q: Question>(
     index: Arc<LiveIndex>,
 ) -> Result<Query<Q>, ReplyError> {
     let (patterns, mut words) = (crate::common::readable_patterns(cx, args), args.rest().collect::<Vec<_>>());
-    // As arguments, the settings reach all shards. A later DIALECT replaces the default.
+    // Pass the settings as arguments so that they reach all shards. A later DIALECT overrides the default.
     let (mut settings, dialect) =
         (Q::node_options(cx.settings).to_args(), cx.settings.search_default_dialect);
     if Q::HAS_DIALECT && dialect != 1 {
@@ -66,7 +66,7 @@ pub(super) fn query_of<Q: Question>(
     Ok(Query { index, request, args: words.into_iter().collect(), patterns, deadline })
 }
 
-/// `timeout_ms` is the argument of TIMEOUT.
+/// Returns a search's deadline. `timeout_ms` is the TIMEOUT argument, if given.
 pub(super) fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
     let mut default_ms = cx.settings.search_timeout_ms;
     if !cx.may_wait() && !(1..=EXCLUSIVE_TIMEOUT_MS).contains(&default_ms) {
@@ -102,7 +102,7 @@ pub(super) fn run(
     }
 }
 
-/// Has another thread make the reply, while the client waits. Its CPU time counts for the user.
+/// Blocks the client while another thread runs `job` to produce the reply. The job's CPU time is charged to the user.
 pub(super) fn reply_later(
     cx: &mut Cx<'_>,
     reach: Reach,
@@ -126,7 +126,7 @@ pub(super) fn reply_later(
     Ok(())
 }
 
-/// Returns a function that adds a search to the slow log if it was slow. The time runs until it is called.
+/// Returns a function to call when the search ends, which adds the search to the slow log if it was slow.
 fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
     let slower_than = u64::try_from(cx.settings.slowlog_slower_than_micros).ok();
     let slower_than = slower_than.filter(|_| cx.command.has(command_table::Flags::READONLY))?;
@@ -165,7 +165,7 @@ pub(super) fn deletes_in_steps(cx: &Cx<'_>, index: &LiveIndex) -> bool {
     cx.may_wait() && !cx.batch.role_is_replica && !indexing::is_quick_to_purge(index)
 }
 
-/// Deletes the keys of an index that this node serves, all at once.
+/// Deletes all of an index's keys that this node serves, in a single step.
 pub(super) fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     cx.keys.unlock();
     let mut keys = cx.server.searches.indexed_keys(index);
@@ -176,7 +176,7 @@ pub(super) fn delete_documents(cx: &mut Cx<'_>, index: &LiveIndex) {
     index.log_deletion(keys.len());
     for key in &keys {
         delete_document(cx, key);
-        // One by one, because a transaction in the log of a cluster has one slot.
+        // Log each deletion separately, because in cluster mode a logged transaction must stay within one slot.
         if !cx.in_transaction {
             cx.keys.record_changes();
             cx.session.note_write(cx.keys.append_to_log());

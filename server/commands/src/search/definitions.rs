@@ -87,7 +87,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
     })
 }
 
-/// Changes both the index that loses the alias and the one that gets it.
+/// Points an alias at an index. This needs permission to change both its old and its new index.
 fn set_alias(cx: &mut Cx<'_>, args: &mut Args<'_>, replaces: bool) -> HandlerResult {
     let (names, db) = ([args.bytes()?, args.bytes()?], cx.session.db());
     let [alias, name] = names.map(Vec::from);
@@ -140,7 +140,7 @@ fn list(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// A command in the form that Redis writes to its replicas and its AOF. There, its failure is only logged.
+/// Declares an internal command that Redis writes to its replicas and AOF. During replay, a failure is only logged.
 const fn logged(name: &'static str, arity: i32, handler: Handler) -> CommandSpec {
     row::search(name, arity, flags!(WRITE | EXCLUSIVE), handler)
         .all_keys(key!(UPDATE))

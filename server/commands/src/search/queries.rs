@@ -30,7 +30,7 @@ fn reply_page(
 }
 
 fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // The tree shows synonyms.
+    // This needs `Inspect` permission, because the query tree reveals synonyms.
     let index = find(cx, args, Use::Inspect)?;
     let (query, resp) = (query_of::<Request>(cx, args, index)?, cx.reply.resp);
     run(cx, &query.index.clone(), move |_, _, out| {
@@ -50,7 +50,7 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (index, resp) = (find(cx, args, Use::Inspect)?, cx.reply.resp);
     index.note_use();
     let kind = args.bytes()?.to_ascii_uppercase();
-    // No profile lists the words of a pattern.
+    // LIMITED is accepted and ignored, because profiles never list the terms that a pattern expands to.
     args.flag("LIMITED");
     if !args.flag("QUERY") {
         return Err(ReplyError::fixed("The QUERY keyword is expected"));
@@ -122,7 +122,7 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, Use::Inspect)?;
     let (is_resp3, deadline) =
         (cx.reply.resp == Resp::V3, Deadline::of_client(cx.session, cx.settings.search_timeout_ms));
-    // FT.INFO is not in `@read`, and an error can quote a value.
+    // Hide the last indexing error unless the user may search: it can quote a value, and FT.INFO is not in `@read`.
     let shows_values = rights::may_run(cx, "ft.search", &index.definition, Use::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
         let (mut stats, scanned) = match place {

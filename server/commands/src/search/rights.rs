@@ -1,4 +1,4 @@
-//! The rights on an index. They follow from the rights on all keys that it can have, which its prefixes tell.
+//! Permissions on an index. They are derived from the user's permissions on all keys that match the index's prefixes.
 
 use crate::common::prelude::*;
 use crate::exec::rights::{database_scope, deny, restricted_user};
@@ -12,13 +12,14 @@ use search::Definition;
 pub(super) enum Use {
     /// Finds only keys that the client may read.
     Search,
-    /// Shows something of any key.
+    /// May reveal data from any key in the index.
     Inspect,
     /// Creates, changes or drops the index or an alias, or deletes its keys.
     Change,
 }
 
-/// As in Redis, changing an index also needs the right to read its keys.
+/// Checks that the user may use an index for `purpose`. As in Redis, changing an index also requires permission to read
+/// its keys.
 pub(super) fn check(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition, purpose: Use) -> HandlerResult {
     if let Use::Change = purpose {
         check_prefixes(cx, args, definition.prefixes(), Use::Inspect)?;
@@ -67,7 +68,8 @@ fn denied_prefix<'p>(
         .find(|prefix| !rules.allows_prefix(&call, prefix, flags))
 }
 
-/// A user who may run FT.CREATE need not have `@write`, but a temporary index deletes its keys. This also shows which of them match its FILTER.
+/// Checks that the user may create an index. FT.CREATE does not require `@write`, but a temporary index deletes its
+/// keys, which also reveals which of them match its FILTER. It therefore needs delete and read permissions.
 pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
         return check_prefixes(cx, args, definition.prefixes(), Use::Change);

@@ -1,4 +1,4 @@
-//! Suggestions for completing a prefix. As with GEOADD, their key is a sorted set, which any server can load and replicate.
+//! Autocomplete suggestions. Like GEO data, they are stored in a sorted set, which any server can load and replicate.
 //!
 //! ```text
 //! member: the text in lower case | 0 | the text | 0 | the weight, a little-endian f32 | the payload       score: 0
@@ -16,7 +16,7 @@ use std::ops::Range;
 
 /// The score of a suggestion that is equal to the prefix.
 const EXACT_SCORE: f32 = 2_147_483_648.0;
-/// The factor for a suggestion that needs an edit of the prefix.
+/// The score multiplier for a fuzzy match.
 const FUZZY_FACTOR: f32 = 0.135;
 /// A longer prefix is refused with FUZZY, whose time grows with the square of the length.
 const FUZZY_BYTES_MAX: usize = 1024;
@@ -45,13 +45,13 @@ impl<'m> Suggestion<'m> {
     }
 }
 
-/// Refuses a sorted set with other members.
+/// Returns WRONGTYPE if the sorted set does not hold suggestions.
 fn checked(set: &ZSetValue) -> Result<&ZSetValue, ReplyError> {
     let is_foreign = set.by_rank(0).is_some_and(|first| Suggestion::read(first).is_none());
     if is_foreign { Err(ReplyError::WRONG_TYPE) } else { Ok(set) }
 }
 
-/// Returns the start of the member for a text.
+/// Returns the member prefix that identifies the suggestion `text`.
 fn head_of(text: &[u8]) -> Vec<u8> {
     [&lower_case(text.to_vec())[..], b"\0", text, b"\0"].concat()
 }
@@ -76,7 +76,8 @@ fn split_letter(text: &[u8]) -> (&[u8], &[u8]) {
     text.split_at(text.first().map_or(0, |byte| byte.leading_ones().max(1) as usize).min(text.len()))
 }
 
-/// Returns the ranks for all prefixes that differ in one character. It tries only the characters that members have there.
+/// Returns the rank ranges for all prefixes within one edit of `prefix`. Only characters that some member has at the
+/// edited position are tried.
 fn fuzzy_ranks(set: &ZSetValue, prefix: &[u8]) -> Vec<Range<usize>> {
     let (mut found, mut rest) = (Vec::new(), prefix);
     while !rest.is_empty() {
@@ -150,7 +151,7 @@ fn sugadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.integer(set.len() as i64);
     drop(set);
     cx.keys.changed(key, Classes::ZSET, "zadd");
-    // In this order, a key with one member keeps its expiry.
+    // Log ZADD before ZREM, so that a key with a single member is not deleted and keeps its expiry.
     cx.keys.effects().rewrite(cx.session.db(), &[b"ZADD", key, b"0", &new]);
     old.iter().for_each(|old| cx.keys.effects().rewrite(cx.session.db(), &[b"ZREM", key, old]));
     Ok(())
@@ -215,7 +216,7 @@ fn sugget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Begins a row. Unlike indexes, these keys can be in any database.
+/// Declares a suggestion command. Unlike indexes, suggestion keys can be in any database.
 const fn keyed(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
     CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
 }

@@ -1,4 +1,4 @@
-//! The commands of each type of value, in a folder with its name.
+//! Commands for each data type, with one directory per type.
 
 mod bloom;
 pub(crate) mod hash;

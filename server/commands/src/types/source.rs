@@ -94,9 +94,9 @@ impl<'k> Source<'k> {
     }
 }
 
-/// Returns the members of the first source that are in no other one, in their order. `None` stands for a missing key.
+/// Returns the members of the first source that are in no other source, in order. `None` is a missing key.
 ///
-/// The time for each other source follows its size or the number of members that are left, whichever is less.
+/// Each other source costs time proportional to its size or to the number of remaining members, whichever is less.
 pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<Scored<'k>> {
     /// Collecting a member of a small source takes about as long as this many lookups.
     const COLLECTING_COST: usize = 2;
@@ -105,14 +105,14 @@ pub(super) fn subtract<'k>(sources: &[Option<Source<'k>>]) -> Vec<Scored<'k>> {
     if others.iter().any(|other| other.is(*first)) {
         return Vec::new();
     }
-    // Large sources probably remove most.
+    // Start with the largest sources, which are likely to remove the most members.
     others.sort_by_cached_key(|other| Reverse(other.len()));
     let mut left = Vec::with_capacity(first.len());
     first.each(|pair| {
         left.push(pair);
         ControlFlow::Continue(())
     });
-    // The members of small sources are collected, until they are worth a pass over those that are left.
+    // Accumulate the members of small sources until there are enough to justify a pass over `left`.
     let mut collected = HashSet::default();
     for (index, other) in others.iter().enumerate() {
         if left.len() <= COLLECTING_COST * other.len() {

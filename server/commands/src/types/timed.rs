@@ -20,7 +20,7 @@ pub(super) struct Action {
     pub event: &'static str,
 }
 
-/// The words that a type has for the expiry of its fields.
+/// The command names and keywords that a type uses for per-field expiry.
 pub(super) trait TimedCommands: Timed + TypeCommands {
     const FEATURE: &'static Feature;
     /// The word before the number of fields.
@@ -37,12 +37,12 @@ pub(super) struct ExpireArgs<'a> {
     pub fields: Argv<'a>,
 }
 
-/// Whether a field with this new expiry is removed at once. The master and the AOF send a command of their own for that.
+/// Whether setting this expiry removes the field immediately. The master and the AOF send an explicit deletion instead.
 pub(super) fn is_past(cx: &Cx<'_>, at_ms: i64) -> bool {
     at_ms <= cx.now_ms && !cx.session.must_obey() && !cx.settings.import_mode
 }
 
-/// Whether the rules of Valkey apply, which has this feature only for hashes.
+/// Whether Valkey's rules apply. Valkey supports per-field expiry only for hashes.
 fn is_of_valkey<T: Timed>(cx: &Cx<'_>) -> bool {
     T::TYPE == Type::Hash && cx.settings.identity == Identity::Valkey
 }
@@ -75,7 +75,7 @@ pub(super) fn publish_expired<'f, T: TimedCommands>(
     cx.keys.remove_if_empty(key);
 }
 
-/// Logs `head`, `count` and so many fields. `name` returns the field with an index.
+/// Logs `head`, followed by `count` and that many fields. `name(i)` returns field `i`.
 fn log<'n, T: TimedCommands>(
     cx: &mut Cx<'_>,
     head: &[&[u8]],
@@ -87,7 +87,7 @@ fn log<'n, T: TimedCommands>(
     }
     let (db, mut number) = (cx.keys.db(), itoa::Buffer::new());
     if cx.server.replication.wraps(T::FEATURE) {
-        // An old replica ignores this form. Otherwise, it would discard the transaction around the command.
+        // Wrap the command so that an older replica ignores it, instead of discarding the enclosing transaction.
         let emit = |words: &[&[u8]]| cx.keys.effects().rewrite(db, words);
         return Wrapper { key: head[1], emit }.for_fields(head, &Vec::from_iter((0..count).map(name)));
     }
@@ -100,7 +100,7 @@ fn log<'n, T: TimedCommands>(
     cx.keys.effects().rewrite_from(db, (0..head.len() + 1 + count).map(word));
 }
 
-/// Logs the new expiry of `count` fields as an absolute time. `name` returns the field with an index.
+/// Logs the new expiry of `count` fields as an absolute time. `name(i)` returns field `i`.
 pub(super) fn log_times<'n, T: TimedCommands>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -216,7 +216,7 @@ pub(super) fn persist<T: TimedCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Arg
         cx.keys.unchanged();
         return Ok(());
     }
-    // Not as it was sent, because that can have another word instead of FIELDS.
+    // Log the canonical form, because Valkey's rules accept any word in place of FIELDS.
     log_persist::<T>(cx, key, fields);
     publish::<T>(cx, persisted.count(), key, T::PERSIST.event, persisted.names());
     Ok(())

@@ -1,10 +1,10 @@
-//! Arguments that several subcommands of CLUSTER have.
+//! Argument parsing shared by CLUSTER subcommands.
 
 use crate::common::prelude::*;
 use protocol::Slot;
 use protocol::number::parse_i64;
 
-/// Refuses more than `most` further arguments, before they are parsed.
+/// Fails if more than `most` arguments remain.
 pub(super) fn at_most(cx: &Cx<'_>, args: &Args<'_>, most: usize) -> HandlerResult {
     if args.left() <= most {
         return Ok(());

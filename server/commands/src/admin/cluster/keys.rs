@@ -1,4 +1,4 @@
-//! The subcommands about the keys of a slot.
+//! CLUSTER KEYSLOT, COUNTKEYSINSLOT, GETKEYSINSLOT and FLUSHSLOT.
 
 use super::arguments::{at_most, slot};
 use super::machine::require_cluster;

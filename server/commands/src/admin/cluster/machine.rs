@@ -1,4 +1,4 @@
-//! How commands reach the state machine of the cluster.
+//! Access to the cluster state machine from command handlers.
 
 use crate::common::prelude::*;
 use cluster::Cluster;
@@ -9,16 +9,16 @@ pub(super) fn require_cluster<'a>(cx: &Cx<'a>) -> Result<&'a Cluster, ReplyError
     cx.server.cluster.as_deref().ok_or(ReplyError::CLUSTER_DISABLED)
 }
 
-/// Applies all that the cluster state machine has decided so far, and returns the cluster. For commands that
-/// change the state machine, which have exclusive access.
+/// Applies the state machine's pending decisions, and returns the cluster. Used by commands that change the state
+/// machine, which run with exclusive access.
 pub(super) fn settled_for_change<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, ReplyError> {
     let cluster = require_cluster(cx)?;
     apply_decisions(cx, cluster);
     Ok(cluster)
 }
 
-/// As [`settled_for_change`], for commands that only read the state. The new state is published before the
-/// reply, so that a client that is told "the cluster is up" finds its next command served.
+/// Like [`settled_for_change`], for read-only commands. The new state is published before the reply, so if a client
+/// sees that the cluster is up, its next command is served.
 pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, ReplyError> {
     let cluster = require_cluster(cx)?;
     if cx.exclusive.is_some() {

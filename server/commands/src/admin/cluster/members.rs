@@ -101,14 +101,14 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     reply_ok(cx, result)
 }
 
-/// CLUSTER FAILOVER FORCE REPLICAID, which a Valkey master sends to all replicas when it shuts down. It concerns one of
-/// them, and has no effect in the AOF.
+/// Handles CLUSTER FAILOVER FORCE REPLICAID, which a Valkey master sends to all replicas when it shuts down. Only the
+/// named replica acts on it. It has no effect when replayed from the AOF.
 fn follow_failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let named = (args.flag("FORCE") && args.flag("REPLICAID")).then(|| args.next_opt()).flatten();
     if let (true, Ok(cluster)) = (cx.session.is(SessionFlags::MASTER), require_cluster(cx))
         && named.and_then(NodeId::parse) == Some(cluster.view(|machine| machine.my_id()))
     {
-        // If it fails, the write stream is intact, and the usual failover follows.
+        // An error is harmless: the replication stream is still valid, and a normal failover will follow.
         let _ = cluster.with(|machine, bus| machine.failover(bus, FailoverMode::Force));
     }
     cx.reply.ok();

@@ -1,4 +1,5 @@
-//! The subcommands that begin, list and cancel atomic slot migrations: those of Valkey, and CLUSTER MIGRATION of Redis.
+//! Subcommands that start, list and cancel atomic slot migrations: Valkey's MIGRATESLOTS family and Redis' CLUSTER
+//! MIGRATION.
 
 use super::arguments::slot;
 use super::machine::{refused, require_cluster, settled_for_change, step};
@@ -19,7 +20,8 @@ fn error(text: impl std::fmt::Display) -> ReplyError {
     ReplyError::new(format!("ERR {text}"))
 }
 
-/// Takes pairs of slots from the front of `words`, up to the first word that is no number. Also returns their text.
+/// Consumes slot ranges from the front of `words`, up to the first non-numeric word. Returns the slots and the ranges
+/// formatted as text.
 fn take_ranges(cx: &Cx<'_>, words: &mut &[&[u8]]) -> Result<(SlotSet, String), ReplyError> {
     let routing = require_cluster(cx)?.routing();
     let (mut slots, mut ranges, mut owner) = (SlotSet::default(), Vec::<(Slot, Slot)>::new(), None);
@@ -55,7 +57,7 @@ fn take_ranges(cx: &Cx<'_>, words: &mut &[&[u8]]) -> Result<(SlotSet, String), R
     if slots.is_empty() { Err(error("No slot ranges specified")) } else { Ok((slots, text.join(" "))) }
 }
 
-/// `valkey-cli` sends SLOTSRANGE with a zero byte at its end.
+/// Consumes the next word if it matches. Ignores a trailing NUL, which `valkey-cli` appends to SLOTSRANGE.
 fn take_word(words: &mut &[&[u8]], word: &str) -> bool {
     words
         .first()
@@ -153,14 +155,15 @@ pub(super) fn cancelslotmigrations(cx: &mut Cx<'_>, _: &mut Args<'_>) -> Handler
     Ok(())
 }
 
-/// CLUSTER SYNCSLOTS from another master. ESTABLISH gives the connection to an import. EXPORT asks this node to be a source.
+/// Handles CLUSTER SYNCSLOTS from another master. ESTABLISH hands the connection over to an import job. EXPORT asks
+/// this node to start exporting slots.
 pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (cluster, migrations, subcommand) =
         (require_cluster(cx)?, migrations(cx)?, args.bytes()?.to_ascii_uppercase());
     let peer_word = match &subcommand[..] {
         b"ESTABLISH" if cx.may_wait() => "SOURCE",
         b"EXPORT" => "TARGET",
-        // It has no reply.
+        // CAPA has no reply.
         b"CAPA" if cx.may_wait() => return Ok(()),
         b"ACK" | b"SNAPSHOT-EOF" | b"REQUEST-PAUSE" | b"PAUSED" | b"REQUEST-FAILOVER"
         | b"FAILOVER-GRANTED" => {
@@ -258,7 +261,7 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Describes a job as Redis describes a task.
+/// Replies with a job in the task format of Redis' CLUSTER MIGRATION STATUS.
 fn reply_task(cx: &mut Cx<'_>, job: &Job) {
     let status = job.status();
     let state = match status.state {

@@ -1,7 +1,8 @@
 //! CLUSTERSCAN: a scan of the whole cluster, slot by slot.
 //!
-//! The cursor is `origin-{tag}-position`. It is routed like a key, and its hash tag selects the slot. The position
-//! depends on the hash tables of one process, which `origin` names. Another process starts the slot again.
+//! The cursor is `origin-{tag}-position`. It is routed like a key, and its hash tag selects the slot. The position is
+//! valid only for the hash tables of the process identified by `origin`. Any other process restarts the scan of that
+//! slot.
 //!
 //! A slot that is being migrated is scanned first on its source, and then on its target. So no key is missed.
 
@@ -17,7 +18,7 @@ use protocol::{ArgVec, SLOT_COUNT, Slot, tags};
 
 /// The origin of a cursor at the beginning of a slot.
 const NO_ORIGIN: &[u8] = b"0";
-/// The length of the part of the run ID that is the origin of other cursors.
+/// Length of the run ID prefix that identifies this process in a mid-slot cursor.
 const ORIGIN_LEN: usize = 8;
 /// Precedes the origin if the source of a migration has been scanned.
 const ON_TARGET: &[u8] = b">";
@@ -55,7 +56,7 @@ impl Cursor {
     }
 }
 
-/// Returns the value of SLOT, and the options that SCAN has too.
+/// Splits the arguments into the SLOT value and the options shared with SCAN.
 fn split_options(args: &mut Args<'_>) -> Result<(Option<Slot>, ArgVec), ReplyError> {
     let (mut only, mut others) = (None, ArgVec::default());
     while !args.is_empty() {
@@ -100,8 +101,8 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Scans the slots of this node that follow each other, up to `last`. Returns the next cursor, and the number and the
-/// replies of the keys.
+/// Scans this node's consecutive slots from `cursor` up to `last`. Returns the next cursor, the number of keys found,
+/// and the keys encoded as RESP.
 fn scan_from(
     cx: &mut Cx<'_>,
     routing: &Routing,

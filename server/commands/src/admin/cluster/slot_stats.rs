@@ -7,7 +7,7 @@ use config::{Identity, Settings, SlotMetrics};
 use protocol::{SLOT_COUNT, Slot};
 use std::cmp::Reverse;
 
-/// How many keys are measured for `memory-bytes`, in all slots together. The rest is estimated.
+/// Total number of keys sampled for `memory-bytes` across all slots. The rest is extrapolated.
 const MEASURED_KEYS: usize = 16 * SLOT_COUNT;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,7 +135,7 @@ fn slot_stats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     } else {
         return Err(ReplyError::subcommand_syntax(cx.argv.name(), cx.argv.get(1)));
     };
-    // The reply must have the values that were sorted, although other threads change them.
+    // Reuse the sorted values: other threads keep changing them, so reading them again could break the order.
     let column = |metric: &Metric| match &sorted {
         Some((by, values)) if by == metric => values.clone(),
         _ => metric.values(cx, &slots),

@@ -8,7 +8,7 @@ use config::Identity;
 use protocol::{Argv, Slot};
 use session::Wait;
 
-/// How long SETSLOT of Valkey waits for the replicas without TIMEOUT.
+/// Valkey's default for how long SETSLOT waits for replicas.
 const CONFIRMATION_TIMEOUT_MS: i64 = 2000;
 
 fn parse_slots(args: &mut Args<'_>) -> Result<Vec<Slot>, ReplyError> {
@@ -74,7 +74,7 @@ pub(super) fn flushslots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 struct SetSlot<'a> {
     slot: Slot,
     change: SlotChange<'a>,
-    /// How long the replicas may take to confirm it. 0 is no limit.
+    /// How long to wait for replicas to acknowledge the change. 0 means no limit.
     timeout_ms: Option<i64>,
 }
 
@@ -131,7 +131,8 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         ReplicaKinds::WithValkey => true,
         ReplicaKinds::WithOthers => false,
     };
-    // This node may have given away its last slot. During a pause, a failover can wait for the end of the log.
+    // This node may have become a replica by giving away its last slot. The log must not grow during a pause, because a
+    // failover may be waiting for a replica to reach its end.
     if is_sent && !cx.server.data.is_replica() && !cx.batch.writes_paused {
         send_to_replicas(cx, args.argv().head(if change == SlotChange::Stable { 4 } else { 5 }));
         let online = cx.server.replication.acked_by(0).min(known);
@@ -147,7 +148,7 @@ fn send_to_replicas(cx: &mut Cx<'_>, argv: Argv<'_>) {
     cx.keys.effects().also_for_replicas(cx.server.data.log(), cx.session.db(), &Vec::from_iter(argv.iter()));
 }
 
-/// Makes the reply wait until so many replicas have applied the command.
+/// Delays the reply until `replicas` replicas have applied the command.
 fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> HandlerResult {
     let log = cx.server.data.log();
     let offset = cx.keys.append_to_log().unwrap_or_else(|| log.end());
@@ -157,13 +158,13 @@ fn wait_for_confirmation(cx: &mut Cx<'_>, replicas: usize, timeout_ms: i64) -> H
     Ok(())
 }
 
-/// CLUSTER SETSLOT from the master. It has no effect in the AOF of a replica, which is older than nodes.conf, and
-/// outside of a cluster.
+/// Handles CLUSTER SETSLOT from the master. It is ignored outside cluster mode, and during AOF replay, because
+/// nodes.conf is newer than the AOF.
 fn follow_setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let (true, Ok(cluster), Ok(SetSlot { slot, change, .. })) =
         (cx.session.is(SessionFlags::MASTER), require_cluster(cx), SetSlot::parse(args, cx.now_ms))
     {
-        // The `cluster` thread applies the decisions. One of them can close the connection of this command.
+        // Leave the decisions to the `cluster` thread, because one of them may close this connection.
         cluster.change_for(cx.session, |machine, bus| machine.follow_slot_change(bus, slot, change));
     }
     cx.reply.ok();

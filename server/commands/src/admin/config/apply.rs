@@ -16,7 +16,7 @@ const PORT_IS_TAKEN: &str = "Unable to listen on this port. Check server logs.";
 
 /// A change that could not be applied.
 pub(super) struct Failure {
-    /// The parameter that has probably caused it.
+    /// The parameter that most likely caused the failure.
     pub name: &'static str,
     pub reason: String,
 }
@@ -47,7 +47,7 @@ pub(super) fn replace(
             failure.name
         ));
         config.replace(proof, old);
-        // It has not run, and would remove the passwords that ACL SETUSER has added.
+        // This reaction has not run yet, and running it now would remove passwords added with ACL SETUSER.
         reactions.remove(&Reaction::SetDefaultPassword);
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);
@@ -75,13 +75,14 @@ fn perform_all(
     Ok(())
 }
 
-/// Paths cannot tell this: the directory may have been renamed or removed, and another one created in its place.
+/// Compares inodes rather than paths, because the working directory may have been renamed or removed, and another one
+/// created in its place.
 fn is_working_directory(path: &Path) -> bool {
     let id = |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
     id(path) == id(Path::new("."))
 }
 
-/// `moves` tells whether the working directory changes.
+/// Performs one reaction. `moves` is true if the working directory changes.
 fn perform(
     cx: &mut Cx<'_>,
     reaction: Reaction,
@@ -154,14 +155,14 @@ fn change_directory(
     old: &Settings,
     new: &Settings,
 ) -> std::io::Result<()> {
-    // If the folder cannot be entered, the AOF goes on.
+    // Check access first, so that the AOF stays enabled if the directory cannot be entered.
     new.dir.join(".").metadata()?;
     if old.appendonly {
-        // The AOF stays in the old folder. `switch_aof` creates one in the new folder.
+        // The existing AOF stays in the old directory. `switch_aof` creates one in the new directory.
         aof.switch_off(proof);
     }
     std::env::set_current_dir(&new.dir)?;
-    // The next start reads the node's ID and slots from there.
+    // Save nodes.conf in the new directory, where the next startup looks for the node's ID and slots.
     cluster.map_or(Ok(()), Cluster::save)
 }
 

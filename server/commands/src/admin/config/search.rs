@@ -1,4 +1,4 @@
-//! FT.CONFIG, the older way to the directives `search-*`.
+//! FT.CONFIG, the legacy interface to the `search-*` directives.
 
 use super::config_set;
 use crate::common::prelude::*;

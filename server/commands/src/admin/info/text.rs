@@ -5,11 +5,11 @@ use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
 
-/// The text of the reply.
+/// Builds the text of an INFO reply.
 #[derive(Default)]
 pub(super) struct Text {
     text: String,
-    /// While a group is written as one line: what comes before its next figure.
+    /// The separator to write before the next metric, while a group is being written on a single line.
     separator: Option<&'static str>,
 }
 
@@ -69,7 +69,7 @@ impl Text {
         }
     }
 
-    /// Writes a text without ending the line, even if it comes from a client.
+    /// Writes `text` with line breaks escaped, because it may come from a client.
     fn escaped(&mut self, text: &dyn Display) {
         let start = self.text.len();
         let _ = write!(self.text, "{text}");

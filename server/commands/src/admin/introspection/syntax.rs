@@ -14,7 +14,7 @@
 use super::{reply_statuses, reply_texts};
 use protocol::Reply;
 
-/// Replies with the arguments in a line.
+/// Replies with the arguments described by a `syntax` string.
 pub(super) fn reply(reply: &mut Reply<'_>, line: &'static str) {
     write_all(reply, &arguments_of(line));
 }
@@ -61,7 +61,7 @@ const DISPLAY_ENDS: &[char] = &['#', '+', '.', '@', '!', ']', ' ', '|', ')', '}'
 /// The characters that end a version.
 const VERSION_ENDS: &[char] = &['!', ']', ' ', '|', ')', '}'];
 
-/// Parses a line.
+/// A parser for `syntax` strings.
 struct Parser {
     rest: &'static str,
 }
@@ -107,7 +107,8 @@ impl Parser {
         argument
     }
 
-    /// Parses an argument up to its brackets and marks.
+    /// Parses an argument's token, name, type, display text and key spec, stopping before nested arguments and
+    /// suffixes.
     fn head(&mut self) -> Argument {
         let mut argument = Argument::default();
         let word = self.until(ENDS);

@@ -45,7 +45,7 @@ fn is_error_rate(rate: &f64) -> bool {
     *rate > 0.0 && *rate < 1.0
 }
 
-/// Like stock, ignores unknown words.
+/// Parses the options of BF.RESERVE. As in Redis, unknown options are ignored.
 fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, ReplyError> {
     let fail = |text| Err(ReplyError::fixed(text));
     let Some(error_rate) = parse_double(argv.get(2)) else { return fail("ERR bad error rate") };
@@ -87,8 +87,8 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Reads the options of BF.INSERT up to the items. Returns `None` for NOCREATE. Like stock, tells the words apart by their
-/// first letters.
+/// Parses the options of BF.INSERT up to the items. Returns `None` for NOCREATE. As in Redis, options are recognized by
+/// their first letters.
 fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<Options>, ReplyError> {
     let (mut options, mut may_create) = (Options::default_of(settings), true);
     let next = |args: &mut Args<'_>| {
@@ -174,7 +174,8 @@ fn add_items(
         cx.keys.unchanged();
     }
     match &refusal {
-        // Stock logs such a command too. It has had the same effect there, so this is no error of replication.
+        // Redis logs the command even if the filter is full. It had the same effect there, so this is not a replication
+        // error.
         Some(error) if must_obey && *error == NON_SCALING => cx.reply.boolean(false),
         Some(error) if replies == Replies::One && !has_changed => return Err(error.clone()),
         Some(error) => {

@@ -1,4 +1,4 @@
-//! The commands of Bloom filters. Those that read a filter are here.
+//! Bloom filter commands. This file has the read-only ones.
 
 mod add;
 mod chunks;
@@ -14,11 +14,11 @@ const NOT_FOUND: ReplyError = ReplyError::of_state("ERR not found");
 const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | INSERT))];
 
-/// What BF.INFO adds to the size of the bitmaps, as in stock.
+/// The overhead that BF.INFO adds to the bitmap size, matching Redis.
 const FILTER_BYTES: u64 = 32;
 const LAYER_BYTES: u64 = 64;
 
-/// A key of another type contains no items.
+/// BF.EXISTS. A key of another type is treated as an empty filter.
 fn exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let filter = cx.keys.typed::<BloomValue>(args.key()?).ok().flatten();
     for item in args.rest() {

@@ -1,4 +1,4 @@
-//! The command tables of Bloom filters, and their part in the commands for keys of any type.
+//! The `TypeCommands` implementation for Bloom filters.
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;

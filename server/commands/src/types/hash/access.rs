@@ -57,7 +57,7 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Logs and publishes that HSETEX has removed its fields, because their time is in the past.
+/// Logs the deletion and publishes the events for an HSETEX whose expiry time is in the past.
 fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
     let names: ArgVec = pairs.pairs().map(|(name, _)| name).collect();
     cx.keys.rewrite_with(&[b"HDEL", key], names.as_argv());
@@ -133,7 +133,7 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if changes == 0 {
         return Ok(());
     }
-    // The log names all fields. Those that do not exist here do not exist on a replica either.
+    // It is safe to log all named fields: any that are missing here are also missing on replicas.
     if removes {
         cx.keys.rewrite_with(&[b"HDEL", key], fields);
         publish_expired::<HashValue>(cx, key, changes, changed.names());

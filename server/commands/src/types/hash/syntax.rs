@@ -1,6 +1,7 @@
 //! The arguments of the hash commands that name their fields with `FIELDS numfields …`.
 //!
-//! The forks have different rules for them. The options of both are accepted, and the identity decides the errors:
+//! Redis and Valkey parse them differently. Balas accepts the options of both, and `server-identity` selects the
+//! errors:
 //!
 //! | | Redis | Valkey |
 //! |---|---|---|
@@ -23,16 +24,16 @@ const FIELDS_MISSING: ReplyError =
     ReplyError::fixed("ERR Mandatory argument FIELDS is missing or not at the right position");
 const COUNT_MISMATCH: ReplyError =
     ReplyError::fixed("ERR The `numfields` parameter must match the number of arguments");
-/// Valkey's one error for both.
+/// The error that Valkey returns in both cases above.
 pub(crate) const INVALID_COUNT: ReplyError =
     ReplyError::fixed("ERR numfields should be greater than 0 and match the provided number of fields");
 
-/// Whether Valkey's rules apply. They refuse nothing that a master of either fork sends.
+/// Whether Valkey's parsing rules apply. They accept everything that a Redis or Valkey master sends.
 fn follows_valkey(cx: &Cx<'_>) -> bool {
     cx.settings.identity == Identity::Valkey || cx.session.must_obey()
 }
 
-/// Returns `error`, or WRONGTYPE if the key is no hash.
+/// Returns `error`, or WRONGTYPE if the key holds another type.
 #[cold]
 fn unless_wrong_type(cx: &mut Cx<'_>, key: &[u8], error: ReplyError) -> ReplyError {
     let is_other_type = cx.keys.find(key).is_some_and(|entry| entry.type_of() != Type::Hash);
@@ -59,7 +60,7 @@ fn split_at_fields<'a>(args: &Args<'a>) -> Result<(Args<'a>, Args<'a>), ReplyErr
     Ok((Args::new(argv.head(at), start), Args::new(argv, at + 1)))
 }
 
-/// Reads `numfields` and all other arguments, of which each field has `width`.
+/// Parses `numfields` and all remaining arguments, with `width` arguments per field.
 fn fields_to_end<'a>(
     args: &mut Args<'a>,
     width: usize,
@@ -78,7 +79,7 @@ pub(crate) fn only_fields<'a>(
 ) -> Result<Argv<'a>, ReplyError> {
     let has_keyword = args.bytes()?.eq_ignore_ascii_case(b"FIELDS");
     if follows_valkey(cx) {
-        // Valkey does not look at the keyword.
+        // Valkey does not check the FIELDS keyword.
         return fields_to_end(args, 1, mismatch);
     }
     let fields = match args.peek().and_then(parse_i64) {
@@ -105,7 +106,7 @@ impl<'a> ExpireArgs<'a> {
         }
     }
 
-    /// The errors are those of Redis 7.4, which takes one condition, before the fields.
+    /// The errors match Redis 7.4, which accepts a single condition before the fields.
     fn parse_as_redis(cx: &Cx<'_>, mut args: Args<'a>, unit: ExpiryUnit) -> Result<Self, ReplyError> {
         let at_ms = at_ms(cx, unit, args.bytes()?)?;
         let mut conditions = Conditions::default();
@@ -251,7 +252,7 @@ impl<'a> AccessArgs<'a> {
             ExpiryOption::Opposite => access.usual_expiry().opposite(),
             ExpiryOption::Time(unit, time) => match at_ms(cx, unit, time) {
                 Ok(at_ms) => Expiry::At(at_ms),
-                // If NX or XX does not hold, the command does nothing, and Valkey does not look at the time.
+                // If the NX or XX condition fails, the command does nothing, and Valkey does not validate the time.
                 Err(_) if key_must_exist.is_some_and(|must| must != cx.keys.exists(key)) => Expiry::Keep,
                 Err(error) => return Err(unless_wrong_type(cx, key, error)),
             },

@@ -1,4 +1,4 @@
-//! The command tables of hashes, and their part in the commands for keys of any type.
+//! The `TypeCommands` implementation for hashes.
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
@@ -22,7 +22,7 @@ impl TypeCommands for HashValue {
         self.expires().then(|| dump_fields(self, compress))
     }
 
-    /// Logs the expiry of fields. The forks have different forms for it, but the same command.
+    /// Logs field TTLs as commands. Redis and Valkey serialize them differently, but accept the same command.
     fn log_restored(cx: &mut Cx<'_>, key: &[u8]) {
         log_all_times::<Self>(cx, key);
     }

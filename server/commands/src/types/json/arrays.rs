@@ -77,7 +77,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if form != Form::Text && Path::is_legacy_text(path) {
         return Err(ReplyError::fixed("Legacy paths are supported only with FORMAT STRINGS"));
     }
-    // As in stock, an index that is no integer means the last element.
+    // As in Redis, a non-integer index means the last element.
     let index = args.next_opt().and_then(parse_i64).unwrap_or(-1);
     let change = of_arrays(key, path);
     let results = change.run(cx, |array, _, _| {

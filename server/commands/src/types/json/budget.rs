@@ -1,4 +1,4 @@
-//! The one [`Budget`] of a command, for all its keys and paths.
+//! The [`Budget`] that limits a JSON command's work across all its keys and paths.
 
 use super::error;
 use crate::common::prelude::*;
@@ -6,12 +6,12 @@ use crate::common::room::Room;
 use foldhash::HashSet;
 use json::{Budget, Copies, Value};
 
-/// A command of the master or the AOF has been accepted before, so it has no limit.
+/// Returns a command's budget. Commands from the master or the AOF were already accepted once, so they are unlimited.
 pub(super) fn of(cx: &Cx<'_>) -> Budget {
     if cx.session.must_obey() { Budget::unlimited() } else { Budget::default() }
 }
 
-/// The budget of a command with several keys. Naming a key again adds nothing to it.
+/// The budget of a multi-key command. Repeating a key does not increase it.
 pub(super) struct OfKeys<'k> {
     pub budget: Budget,
     seen: HashSet<&'k [u8]>,
@@ -27,8 +27,8 @@ impl<'k> OfKeys<'k> {
     }
 }
 
-/// Pays for putting values at further places than the first, which is admitted like any write. The copies have so many
-/// bytes, and replace values of `freed_bytes`.
+/// Checks memory and charges the budget for writing a value to every match after the first, which the normal OOM check
+/// covers. The copies total `bytes`, and replace values totaling `freed_bytes`.
 pub(super) fn pay_for_copies(
     budget: &mut Budget,
     room: Room<'_>,

@@ -62,7 +62,7 @@ pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Returns all matches, or for the older dialect the first one.
+/// Returns all matches, or only the first for a legacy path.
 fn select<'a>(
     root: &'a Value,
     path: &Path,
@@ -75,7 +75,7 @@ fn select<'a>(
     Ok(Some(Selection::Array(path.try_select(root, budget).map_err(error)?)))
 }
 
-/// Returns an object with a member for each path. Like stock, leaves invalid paths out.
+/// Returns an object with a member for each path. As in Redis, invalid paths are omitted.
 fn by_path<'a>(
     root: &'a Value,
     paths: &[&'a [u8]],
@@ -90,7 +90,7 @@ fn by_path<'a>(
     Ok(Selection::Object(members))
 }
 
-/// Replies with an array of matches for each path. Like stock, finds none for an invalid path.
+/// Replies with an array of matches for each path. As in Redis, an invalid path has no matches.
 fn expanded(
     reply: &mut Reply<'_>,
     root: &Value,
@@ -111,7 +111,7 @@ fn expanded(
     Ok(())
 }
 
-/// A key gets a null instead of an error. Only the end of the budget fails the command.
+/// JSON.MGET. A per-key error becomes a null. The command fails only if its budget is exhausted.
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
     let (path, mut budget) = (Path::parse(args.argv().get(last)).ok(), budget::OfKeys::new(cx));
@@ -129,7 +129,7 @@ fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The key specification of stock has only the first key. Locks, routing and ACL rules need all of them.
+/// Finds all keys of JSON.MGET, for locking, routing and ACL checks. Redis' key spec covers only the first.
 fn keys_of_mget(argv: Argv<'_>, found: &mut dyn FnMut(usize, KeyFlags)) {
     (1..argv.len().saturating_sub(1)).for_each(|position| found(position, key!(RO | ACCESS)));
 }

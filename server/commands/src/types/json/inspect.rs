@@ -1,4 +1,4 @@
-//! The commands that tell something about each match of a path.
+//! JSON.TYPE, JSON.ARRLEN and other commands that report a property of each match of a path.
 
 use super::valkey::read;
 use super::{
@@ -11,17 +11,17 @@ use protocol::{Reply, Resp};
 
 const NO_OBJECT: ReplyError = ReplyError::of_state("ERR Path does not exist or not an object");
 
-/// The errors of a command. `None` stands for a null.
+/// The errors that a command returns in each case. `None` means a null reply.
 struct Errors {
-    /// The key is missing, with a path of the older dialect and with one of the newer.
+    /// The key is missing. Index 0 is for a legacy path, and index 1 for a `$` path.
     no_key: [Option<ReplyError>; 2],
-    /// A path of the older dialect has no match. If this is a null, so is the reply to an invalid path.
+    /// A legacy path has no match. If this is `None`, an invalid path also gets a null reply.
     no_match: Option<ReplyError>,
-    /// The first match of such a path has another type.
+    /// A legacy path's first match has the wrong type.
     other_type: Option<ReplyError>,
 }
 
-/// Lets `tell` reply for each match. It returns `None` instead if the match has another type.
+/// Calls `tell` to write the reply for each match. `tell` returns `None` if the match has the wrong type.
 fn inspect(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -146,8 +146,8 @@ fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     measure(cx, key, Some(path), errors, |value| Some(position(value.as_array()?, wanted.view(), start, end)))
 }
 
-/// Returns the first index of `wanted` from `start` to before `end`, or -1. The end 0 is that of the array. As in stock, a
-/// start after the last element means the last element.
+/// Returns the first index of `wanted` in `start..end`, or -1. An `end` of 0 means the end of the array. As in Redis, a
+/// `start` past the end is clamped to the last element.
 fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
     let len = array.len() as i64;
     let start = if start < 0 { start + len } else { start.min(len - 1) }.max(0);
@@ -225,7 +225,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     .complexity("O(V+B) for V values that the path visits and B bytes of matched or new values.")
     .syntax("key:key path value [range{start:integer [stop:integer]}]"),
     row::json("json.debug", -2, flags!(READONLY), debug)
-        // Stock has no key here, so clients send the command to any node.
+        // Redis declares no key for this command, so clients send it to any node.
         .keys(&[KeySpec::keyword("MEMORY", 1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns the memory usage of the JSON values at a path.")

@@ -1,4 +1,4 @@
-//! Changes all matches of a path, or none of them.
+//! Applies a change atomically to all matches of a path.
 
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::prelude::*;
@@ -10,20 +10,21 @@ use protocol::Reply;
 pub(super) struct Change<'a> {
     pub key: &'a [u8],
     pub path: &'a [u8],
-    /// Whether a match has the type of the command.
+    /// Whether a match has the type that the command operates on.
     pub applies_to: fn(View<'_>) -> bool,
     /// The memory that each match grows by.
     pub added_bytes: usize,
-    /// The change appends to strings. It may have to copy each, and fails for the first one or for none.
+    /// The change appends to strings. It may have to copy each string, and can only fail on the first match, so it
+    /// needs no rollback.
     pub appends_text: bool,
     /// The change moves elements, so the matches are changed in [`Location::change_order`].
     pub moves_elements: bool,
 }
 
-/// The results of the matches, in their order. A match of another type has none.
+/// The result for each match, in order. A match of the wrong type has `None`.
 pub(super) struct Results<R> {
     pub all: Vec<Option<R>>,
-    /// The index of the match that was changed last. A path of the older dialect gets only its result.
+    /// The index of the last match that was changed. The reply for a legacy path contains only this result.
     last: Option<usize>,
     pub is_legacy: bool,
 }
@@ -61,7 +62,7 @@ impl<'a> Change<'a> {
         let copies = budget::pay_for_copies(&mut budget, room, added_bytes, 0)?;
 
         let mut all: Vec<_> = locations.iter().map(|_| None).collect();
-        // A clone shares all blocks, and keeps those that change.
+        // Keep a copy-on-write clone for rollback.
         let before = (order.len() > 1 && !self.appends_text).then(|| root.clone());
         let outcome = order.iter().try_for_each(|&index| {
             let location = &locations[index];
@@ -86,7 +87,8 @@ impl<R> Results<R> {
         self.all[self.last?].as_ref()
     }
 
-    /// Replies as the dialect of the path requires. `no_match` is the error of the older one.
+    /// Replies with one result for a legacy path, or an array otherwise. `no_match` is the error for a legacy path
+    /// without a match.
     pub(super) fn reply(
         &self,
         reply: &mut Reply<'_>,

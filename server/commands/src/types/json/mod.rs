@@ -1,9 +1,10 @@
-//! The commands of JSON documents, and what they have in common.
+//! JSON commands and their shared helpers.
 //!
-//! With a path that begins with `$`, a reply has one entry for each match. With one of the older dialect, it is about one
-//! match, and each command has its own error if there is none.
+//! For a JSONPath, which begins with `$`, the reply has one entry per match. For a legacy path, the reply describes a
+//! single match, and each command has its own error if there is none.
 //!
-//! The handlers beside the tables have the [`rules`] of Redis, and those in [`valkey`] the others.
+//! The handlers next to the command tables implement Redis' semantics, and [`valkey`] implements Valkey's. [`rules`]
+//! chooses between them.
 
 mod arrays;
 mod budget;
@@ -26,7 +27,7 @@ use protocol::number::parse_i64;
 use std::fmt::Display;
 use store::Keys;
 
-/// Also for a length or a type, because the filter of a path can ask about any value.
+/// Even length and type queries need `ACCESS`, because a path filter can test any value.
 const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const WRITES: &[KeySpec] = &[KeySpec::index(1).flags(key!(RW | UPDATE))];
 /// The reply shows the old or the new value.
@@ -40,7 +41,7 @@ const NO_ARRAY: ReplyError = ReplyError::of_state("ERR Path does not exist or no
 const EXPECTED_STRING: ReplyError =
     ReplyError::of_state("WRONGTYPE wrong type of path value - expected string");
 
-/// The path of a command that has none.
+/// The default path.
 const ROOT: &[u8] = b".";
 
 /// Converts an error of the crate `json`, whose texts are complete replies.
@@ -48,7 +49,7 @@ fn error(error: impl Display) -> ReplyError {
     ReplyError::new(error.to_string())
 }
 
-/// Parses a value for the commands whose errors about it begin with `ERR`.
+/// Parses a JSON value, for commands that prefix its syntax errors with `ERR`.
 fn operand(text: &[u8]) -> Result<json::Value, ReplyError> {
     json::Value::parse(text).map_err(|reason| match reason {
         json::ParseError::NotUtf8(_) => error(reason),

@@ -43,7 +43,8 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// A match within another one is not counted. Stock fails there, after it has cleared a part of the matches.
+/// JSON.CLEAR. A match nested inside another match is not counted. Redis fails in that case, after clearing some of the
+/// matches.
 fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, path, mut budget) = (args.key()?, args.next_opt().unwrap_or(ROOT), budget::of(cx));
     if !args.is_empty() {

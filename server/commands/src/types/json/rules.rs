@@ -1,9 +1,10 @@
-//! Chooses the [`Rules`] of Redis or Valkey for each JSON command, and logs a write so that its readers get the same document.
+//! Chooses Redis' or Valkey's [`Rules`] for each JSON command, and logs writes so that replicas and the AOF reproduce
+//! the same document. A [`Mark`] records the rules in the letter case of a logged command's name.
 //!
-//! | the command comes from | its rules are those of |
+//! | command source | rules are chosen by |
 //! |---|---|
-//! | a client | `server-identity`. What only Redis has keeps its rules |
-//! | the master, the AOF, a slot migration | its [`Mark`], or else the server that has logged it |
+//! | a client | `server-identity`. Redis-only features always follow Redis' rules |
+//! | the master, the AOF, a slot migration | the command's [`Mark`], or else the server that logged it |
 
 use super::valkey::{self, Parser, Verdict};
 use crate::common::prelude::*;
@@ -36,13 +37,13 @@ pub(super) fn is_from_file(cx: &Cx<'_>) -> bool {
     cx.session.must_obey() && !cx.session.is_any(SessionFlags::MASTER | SessionFlags::IMPORT)
 }
 
-/// Returns the mark of a logged command. One from a stock server's connection has none, however it is spelled.
+/// Returns a logged command's mark. A command received from a stock server has none, regardless of its letter case.
 fn mark_of(cx: &Cx<'_>, name: &[u8]) -> Option<Mark> {
     let counts = is_from_file(cx) || cx.session.must_obey() && cx.session.json_writer() == Writer::Balas;
     counts.then(|| Mark::of(name))?
 }
 
-/// Returns the server that has given a command its form. That is Balas for one from a client.
+/// Returns the kind of server that logged a command. Commands from clients count as Balas.
 pub(super) fn writer(cx: &Cx<'_>, name: &[u8]) -> Writer {
     if mark_of(cx, name).is_some() { Writer::Balas } else { cx.session.json_writer() }
 }
@@ -79,7 +80,7 @@ pub(super) fn write(cx: &mut Cx<'_>, args: &mut Args<'_>, in_redis: Handler, par
     result
 }
 
-/// Returns the mark that the command needs in the log, if any.
+/// Runs a write with Redis' rules. Also returns the mark that it needs in the log, if any.
 fn write_as_redis(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -129,7 +130,7 @@ pub(super) fn log_document(cx: &mut Cx<'_>, rules: Rules, key: &[u8]) {
         return cx.keys.rewrite(&[b"DEL", key]);
     };
     cx.keys.rewrite(&[&Mark { rules, is_portable: true }.on(b"JSON.SET"), key, b"$", &text]);
-    // In Valkey, JSON.SET has removed the time to live.
+    // Log the TTL again, because Valkey's JSON.SET removes it.
     if let Some(at_ms) = cx.keys.held(key).and_then(Entry::expire_at_ms) {
         cx.keys.rewrite(&[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
     }

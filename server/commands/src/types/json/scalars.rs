@@ -47,7 +47,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     Ok(())
 }
 
-/// In an array that stock stores as doubles, a result that is not finite gets the error for integers.
+/// Whether a non-finite result must be reported as an overflow. Redis does that in arrays that it stores as doubles.
 fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &Location) -> bool {
     let document = cx.keys.find_typed::<JsonValue>(key).ok().flatten();
     document.is_some_and(|document| document.root().is_among_doubles(location))
@@ -88,7 +88,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn toggle(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    // Only in Valkey is the path optional.
+    // The path is optional only in Valkey.
     if args.left() != 2 {
         return Err(ReplyError::arity("json.toggle"));
     }

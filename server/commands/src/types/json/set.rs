@@ -11,11 +11,11 @@ use store::lazyfree;
 
 const NOT_AT_ROOT: ReplyError = ReplyError::of_state("ERR new objects must be created at the root");
 
-/// The document has no place for a path.
+/// Returns the error for a path that cannot be written in this document.
 fn no_target(reason: impl std::fmt::Display) -> ReplyError {
     error(reason).with_kind(ErrorKind::State)
 }
-/// A smaller document is freed at once when it is replaced.
+/// The minimum size at which a replaced document is freed in the background.
 const LAZY_BYTES_MIN: usize = 256 << 10;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -90,7 +90,8 @@ fn finish(cx: &mut Cx<'_>, key: &[u8], is_written: bool, event: &str) -> Handler
     Ok(())
 }
 
-/// Returns whether a place has got the value. The error for a key of another type comes before that for the value.
+/// Writes `value` at `path`, and returns whether anything was written. A wrong key type is reported before an invalid
+/// value.
 fn write(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -129,7 +130,7 @@ fn write(
     Ok(true)
 }
 
-/// Returns the places after the first one.
+/// Returns all matched locations except the first.
 fn further_places(target: &Target) -> &[json::Location] {
     if let Target::Matches(locations) = target { locations.get(1..).unwrap_or_default() } else { &[] }
 }
@@ -138,7 +139,8 @@ fn copied_bytes(target: &Target, value: &Value) -> usize {
     further_places(target).len().saturating_mul(value.memory_bytes())
 }
 
-/// A path can match a value many times, so this is at most the size of the document.
+/// Returns the size of the values replaced at all matches but the first. It is capped at the document's size, because a
+/// path can match a value many times.
 fn replaced_bytes(root: &Value, target: &Target) -> usize {
     let old = further_places(target).iter().filter_map(|location| root.at(location));
     old.map(View::memory_bytes).sum::<usize>().min(root.memory_bytes())
@@ -163,7 +165,8 @@ enum Place {
     Nowhere,
 }
 
-/// As in stock, all paths refer to the documents as they were before the command. Nothing can fail after they were found.
+/// JSON.MSET. As in Redis, all paths are resolved against the documents as they were before the command. Nothing can
+/// fail once the writes begin.
 fn mset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !args.left().is_multiple_of(3) {
         return Err(ReplyError::arity("json.mset"));

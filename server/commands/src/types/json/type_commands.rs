@@ -1,4 +1,4 @@
-//! The command tables of JSON documents, and their part in the commands for keys of any type.
+//! The `TypeCommands` implementation for JSON documents.
 
 use super::{arrays, get, inspect, remove, scalars, set};
 use crate::common::prelude::*;

@@ -16,7 +16,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// `text` is the command's word for [`Form::Text`].
+    /// Parses a FORMAT argument. `text` is the command's keyword for [`Form::Text`].
     pub(super) fn named(word: &[u8], text: &str) -> Result<Form, ReplyError> {
         let forms = [(text, Form::Text), ("EXPAND1", Form::NativeScalars), ("EXPAND", Form::Native)];
         let found = forms.into_iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));

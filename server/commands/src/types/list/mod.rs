@@ -175,7 +175,7 @@ pub(super) fn move_element(
         return Ok(());
     };
     cx.keys.find_typed::<ListValue>(to)?;
-    // As in Redis, clients hear of the destination first.
+    // As in Redis, clients are notified about the destination first.
     cx.keys.note_write(cx.keys.db(), to);
     let Some(moved) = cx.keys.typed_mut::<ListValue>(from)?.and_then(|mut list| list.pop(from_end, limits))
     else {
@@ -251,7 +251,7 @@ fn ltrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, start, stop) = (args.key()?, args.i64()?, args.i64()?);
     let list = cx.keys.typed_mut::<ListValue>(key)?;
     if let Some(removed) = list.map(|mut list| list.trim(start, stop, &cx.settings.limits)) {
-        // As in Redis, clients hear of LTRIM even if it has removed nothing.
+        // As in Redis, clients are notified even if LTRIM removed nothing.
         if removed == 0 {
             cx.keys.record_changes();
         }

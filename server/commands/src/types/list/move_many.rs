@@ -1,4 +1,4 @@
-//! LMOVEM and BLMOVEM. They are logged as a pop and a push, which all replicas have.
+//! LMOVEM and BLMOVEM. They are logged as a pop and a push, which all replicas support.
 
 use super::{end, pop_event, push_event, wait};
 use crate::common::prelude::*;
@@ -56,7 +56,7 @@ impl<'a> Move<'a> {
             return Ok(());
         }
         cx.keys.find_typed::<ListValue>(to)?;
-        // As with LMOVE, clients hear of the destination first.
+        // As with LMOVE, clients are notified about the destination first.
         cx.keys.note_write(cx.keys.db(), to);
         let mut source = cx.keys.get_or_create::<ListValue>(from)?;
         let mut moved: Vec<_> =
@@ -79,14 +79,14 @@ impl<'a> Move<'a> {
         Ok(())
     }
 
-    /// `is_all`: the source had no other elements.
+    /// Logs the move as a pop and a push. `is_all` is true if all of the source's elements were moved.
     fn log(&self, cx: &mut Cx<'_>, pushed: &[Vec<u8>], is_all: bool) {
         let (name, far_end) =
             if self.to_end == End::Head { (b"LPUSH", End::Tail) } else { (b"RPUSH", End::Head) };
         let push: Vec<&[u8]> = [name, self.to].into_iter().chain(pushed.iter().map(Vec::as_slice)).collect();
         let count = pushed.len().to_string();
         let pop = |end| vec![wait::name(end), self.from, count.as_bytes()];
-        // A list that is empty for a moment would lose its expiry.
+        // When a whole list moves onto itself, push first. Otherwise, the key would be deleted and lose its expiry.
         let commands =
             if is_all && self.from == self.to { [push, pop(far_end)] } else { [pop(self.from_end), push] };
         commands.iter().for_each(|command| cx.keys.rewrite(command));

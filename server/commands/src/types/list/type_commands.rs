@@ -1,4 +1,4 @@
-//! The command tables of lists, and their part in the commands for keys of any type.
+//! The `TypeCommands` implementation for lists.
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;

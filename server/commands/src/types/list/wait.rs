@@ -1,4 +1,4 @@
-//! The list commands that block. They are logged as commands that do not, such as LPOP for BLPOP.
+//! Blocking list commands. They are logged as their non-blocking equivalents, such as LPOP for BLPOP.
 
 use super::{end, move_element, pop_event, pop_many};
 use crate::common::prelude::*;

@@ -30,7 +30,8 @@ fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k
     Ok(held.collect())
 }
 
-/// If the first key is named again, both get the same reference. [`intersect`] skips such a set.
+/// Returns the unexpired members of each set. Repeats of the first key share one reference, so that [`intersect`] can
+/// skip them.
 fn live<'k>(
     sets: &'k [Option<Ref<'_, SetValue>>],
     names: &[&[u8]],
@@ -56,7 +57,7 @@ fn intersect<'k>(sets: &[Option<LiveMembers<'k>>], show: impl FnMut(Element<'k>)
 
 /// Calls `show` for each member of `set` that is in all `others`.
 ///
-/// Looks up many members in one of the sets before the next, because its memory is in the processor's cache then.
+/// Members are checked in batches, one set at a time, for better cache locality.
 fn select<'k>(
     set: LiveMembers<'k>,
     others: &[LiveMembers<'_>],
@@ -88,7 +89,8 @@ fn select<'k>(
     }
 }
 
-/// The number of sets up to which members are looked up in the sets before. For more sets, it is faster to build the union.
+/// The maximum number of sets that are deduplicated by looking members up in the preceding sets. With more, it is
+/// faster to build the union.
 const FEW_SETS: usize = 3;
 
 /// Calls `show` once for each member that is in any of the sets.
@@ -113,7 +115,7 @@ fn unite(sets: &[Option<LiveMembers<'_>>], limits: &Limits, mut show: impl FnMut
 /// Returns a set with the members of all sets.
 fn union_of(sets: &[LiveMembers<'_>], limits: &Limits) -> SetValue {
     let mut union = SetBuilder::default();
-    // The builder keeps duplicates until its end, so a set that is named again is left out.
+    // Skip repeated sets, because the builder keeps duplicates until `build`.
     let mut seen = foldhash::HashSet::default();
     let distinct =
         sets.iter().filter(|live| sets.len() <= FEW_SETS || seen.insert(std::ptr::from_ref(live.set)));
@@ -131,8 +133,8 @@ enum Operation {
 type Expiries = foldhash::HashMap<Vec<u8>, i64>;
 
 impl Operation {
-    /// Returns the expiries that members of the result get from the sets: the last one in a union, and otherwise the first.
-    /// No expiry counts as the latest.
+    /// Returns the expiry that each member of the result inherits: the latest for a union, and otherwise the earliest.
+    /// Having no expiry counts as the latest.
     fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> Expiries {
         let choose = if matches!(self, Operation::Unite) { i64::max } else { i64::min };
         let mut expiries = Expiries::default();
@@ -248,8 +250,8 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
     store_timed(cx, to, result, &expiries, event)
 }
 
-/// Stores the result of sets with members that expire. Logs it instead of the command, because replicas and the AOF would
-/// also use the members that have expired.
+/// Stores a result computed from sets with member TTLs. Logs the result instead of the command, because a replay on a
+/// replica or from the AOF would include expired members.
 #[cold]
 fn store_timed(
     cx: &mut Cx<'_>,

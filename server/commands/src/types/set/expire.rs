@@ -23,8 +23,8 @@ impl TimedCommands for SetValue {
     const REMOVE: Action = Action { command: b"SREM", event: "srem" };
 }
 
-/// Parses all arguments that are left. `option` gets those before and after `MEMBERS nummembers member …`, and reads those
-/// that it knows.
+/// Parses the remaining arguments, and returns the list in `MEMBERS nummembers member …`. Calls `option` at every other
+/// argument, to consume the options that it recognizes.
 fn members<'a>(
     args: &mut Args<'a>,
     mut option: impl FnMut(&mut Args<'a>) -> HandlerResult,

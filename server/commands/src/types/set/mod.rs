@@ -44,7 +44,7 @@ fn srem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Removes members, and the set if it is empty then. Returns how many existed.
+/// Removes members, and deletes the set if it becomes empty. Returns how many were removed.
 fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, ReplyError> {
     let removed = match cx.keys.timed_mut::<SetValue>(key, members.iter())? {
         Some(mut set) => members.iter().filter(|member| set.remove(member)).count(),
@@ -57,7 +57,7 @@ fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, Reply
     Ok(removed)
 }
 
-/// The member takes its expiry along, unless the destination has it already.
+/// SMOVE. The member keeps its expiry, unless the destination already contains that member.
 fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from, to, member) = (args.key()?, args.key()?, args.bytes()?);
     cx.keys.expire_fields(from, [member]);

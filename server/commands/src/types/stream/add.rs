@@ -12,7 +12,7 @@ struct Options<'a> {
     to: Option<TrimTo>,
     approximate: bool,
     limit: Option<i64>,
-    /// The position of the threshold among all arguments. `~` or `=` may stand before it.
+    /// The argument index of the threshold, which may be preceded by `~` or `=`.
     threshold_at: usize,
     no_mkstream: bool,
     new_id: Option<NewId>,
@@ -220,7 +220,7 @@ fn add_with_options(
     Ok(())
 }
 
-/// Replies with the ID of the entry that a message has become before.
+/// Replies to a duplicate message with the ID of the original entry.
 fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: Message<'_>, entry: Option<StreamId>) {
     report_change(cx, key);
     let Some(entry) = entry else { return cx.reply.null() };
@@ -292,7 +292,8 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if trimmed.count() > 0 {
             cx.keys.changed_by(trimmed.count() as usize, key, Classes::STREAM, "xtrim");
         } else {
-            // As with XACK, neither WATCH nor subscribers notice pending entries that were deleted before.
+            // Only pending references to already deleted entries changed. As with XACK, this triggers neither WATCH nor
+            // an event.
             cx.keys.changed_quietly(trimmed.acknowledged.len());
         }
         cx.keys.effects().keep_out_of_log();
@@ -334,7 +335,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let stream = cx.keys.stream_mut(key)?.ok_or(ReplyError::NO_SUCH_KEY)?;
     let groups_changed = stream.set_id(last_id, entries_added, max_deleted).map_err(state_error)?;
     if groups_changed {
-        // Redis does not change the groups by itself.
+        // Log the group changes explicitly, because Redis' XSETID does not update groups.
         cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         super::log::progress_of_all(cx, key);
     }

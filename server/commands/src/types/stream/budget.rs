@@ -6,7 +6,7 @@ use crate::common::prelude::*;
 use protocol::Reply;
 use std::cell::Cell;
 
-/// No entry takes fewer bytes in a reply.
+/// A lower bound on an entry's size in a reply.
 const ENTRY_BYTES_MIN: usize = 16;
 
 pub(super) struct Budget {
@@ -30,7 +30,7 @@ impl Budget {
         }
     }
 
-    /// Reads the next option if it is a limit. Returns whether it is.
+    /// Parses COUNT, MAXCOUNT or MAXSIZE. Returns false if the next argument is none of these.
     pub(super) fn read(&mut self, args: &mut Args<'_>) -> Result<bool, ReplyError> {
         if option(args, "COUNT") {
             self.per_stream = args.i64()?.max(0) as usize;

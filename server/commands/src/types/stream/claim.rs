@@ -77,7 +77,7 @@ fn integer(args: &mut Args<'_>, error: &'static str) -> Result<i64, ReplyError> 
 /// The options of XCLAIM.
 #[derive(Default)]
 struct Options {
-    /// The time that IDLE or TIME gives. The last of them counts.
+    /// The delivery time from IDLE or TIME, whichever came last.
     delivery_time_ms: Option<i64>,
     delivery_count: Option<u64>,
     force: bool,
@@ -170,10 +170,10 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn xautoclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    /// The counters of Redis overflow with larger counts.
+    /// Redis' maximum COUNT, above which its counters would overflow.
     const COUNT_MAX: i64 = i64::MAX / 16;
     let target = Target::parse(args)?;
-    // Redis looks the key up first, but reports invalid arguments first.
+    // Redis looks up the key before parsing, but argument errors take precedence.
     let found = target.check(cx);
     let min_idle_ms = integer(args, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?.max(0);
     let start = StreamId::parse_start(args.bytes()?).map_err(stream_error)?;

@@ -15,7 +15,7 @@ enum Outcome {
 /// The arguments of XDELEX and XACKDEL after the key and the group.
 struct Request<'a> {
     references: References,
-    /// They are parsed only if the stream exists.
+    /// The unparsed IDs. They are parsed only if the stream exists.
     ids: IdList<'a>,
 }
 
@@ -66,7 +66,8 @@ impl Deletion {
         Outcome::Deleted
     }
 
-    /// Removes the references, and reports and logs the changes. They count as `changes`, or as one if only references were removed.
+    /// Removes pending references, then records and logs the changes. Counts `changes` changes, or one if only
+    /// references were removed.
     fn finish(mut self, cx: &mut Cx<'_>, key: &[u8], mut changes: usize) -> HandlerResult {
         if !self.unreferenced.is_empty()
             && let Some(stream) = cx.keys.stream_mut(key)?
@@ -133,7 +134,7 @@ fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.reply.integer(match was_pending.then(|| deletion.delete(stream, id, name)) {
             None => Outcome::NotFound,
             Some(Outcome::StillReferenced) => Outcome::StillReferenced,
-            // An entry that was pending counts as deleted even if that has happened before.
+            // A pending entry is reported as deleted even if it was already gone from the stream.
             Some(_) => Outcome::Deleted,
         } as i64);
         was_pending

@@ -39,7 +39,7 @@ impl Options {
     }
 }
 
-/// Reports whether consumer groups have changed. WATCH does not notice it.
+/// Records a consumer group change and publishes `event`, if `has_changed` is set. This does not trigger WATCH.
 fn report_change(cx: &mut Cx<'_>, key: &[u8], has_changed: bool, event: &str) {
     cx.keys.changed_quietly(usize::from(has_changed));
     if has_changed {
@@ -150,7 +150,8 @@ fn xgroup_delconsumer(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let group = group_mut(cx, key, name)?;
     let pending = group.remove_consumer(consumer);
     if pending.is_some() {
-        // On an older replica, the released entries belong to the consumer without a name, and must not go with it.
+        // An older replica assigns entries released by XNACK to the consumer with the empty name. Log them again, so
+        // that they survive that consumer's deletion.
         let released = consumer.is_empty().then(|| group.released()).into_iter().flatten();
         let released: Vec<_> = released.map(|(id, pending)| (id, pending.delivery_count)).collect();
         if !released.is_empty() {

@@ -13,7 +13,7 @@ pub(super) struct Sender<'a> {
     pub idempotent_id: Option<&'a [u8]>,
 }
 
-/// Reads one of the two options into `sender`. Returns false if the next argument is something else.
+/// Parses IDMP or IDMPAUTO into `sender`. Returns false if the next argument is neither.
 pub(super) fn take_sender<'a>(
     args: &mut Args<'a>,
     sender: &mut Option<Sender<'a>>,
@@ -84,7 +84,8 @@ fn xcfgset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// The master and the AOF can also name an entry that was removed, and replace a record that has not expired here yet.
+/// XIDMPRECORD. A command from the master or the AOF may refer to a deleted entry, or replace a record that has not
+/// expired here yet.
 fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let message = Message { producer: args.bytes()?, idempotent_id: args.bytes()? };
@@ -116,7 +117,7 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Reports a change of the records or their limits, which the caller logs. WATCH does not notice it.
+/// Records a change to the idempotency records or their limits, without triggering WATCH. The caller logs the change.
 pub(super) fn report_change(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.note_extended_stream(key);
     cx.keys.changed_quietly(1);

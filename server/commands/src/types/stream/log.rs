@@ -1,5 +1,5 @@
-//! Logs what commands have done to consumer groups. The logged commands set the result, which does not depend
-//! on the time when they run.
+//! Logs changes to consumer groups. The logged commands set the resulting state directly, so replay does not depend on
+//! the current time.
 
 use super::*;
 use keyspace::types::stream::{Acknowledged, Group as ConsumerGroup, Trimmed};
@@ -62,9 +62,9 @@ pub(super) fn claim(cx: &mut Cx<'_>, key: &[u8], group: &[u8], owned: &Owned<'_>
     ]);
 }
 
-/// Logs the first delivery of entries that are pending from now on.
+/// Logs the first delivery of entries, which makes them pending.
 ///
-/// Balas counts them as read by their XCLAIM commands. Redis does not, so the group's progress follows.
+/// Balas infers the group's read count from the XCLAIM commands. Redis does not, so XGROUP SETID is logged after them.
 pub(super) fn delivery(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -81,8 +81,7 @@ pub(super) fn delivery(
     progress.with_command(key, group, |command| cx.keys.effects().follow_up(db, command));
 }
 
-/// Logs the delivery times and counts of entries that were delivered again. Neighbours with the same count share a
-/// command.
+/// Logs the delivery times and counts of redelivered entries. Adjacent entries with the same count share a command.
 pub(super) fn redelivery(cx: &mut Cx<'_>, key: &[u8], (name, consumer): (&[u8], &[u8]), ids: &[StreamId]) {
     let Some(group) = cx.keys.held_stream(key).and_then(|stream| stream.group(name)) else { return };
     let counts: Vec<_> = ids.iter().filter_map(|&id| Some((id, group.pending(id)?.delivery_count))).collect();
@@ -139,7 +138,7 @@ pub(super) fn trim(cx: &mut Cx<'_>, key: &[u8], trimmed: &Trimmed, len: usize) {
     wrapped(cx, key, |log| log.trim_acknowledged(&trimmed.from_middle));
 }
 
-/// Logs that entries were released, with their delivery counts. Neighbours that are alike share a command.
+/// Logs entries released by XNACK, with their delivery counts. Adjacent entries with the same state share a command.
 pub(super) fn release(cx: &mut Cx<'_>, key: &[u8], group: &[u8], released: &[(StreamId, u64)]) {
     if !cx.keys.is_logged() {
         return;
@@ -162,7 +161,7 @@ pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
 
 type WrappingLog<'a> = Wrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
 
-/// Calls `log` if the log is active.
+/// Calls `log` to write commands wrapped in EVAL, if the write log is active.
 pub(super) fn wrapped(cx: &mut Cx<'_>, key: &[u8], log: impl FnOnce(&mut WrappingLog<'_>)) {
     if cx.keys.is_logged() {
         log(&mut Wrapper { key, emit: &mut |command| cx.keys.log_also(command) });

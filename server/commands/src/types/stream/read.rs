@@ -31,7 +31,7 @@ struct Reader<'a> {
     consumer: &'a [u8],
 }
 
-/// Stands for the ID `>` of XREADGROUP: entries that the group has not read yet.
+/// Represents XREADGROUP's `>` ID: entries that the group has not read yet.
 const NEW: StreamId = StreamId::MAX;
 
 impl<'a> Query<'a> {
@@ -189,7 +189,8 @@ fn wait(cx: &mut Cx<'_>, query: &Query<'_>, after: &[StreamId]) {
     };
     crate::exec::wait::wait(cx, awaits, &query.keys, deadline_ms, argv);
     if let (Some(reader), Some(min_idle_ms)) = (query.reader, query.min_idle_ms) {
-        // An entry that is delivered from now on becomes idle after all that are pending.
+        // Future deliveries become idle later than any current pending entry, so the oldest one determines the retry
+        // time.
         let groups = query.keys.iter().filter_map(|key| cx.keys.held_stream(key)?.group(reader.group));
         let oldest_ms =
             groups.filter_map(ConsumerGroup::next_claim_delivery_time_ms).fold(cx.now_ms, i64::min);
@@ -310,7 +311,7 @@ fn claim_and_deliver(
     reader: Reader<'_>,
     query: &Query<'_>,
 ) -> Result<bool, ReplyError> {
-    // Time has made the command run again, not a write.
+    // A retry can be triggered by a timer rather than a write, so writes may be paused.
     if cx.is_retry && cx.server.data.are_writes_paused() {
         return Ok(false);
     }

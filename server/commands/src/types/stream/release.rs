@@ -55,7 +55,7 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.note_extended_stream(key);
         cx.keys.effects().keep_out_of_log();
         log::release(cx, key, name, &released);
-        // For XREADGROUP CLAIM.
+        // Wake clients blocked in XREADGROUP CLAIM.
         cx.keys.wake(key);
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The command tables of streams, and their part in the commands for keys of any type.
+//! The `TypeCommands` implementation for streams.
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;

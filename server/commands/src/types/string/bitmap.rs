@@ -21,14 +21,14 @@ fn offset(cx: &Cx<'_>, text: &[u8], width: Option<u32>) -> Result<u64, ReplyErro
     offset.filter(is_allowed).map(|offset| offset as u64).ok_or(OFFSET)
 }
 
-/// Returns the bytes that contain the bits from `first` to `last`, as far as a string of `len` bytes has them.
+/// Returns the byte range that contains bits `first..=last`, clamped to `len` bytes.
 fn bytes_of((first, last): (u64, u64), len: usize) -> Range<usize> {
     len.min((first / 8) as usize)..len.min((last / 8) as usize + 1)
 }
 
-/// Changes the string at `key`, and extends it so that it has the bit `last_changed`. Each of the `steps` names the first
-/// and last bit that it touches. `change` gets it with these bytes, as far as they exist, and returns the number of changes
-/// that it made. Extending the string counts as a change if there is no other.
+/// Modifies the string at `key`, extending it to include bit `last_changed`. Each step specifies the first and last bit
+/// that it touches. `change` is called with the step and the existing bytes in that range, and returns its number of
+/// changes. Extending the string counts as one change if there are no others.
 fn change_bits<T>(
     cx: &mut Cx<'_>,
     key: &[u8],
@@ -111,8 +111,8 @@ fn bit_range(len: usize, start: i64, end: i64, by_bits: bool) -> Option<(u64, u6
     (start <= end).then(|| ((start * unit) as u64, (end * unit + unit - 1) as u64))
 }
 
-/// Calls `visit` for the pieces of a string that contain a range of bits, until it returns a position in its piece. It also
-/// gets the part of the range in this piece. Returns the position in the string.
+/// Calls `visit` with each piece of the string that overlaps a bit range, and the overlap relative to that piece. Stops
+/// when `visit` returns a position, and returns that position relative to the whole string.
 fn search_pieces(
     entry: &Entry,
     (first, last): (u64, u64),
@@ -133,7 +133,7 @@ fn search_pieces(
 
 #[multiversion(targets("x86_64+popcnt"))]
 fn count_ones(bytes: &[u8]) -> u64 {
-    // Memory delivers more bytes per second from several places at once than from one.
+    // Reading several regions in parallel gives higher memory bandwidth than one sequential scan.
     const PARTS: usize = 4;
     let lines = bytes.as_chunks::<64>().0;
     let per_part = lines.len() / PARTS;
@@ -381,8 +381,8 @@ fn run_ops(ops: &[(Field, Op)], bytes: &mut [u8], replies: &mut Vec<Option<i64>>
 /// The operations of BITFIELD that work on one part of a string, with its first and last bit.
 type Step<'a> = ((u64, u64), &'a [(Field, Op)]);
 
-/// Divides the operations where they jump, so that no bytes in between are copied if the string is shared. The positions of
-/// the fields become relative to the first byte of their step.
+/// Groups consecutive operations with nearby offsets, so that the bytes between groups are not copied if the string is
+/// shared. Field offsets become relative to the first byte of their group.
 fn steps(ops: &mut [(Field, Op)]) -> impl Iterator<Item = Step<'_>> {
     const NEAR_BITS: u64 = 8 * keyspace::entry::INLINE_MAX as u64;
     ops.chunk_by_mut(|(a, _), (b, _)| a.at.abs_diff(b.at) <= NEAR_BITS).map(|ops| {

@@ -6,9 +6,9 @@ use keyspace::StringRef;
 use multiversion::multiversion;
 use std::borrow::Cow;
 
-/// The number of bytes that are combined at once, so that the result stays in the processor's cache.
+/// The number of bytes combined per step, small enough for the result to stay in the CPU cache.
 const CACHED_PIECE: usize = 1024;
-/// The same if a source is not plain, so that a compressed one is decoded only once.
+/// The step size if any source is not a plain string, large enough that a compressed string is decoded only once.
 const DECODED_PIECE: usize = *keyspace::compression::LENGTHS.end();
 
 #[derive(Clone, Copy, PartialEq)]
@@ -58,7 +58,7 @@ impl<'v> Source<'v> {
         !matches!(self, Source::String(string) if string.as_plain().is_none())
     }
 
-    /// Returns the bytes from `start` to `end`, as far as they exist.
+    /// Returns the bytes in `start..end`, clamped to the string's length.
     fn piece(&self, start: usize, end: usize) -> Cow<'_, [u8]> {
         let string = match self {
             Source::String(string) => *string,
@@ -108,13 +108,13 @@ impl Combine {
         }
     }
 
-    /// Whether all servers have the operation. Redis has the others since 8.2.
+    /// Whether all servers support this operation. The others were added in Redis 8.2.
     fn is_classic(self) -> bool {
         matches!(self, Combine::And | Combine::Or | Combine::Xor | Combine::Not)
     }
 }
 
-/// Combines the bytes of `source` into those of `result`, as far as both have some.
+/// Combines `source` into `result`, up to the length of the shorter one.
 #[multiversion(targets("x86_64+avx2"))]
 fn merge<F: Fn(u8, u8) -> u8>(result: &mut [u8], source: &[u8], combine: F) {
     result.iter_mut().zip(source).for_each(|(a, b)| *a = combine(*a, *b));
@@ -151,7 +151,7 @@ fn bitconvert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// `is_portable`: all servers know the name of the command.
+/// Runs BITOP and stores the result. `is_portable` is true if all servers know the command's name.
 fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResult {
     let &(name, combine) = OPERATIONS.iter().find(|(name, _)| args.flag(name)).ok_or(ReplyError::SYNTAX)?;
     let target = args.key()?;

@@ -57,7 +57,7 @@ fn incrbyfloat(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         None => cx.keys.insert(key, NewValue::Plain(&text), None),
     }
     cx.keys.changed(key, Classes::STRING, "incrbyfloat");
-    // The log gets the result, because INCRBYFLOAT could give another one on another machine.
+    // Log the result, because floating-point arithmetic may differ between machines.
     cx.keys.rewrite(&[b"SET", key, &text, b"KEEPTTL"]);
     cx.reply.bulk(&text);
     Ok(())

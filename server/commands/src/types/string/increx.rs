@@ -14,7 +14,7 @@ trait Number: Copy {
     const MIN: Self;
     const MAX: Self;
     const EVENT: &str;
-    /// What an argument is not, if it cannot be parsed.
+    /// Completes the parse error message "… is not …".
     const EXPECTED: &str;
 
     fn parse(text: &[u8]) -> Option<Self>;
@@ -131,7 +131,7 @@ struct Options<'a> {
     /// SATURATE: a sum beyond a bound becomes the bound. Otherwise, nothing changes.
     saturates: bool,
     expiry: ExpiryOption<'a>,
-    /// ENX: an expiry that the key already has stays.
+    /// ENX: keep the key's existing expiry, if it has one.
     keeps_expiry: bool,
 }
 

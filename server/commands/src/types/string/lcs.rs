@@ -63,7 +63,8 @@ impl Lengths {
     }
 }
 
-/// For a smaller table, the check of the free memory would be a large part of the time.
+/// The minimum table size for which free memory is checked. For smaller tables, the check would dominate the running
+/// time.
 const CHECKED_BYTES_MIN: u128 = 16 << 20;
 
 /// A run of bytes that occurs in both strings: its start in each string, and its length.

@@ -21,7 +21,8 @@ use protocol::Reply;
 use session::{Session, SharedString};
 use std::ops::Range;
 
-/// Less than an eighth of a string is copied, because sending it directly keeps the whole string in memory.
+/// A range smaller than an eighth of its string is copied, because sending it directly would keep the whole string in
+/// memory.
 const SENT_DIRECTLY_DIVISOR: usize = 8;
 /// A reference to a shorter compressed string would need about as much memory as its bytes.
 const DEFERRED_MIN_BYTES: usize = 256;
@@ -33,7 +34,7 @@ pub(super) fn reply_value(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyErro
     reply_or_send(cx, key, false)
 }
 
-/// Like [`reply_value`]. If `sends_directly` is set, the connection sends a large string itself.
+/// Like [`reply_value`]. If `sends_directly` is set, a large string is sent without copying it into the reply buffer.
 #[inline]
 fn reply_or_send(cx: &mut Cx<'_>, key: &[u8], sends_directly: bool) -> Result<bool, ReplyError> {
     let takes_compressed = sends_directly || cx.takes_compressed_strings();
@@ -126,7 +127,8 @@ fn reply_in_pieces(
     sends_directly: bool,
 ) {
     reply.bulk_head(string.len());
-    // If nobody else needs the old string, the reply must not keep it from settling.
+    // Reference the base string only if it is already shared. Otherwise, the reply would prevent merging the patches
+    // into it.
     let (base, mut at) = (string.shared_base().filter(|_| sends_directly), 0);
     for piece in string.pieces(0..string.len()) {
         match base.and_then(|base| large_part_of(base, session, |_| at..at + piece.len())) {
@@ -138,7 +140,7 @@ fn reply_in_pieces(
     reply.raw(b"\r\n");
 }
 
-/// Restores the usual representation of a long string, if this is possible now. Otherwise, each reply would copy it.
+/// Merges a patched string back into one contiguous buffer, if possible. Otherwise, every reply would have to copy it.
 #[cold]
 fn settle(cx: &mut Cx<'_>, key: &[u8]) {
     while cx.keys.get_mut(key).is_some_and(|mut entry| entry.settle_string()) {}

@@ -41,13 +41,13 @@ impl<'a> SetOptions<'a> {
         Ok(o)
     }
 
-    /// Whether the conditions allow to set the key.
+    /// Whether the conditions allow setting the key.
     fn allow(&self, cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
         if self.must_exist.is_none() && self.comparison.is_none() && !self.get {
             return Ok(true);
         }
         if self.comparison.is_some() && cx.settings.identity == Identity::Redis {
-            // Redis counts the comparison as another use.
+            // Redis counts the comparison as an additional key access.
             cx.keys.find(key);
         }
         let value = cx.keys.find(key).map(Entry::value);
@@ -129,7 +129,8 @@ pub(super) fn log_set(cx: &mut Cx<'_>, key: &[u8], value: &[u8], expiry: Expiry)
     }
 }
 
-/// With GET, SET returns the value of its key. With a comparison, it only reads it.
+/// Returns SET's key flags. With GET, the old value is returned to the client. With a comparison, it is read but not
+/// returned.
 pub(super) fn set_key_flags(argv: Argv<'_>) -> KeyFlags {
     let mut options = argv.iter().skip(3);
     if options.clone().any(|word| word.eq_ignore_ascii_case(b"GET")) {
@@ -184,7 +185,7 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Records that MSETEX has set a key. The forks publish its two events in opposite orders.
+/// Records that MSETEX has set a key. Redis and Valkey publish the `set` and `expire` events in opposite orders.
 fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
     let (expires, identity) = (matches!(expiry, Expiry::At(_)), cx.settings.identity);
     if expires && identity == Identity::Redis {

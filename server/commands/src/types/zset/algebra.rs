@@ -63,7 +63,7 @@ struct Query<'a> {
     limit: i64,
 }
 
-/// The use of the result, which decides what options there are.
+/// What the command does with the result, which determines the valid options.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Reply,

@@ -1,4 +1,4 @@
-//! ZMOVE, BZMOVE and ZMOVEMEMBER. They are logged as ZREM and ZADD, which all replicas have.
+//! ZMOVE, BZMOVE and ZMOVEMEMBER. They are logged as ZREM and ZADD, which all replicas support.
 
 use super::pop::{End, end_to_pop};
 use super::range::NOT_SCORES;

@@ -51,7 +51,8 @@ impl<'a> Bounds<'a> {
         }
     }
 
-    /// Ends the ranks before the first member that is outside a lexical range. With different scores, there can be one.
+    /// Truncates `ranks` at the first member outside a lexicographic range. Such a member can exist if the scores
+    /// differ.
     fn trim(&self, zset: &ZSetValue, ranks: Range<usize>, reverse: bool) -> Range<usize> {
         let Bounds::Lex(range) = self else { return ranks };
         let score_at = |rank| zset.by_rank(rank).map(|(_, score)| score);

@@ -1,4 +1,4 @@
-//! The JSON commands with the rules and replies of Valkey. The crate `json` has its paths and the plans of its writes.
+//! JSON commands with Valkey's semantics and replies. Path evaluation and write planning are in the `json` crate.
 
 pub(super) mod read;
 pub(super) mod syntax;

@@ -1,4 +1,4 @@
-//! The commands that read.
+//! Read-only JSON commands with Valkey's semantics.
 
 use super::super::{ROOT, budget, get as in_redis, inspect, values};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error, finish, integer};
@@ -8,7 +8,7 @@ use json::{Array, Budget, Format, Number, Selection, Value, View};
 use keyspace::types::json::JsonValue;
 use protocol::Reply;
 
-/// Returns all matches, or for the older dialect the first one.
+/// Returns all matches, or only the first for a legacy path.
 fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<Selection<'a>, Error> {
     let matches = path.select(root, budget)?;
     Ok(match matches.first() {
@@ -72,8 +72,8 @@ pub(crate) fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Lets `tell` reply with the matches of a path, and whether it has the older dialect. A missing key gets a null, and so does a missing
-/// or invalid path if the command `is_lenient`.
+/// Calls `tell` with a path's matches and whether it is a legacy path. Replies with null for a missing key, and also
+/// for a missing or invalid path if `is_lenient` is set.
 fn with_matches(
     cx: &mut Cx<'_>,
     (key, path): (&[u8], &[u8]),
@@ -97,7 +97,8 @@ fn key_and_path<'a>(args: &mut Args<'a>) -> Result<(&'a [u8], &'a [u8]), ReplyEr
     finish(args).map(|()| both)
 }
 
-/// Replies with a number for each match, or for the older dialect with the first one. A match of another type has none.
+/// Replies with a number for each match, or only the first number for a legacy path. A match of the wrong type is
+/// `None`.
 fn numbers(
     reply: &mut Reply<'_>,
     all: impl ExactSizeIterator<Item = Option<i64>>,
@@ -144,7 +145,7 @@ pub(crate) fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     lengths(cx, args, Error::NotObject, |value| Some(value.as_object()?.len()))
 }
 
-/// A path of the older dialect gets the names of the first object that has any.
+/// JSON.OBJKEYS. For a legacy path, replies with the keys of the first non-empty object.
 pub(crate) fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     with_matches(cx, key_and_path(args)?, true, |reply, matches, is_legacy| {
         let mut objects: Vec<_> = matches.into_iter().map(View::as_object).collect();
@@ -162,7 +163,7 @@ pub(crate) fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-/// Lets `tell` reply for each match, or for the older dialect for the first one.
+/// Calls `tell` to write the reply for each match, or only the first for a legacy path.
 fn each(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
@@ -234,7 +235,7 @@ pub(crate) fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
-/// Returns the first index of `wanted` from `start` to before `end`, or -1. The ends 0 and -1 are that of the array.
+/// Returns the first index of `wanted` in `start..end`, or -1. An `end` of 0 or -1 means the end of the array.
 fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
     let (start, end) = (start.max(0), if matches!(end, -1 | 0) { array.len() as i64 } else { end.max(0) });
     let found = array.range(start as usize..end as usize).position(|element| is_equal(element, wanted));

@@ -1,4 +1,4 @@
-//! Reads the arguments of the commands that write.
+//! Parses the arguments of JSON write commands as Valkey does.
 
 use super::super::ROOT;
 use super::{SYNTAX, arity, error, finish, integer};
@@ -26,7 +26,7 @@ impl<'a> Request<'a> {
 type Parsed<'a> = Result<Option<Request<'a>>, ReplyError>;
 pub(crate) type Parser = for<'a> fn(&mut Args<'a>) -> Parsed<'a>;
 
-/// Reads the key, the path if there is one, and what `operation` takes.
+/// Parses the key and the optional path, then calls `operation` to parse the remaining arguments.
 fn one<'a>(
     args: &mut Args<'a>,
     operation: impl FnOnce(&mut Args<'a>) -> Result<Operation<'a>, ReplyError>,

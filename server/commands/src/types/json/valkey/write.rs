@@ -1,4 +1,5 @@
-//! Runs the commands that write. One that would mean something else in Redis is logged as its [effects](Effect).
+//! Runs JSON writes with Valkey's semantics. A write that would behave differently in Redis is logged as its
+//! [effects](Effect).
 
 use super::super::{budget, document_mut, rules, set, values};
 use super::syntax::{Parser, Request};
@@ -16,7 +17,8 @@ use store::lazyfree;
 
 const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key's path must be root");
 const PORTABLE: Mark = Mark { rules: Rules::Valkey, is_portable: true };
-/// Valkey publishes generic events, and Redis those of modules. Subscribers of both get them.
+/// Valkey publishes JSON events in the generic class, and Redis in the module class. Balas notifies subscribers of
+/// either.
 const EVENTS: Classes = Classes::GENERIC.union(Classes::MODULE);
 
 /// What a write does to its key.
@@ -32,7 +34,7 @@ enum Change {
 /// What Valkey does with a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It does not log it.
+    /// Valkey would reject or ignore the command, and so would not log it.
     Refuses,
     Runs(Agreement),
 }
@@ -81,7 +83,7 @@ fn plan(
     }
 }
 
-/// Plans each write of a command for the documents as they are.
+/// Plans each of a command's writes against the current documents.
 fn plan_all<'k>(
     cx: &mut Cx<'_>,
     request: &Request<'k>,
@@ -101,7 +103,9 @@ fn plan_all<'k>(
     planned.collect()
 }
 
-/// Tells whether Redis would get the same documents. Requires: `changes` are those of [`plan_all`], and have not been applied.
+/// Returns whether Redis would produce the same documents.
+///
+/// Requires: `changes` come from [`plan_all`], and have not been applied.
 fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agreement {
     let (mut budget, mut worst) = (budget::OfKeys::new(cx), Agreement::Full);
     for ((key, write), change) in request.writes().zip(changes) {
@@ -136,7 +140,7 @@ fn agreement<'k>(cx: &Cx<'_>, request: &Request<'k>, changes: &[Change]) -> Agre
     if by_key.values().any(may_interfere) { Agreement::None } else { worst }
 }
 
-/// Tells what Valkey would do with a command, without changing anything.
+/// Determines what Valkey would do with a command, without changing anything.
 pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> Verdict {
     let Ok(Some(request)) = parse(&mut Args::new(argv, 1)) else { return Verdict::Refuses };
     match plan_all(cx, &request, &mut budget::OfKeys::new(cx)) {
@@ -147,7 +151,8 @@ pub(crate) fn compare(cx: &mut Cx<'_>, argv: Argv<'_>, parse: Parser) -> Verdict
     }
 }
 
-/// Runs a command. Returns whether Redis would get the same documents, if it `must_compare`, and otherwise [`Agreement::None`].
+/// Runs a write. If `must_compare` is set, returns whether Redis would produce the same documents. Otherwise, returns
+/// [`Agreement::None`].
 pub(crate) fn write(
     cx: &mut Cx<'_>,
     argv: Argv<'_>,
@@ -214,7 +219,7 @@ fn apply(
     Ok(Done::Document)
 }
 
-/// Sets the document of a key. Returns whether it has had a time to live that it `loses_expiry`.
+/// Stores a document, and removes the key's TTL if `loses_expiry` is set. Returns whether a TTL was removed.
 fn store(cx: &mut Cx<'_>, key: &[u8], new: Value, loses_expiry: bool) -> Result<bool, ReplyError> {
     let has_lost_expiry = loses_expiry && cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
     if has_lost_expiry {
@@ -277,7 +282,7 @@ fn write_one(
     Ok(())
 }
 
-/// A document of JSON.MSET before it is stored.
+/// A working copy of a document that JSON.MSET is changing.
 struct Draft<'k> {
     key: &'k [u8],
     root: Value,
@@ -287,8 +292,8 @@ struct Draft<'k> {
     done: Done,
 }
 
-/// Each write sees the earlier ones, and is skipped if its path has become invalid. They change clones, which share the unchanged
-/// blocks, so that an error leaves all documents as they were.
+/// Runs JSON.MSET. Each write sees the earlier ones, and is skipped if its path has become invalid. The writes are
+/// applied to copy-on-write clones, so an error leaves all documents unchanged.
 fn write_several(
     cx: &mut Cx<'_>,
     writes: &[(&[u8], Write<'_>)],
@@ -339,7 +344,7 @@ fn write_several(
     Ok(())
 }
 
-/// A path of the older dialect gets one result: the last one for numbers and strings, and otherwise the first.
+/// Writes the reply. A legacy path gets a single result: the last one for numbers and strings, and otherwise the first.
 fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &Plan) {
     let number = |result: &Option<Value>| {
         result

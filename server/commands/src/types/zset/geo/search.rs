@@ -17,7 +17,7 @@ use protocol::{Argv, Reply};
 enum Form {
     /// The center and the circle come first. STORE may be an option.
     Radius { by_member: bool, read_only: bool },
-    /// Everything is an option. GEOSEARCHSTORE begins with the destination key.
+    /// GEOSEARCH: the center and the shape are options. GEOSEARCHSTORE begins with the destination key.
     Search { stores: bool },
 }
 
