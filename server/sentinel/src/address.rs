@@ -22,12 +22,12 @@ impl Address {
         (address.port != 0 && address.is_well_formed()).then_some(address)
     }
 
-    /// Returns the addresses with commas between them, or `None` if there are none.
+    /// Joins the addresses with commas. Returns `None` if there are none.
     pub fn list<'a>(addresses: impl IntoIterator<Item = &'a Address>) -> Option<String> {
         addresses.into_iter().map(Address::to_string).reduce(|list, address| list + "," + &address)
     }
 
-    /// Returns whether the host is anything but an IP address.
+    /// Returns whether the host is a name rather than an IP address.
     pub fn has_name(&self) -> bool {
         self.host.parse::<IpAddr>().is_err()
     }

@@ -1,8 +1,8 @@
-//! Reads and rewrites sentinel.conf in the format of Redis, so that either server can continue with the file.
+//! Reads and rewrites sentinel.conf in Redis' format, so that Balas and Redis can use the same file.
 //!
 //! The file also contains directives of the server, such as `port`. They are ignored here, and stay unchanged.
 //!
-//! A setting of one value is a row of [`GLOBAL`] or [`PER_MASTER`]. Both reading and rewriting use the row.
+//! Each single-value setting is a row in [`GLOBAL`] or [`PER_MASTER`], which drives both parsing and rewriting.
 
 use crate::address::Address;
 use crate::settings::{Conf, GlobalOptions, MasterConf, MasterOptions};
@@ -12,13 +12,13 @@ use std::fmt;
 /// An error in sentinel.conf.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfError {
-    /// The number of the line, beginning with 1.
+    /// The line number, starting at 1.
     pub line: usize,
     pub text: String,
     pub problem: Problem,
 }
 
-/// What is wrong with a line. `Display` returns the text of Redis.
+/// The kind of error in a line. `Display` produces the same message as Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Problem {
     UnbalancedQuotes,
@@ -36,7 +36,8 @@ pub enum Problem {
     Negative,
     NotificationScript,
     ReconfigScript,
-    /// Neither yes nor no. The texts of Redis contain the name of the directive.
+    /// The value is neither yes nor no. Each such directive has its own variant, because Redis' messages name the
+    /// directive.
     DenyScriptsReconfig,
     ResolveHostnames,
     AnnounceHostnames,
@@ -80,7 +81,7 @@ struct GlobalRow {
     read: fn(&mut GlobalOptions, &str) -> Result<(), Problem>,
     /// Returns the value as text, or `None` if it is not set.
     show: fn(&GlobalOptions) -> Option<String>,
-    /// A value that need not be in the file.
+    /// The default value, which a rewrite does not add to the file.
     default: &'static str,
 }
 
@@ -268,7 +269,7 @@ impl GlobalOptions {
     }
 }
 
-/// Returns the name of a directive in lower case, and in place of Valkey's names and old ones that of Redis 7.2, which all
+/// Normalizes a directive name to lowercase, and maps Valkey and legacy names to the Redis 7.2 names, which all
 /// versions accept.
 pub(crate) fn directive_name(name: &str) -> String {
     match name.to_ascii_lowercase().as_str() {
@@ -278,7 +279,7 @@ pub(crate) fn directive_name(name: &str) -> String {
     }
 }
 
-/// Changes a setting of a master that has one value. Returns `None` if there is no such setting.
+/// Changes a single-value setting of a master. Returns `None` if there is no such setting.
 pub(crate) fn set_master_option(
     options: &mut MasterOptions,
     name: &str,
@@ -310,14 +311,14 @@ fn positive(option: &mut i64, value: &str) -> Result<(), Problem> {
     if *option <= 0 { Err(Problem::NotPositive) } else { Ok(()) }
 }
 
-/// Reads the number at the beginning of a word. As in Redis, anything else is 0, and the rest is ignored.
+/// Parses a word's leading integer, and ignores the rest. As in Redis, returns 0 if there is none.
 fn number(word: &str) -> i64 {
     let digits_from = usize::from(word.starts_with(['-', '+']));
     let length = word[digits_from..].bytes().take_while(u8::is_ascii_digit).count();
     word[..digits_from + length].parse().unwrap_or_default()
 }
 
-/// A line that begins with `sentinel`, without this word.
+/// A `sentinel ...` line. `words` omits the leading `sentinel`.
 struct Statement {
     line: usize,
     text: String,
@@ -329,7 +330,7 @@ impl Statement {
         ConfError { line: self.line, text: self.text.clone(), problem }
     }
 
-    /// Returns what the statement defines, if that must not be defined twice.
+    /// Returns a key for detecting duplicates, if this statement must not be repeated.
     fn subject(&self) -> Option<[String; 3]> {
         let name = directive_name(&self.words[0]);
         let rest = match (name.as_str(), &self.words[1..]) {
@@ -415,7 +416,8 @@ impl Conf {
             ("known-replica", [master, host, port]) => {
                 let master = self.master(master)?;
                 let address = address_of(host, port, resolve)?;
-                // Stock Sentinels can write a replica twice, and then refuse their own file. They also remember tools, with port 0.
+                // Redis and Valkey Sentinels can write a replica twice, and then reject their own file. They also save
+                // snapshot tools as replicas with port 0.
                 if address.port != 0 && !master.replicas.contains(&address) {
                     master.replicas.push(address);
                 }
@@ -444,8 +446,8 @@ impl Conf {
         self.masters.iter_mut().find(|master| master.name == name).ok_or(Problem::UnknownMaster)
     }
 
-    /// Returns the content of sentinel.conf with the present state. `old` is the present content: its comments, its order
-    /// and the directives of the server are kept.
+    /// Returns the new content of sentinel.conf. Preserves the comments, line order and server directives of the `old`
+    /// content.
     pub fn rewrite(&self, old: &str) -> String {
         let mut file = File::read(old);
         if let Some(id) = &self.my_id {
@@ -462,8 +464,8 @@ impl Conf {
     }
 }
 
-/// Removes statements that are repeated before `current-epoch`. A Sentinel writes its whole state there, also what it has read
-/// from included files, which it cannot change.
+/// Keeps only the last of any duplicate statements before `current-epoch`. A Sentinel writes its whole state there,
+/// including statements from included files, which it cannot change.
 fn remove_superseded(statements: &mut Vec<Statement>) {
     let is_end = |statement: &Statement| statement.words[0].eq_ignore_ascii_case("current-epoch");
     let mut later = BTreeSet::new();
@@ -518,13 +520,13 @@ fn quoted(word: &str) -> String {
     text + "\""
 }
 
-/// The line above the first one that Redis has appended to the file.
+/// The comment that Redis puts above the lines that it appends.
 const GENERATED: &str = "# Generated by CONFIG REWRITE";
 
 /// A file that is being rewritten. New lines take the places of old ones with the same directive.
 struct File {
     lines: Vec<String>,
-    /// The lines of each `sentinel` directive that can be replaced.
+    /// The indexes of the lines that have not been replaced yet, by directive name.
     places: BTreeMap<String, VecDeque<usize>>,
     is_marked: bool,
 }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 /// The resolved host names, and whether names are shown (`announce-hostnames`).
 #[derive(Clone, Default, Debug)]
 pub struct Hosts {
-    /// A name stays here while its lookups fail.
+    /// The last successful lookup of each name. An entry is kept if later lookups fail.
     names: HashMap<String, Resolved>,
     shows_names: bool,
 }
@@ -19,7 +19,7 @@ pub struct Hosts {
 struct Resolved {
     /// Never empty. Connections go to the first one.
     ips: Vec<IpAddr>,
-    /// The first one as text.
+    /// The first IP address, as text.
     shown: String,
 }
 
@@ -29,14 +29,14 @@ impl Hosts {
         self.shows_names = shows_names;
     }
 
-    /// Stores the present IP addresses of a host name. The one that is in use stays so while the name has it.
+    /// Stores a host name's current IP addresses. The address in use stays first as long as the name resolves to it.
     pub fn resolved(&mut self, name: &str, mut ips: Vec<IpAddr>) {
         ips.iter_mut().for_each(|ip| *ip = ip.to_canonical());
         let old = self.names.get(name).map(|old| old.ips[0]);
         match ips.iter().position(|ip| Some(*ip) == old) {
             Some(at) => ips.swap(0, at),
-            // The name has moved to an address that another host has given up. The name of that host may not resolve any
-            // more. If it is only another name of this host, its next lookup restores it.
+            // The name may have moved to an address that another host used, and that host's name may no longer resolve.
+            // Drop such names. If one is just an alias of this host, its next lookup restores it.
             None if old.is_some() => self.names.retain(|_, other| !ips.contains(&other.ips[0])),
             None => {}
         }

@@ -31,12 +31,12 @@ pub struct Info {
     /// The replication ID, and the offset in its history.
     pub replid: Option<String>,
     pub offset: u64,
-    /// The history from which the present one has begun, and the offset at which it did.
+    /// The previous replication ID. `previous_offset` is the offset at which it changed.
     pub previous_replid: Option<String>,
     pub previous_offset: u64,
     /// A master's replicas.
     pub replicas: Vec<Address>,
-    /// The servers that have reported to a Balas server, and do not replicate it.
+    /// The servers that have announced themselves to this Balas server, but are not replicating from it.
     pub waiting_replicas: Vec<Address>,
     /// The master of a replica.
     pub master: Option<Address>,
@@ -48,9 +48,9 @@ pub struct Info {
     pub replica_offset: Option<u64>,
     /// `replica_announced`: SENTINEL REPLICAS lists this replica.
     pub replica_announced: Option<bool>,
-    /// `master_lost_data` of a Balas replica: it keeps its data, because its master has restarted without.
+    /// `master_lost_data`: a Balas replica refuses to sync, because its master lost data in a restart.
     pub master_lost_data: bool,
-    /// Only Balas servers have one.
+    /// Additional monitoring state, which only Balas servers report.
     pub watch_state: Option<WatchState>,
 }
 
@@ -76,7 +76,7 @@ impl Info {
                 "master_replid" => info.replid = Some(value.to_owned()),
                 "master_repl_offset" => info.offset = value.parse().unwrap_or_default(),
                 "master_replid2" => info.previous_replid = Some(value.to_owned()),
-                // The value is the first offset of the present history.
+                // The value is the first offset under the current replication ID.
                 "second_repl_offset" => {
                     info.previous_offset = value.parse().unwrap_or(0u64).saturating_sub(1)
                 }
@@ -114,7 +114,8 @@ fn is_numbered(field: &str, name: &str) -> bool {
     field.strip_prefix(name).is_some_and(|number| number.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// Reads `ip=127.0.0.1,port=6380,…`, or `127.0.0.1,6380,…` of old versions. Port 0 is a tool that gets a snapshot.
+/// Parses `ip=127.0.0.1,port=6380,…`, or the legacy `127.0.0.1,6380,…`. Skips port 0, which indicates a tool fetching a
+/// snapshot.
 fn replica_address(value: &str) -> Option<Address> {
     let (host, port) = match (Fields(value).text("ip"), Fields(value).text("port")) {
         (Some(host), Some(port)) => (host, port),

@@ -1,15 +1,18 @@
-//! The heart of a Redis Sentinel: it monitors masters, agrees with other Sentinels on failures, and performs failovers.
+//! The Sentinel logic, without IO: monitors masters, agrees with other Sentinels on failures, and performs failovers.
 //!
-//! * [`Machine`] is the state machine of one Sentinel: it gets events and returns actions.
-//! * [`Conf`] is what survives a restart.
-//! * [`Info`] and [`Hello`] are the two texts from which a Sentinel learns about instances.
-//! * [`Watch`] is the state machine of a monitored server, which gets [`Notice`]s and replies with its [`WatchState`].
-//! * [`ScriptQueue`] decides when the scripts of the user run.
-//! * `sim`, with the feature of that name, simulates Sentinels and servers in one thread, repeatable by seed.
+//! * [`Machine`] is the state machine of one Sentinel. Start there: it turns each [`Event`] into [`Action`]s for the
+//!   caller to execute.
+//! * [`Conf`] is the persistent state in sentinel.conf.
+//! * [`Info`] and [`Hello`] are the parsed INFO replies and hello messages from which a Sentinel discovers instances.
+//! * [`Watch`] is the state machine of a monitored server, which receives [`Notice`]s and replies with its
+//!   [`WatchState`].
+//! * [`ScriptQueue`] schedules notification and reconfiguration scripts.
+//! * `sim`, behind the feature of the same name, is a deterministic, single-threaded simulator of Sentinels and
+//!   servers.
 //!
 //! **Invariant:** this crate opens no socket or file, reads no clock and starts no process.
 //!
-//! `docs/internals/sentinel.md` describes the state machine and its differences to Redis.
+//! `docs/internals/sentinel.md` describes the state machine and how it differs from Redis.
 
 mod address;
 mod hosts;

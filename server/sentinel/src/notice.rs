@@ -1,10 +1,10 @@
-//! What a Balas Sentinel and a Balas server tell each other, beyond the protocol of Redis.
+//! The Balas extensions to the protocol between a Sentinel and a monitored server.
 //!
-//! The Sentinel publishes a [`Notice`] on the channel of hello messages, because the ACL user of every Sentinel may do
-//! that. The server does not pass it on, and replies with its [`WatchState`]. Only servers that show a watch state in INFO get
-//! notices.
+//! The Sentinel publishes a [`Notice`] on the hello channel, because every Sentinel's ACL user has that permission.
+//! Instead of delivering it to subscribers, the server replies with its [`WatchState`]. Only servers that report a
+//! watch state in INFO get notices.
 //!
-//! Both texts are lists of `name=value`. Unknown names are ignored, so later versions can add some.
+//! Both messages are lists of `name=value` pairs. Unknown names are ignored, for forward compatibility.
 
 use crate::settings::SentinelId;
 use protocol::link::Endpoints;
@@ -30,27 +30,27 @@ const VERDICTS: [(Verdict, &str); 3] =
 pub struct Notice {
     pub sentinel: SentinelId,
     pub verdict: Verdict,
-    /// The number of all Sentinels of this master.
+    /// The total number of Sentinels that monitor this master.
     pub sentinels: usize,
-    /// How many of them must take part in a failover.
+    /// The number of votes that a failover needs.
     pub votes_needed: usize,
     /// After a restart, the server must hold writes until its role is confirmed.
     pub wants_hold: bool,
     /// A replica can be promoted, so replicas must keep their data if the master loses its own.
     pub wants_data_kept: bool,
-    /// The most replicas that the Sentinel has seen at one time, or 0 if none can be promoted.
+    /// The peak number of replicas that the Sentinel has seen, or 0 if none can be promoted.
     pub replicas: usize,
     pub down_after_ms: i64,
-    /// A server that may have the newest data is loading it, so the time limits of the others begin anew.
+    /// A server that may have the newest data is still loading, so the other servers restart their timeouts.
     pub awaits_loading: bool,
-    /// The Sentinel's subscription on the master, as the Sentinel sees it.
+    /// The endpoints of the Sentinel's Pub/Sub connection to the master, as the Sentinel sees them.
     pub link: Option<Endpoints>,
 }
 
 impl Notice {
     const PREFIX: &str = "balas-notice ";
 
-    /// Returns `None` if the text is no notice.
+    /// Returns `None` if the text is not a notice.
     pub fn parse(text: &str) -> Option<Notice> {
         let fields = Fields(text.strip_prefix(Self::PREFIX)?);
         Some(Notice {
@@ -85,11 +85,11 @@ impl fmt::Display for Notice {
 /// What a master knows about its role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RoleState {
-    /// Too few Sentinels have given their verdict.
+    /// Too few Sentinels have confirmed the role.
     Unconfirmed,
     /// A majority of the Sentinels names another master.
     Replaced,
-    /// Sentinels have confirmed the role, REPLICAOF has set it, or the start was long ago.
+    /// Sentinels have confirmed the role, REPLICAOF has set it, or the wait has timed out.
     Settled,
 }
 
@@ -99,36 +99,38 @@ const ROLE_STATES: [(RoleState, &str); 3] = [
     (RoleState::Settled, "settled"),
 ];
 
-/// What a server tells its Sentinels: the value of the field [`WatchState::FIELD`] of INFO, and the reply to a notice. A master
-/// publishes it on the channel of hello messages if its Sentinels should ask for INFO at once.
+/// The status that a server reports to its Sentinels, in the INFO field [`WatchState::FIELD`] and in reply to a notice.
+/// A master also publishes it on the hello channel to prompt an immediate INFO request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchState {
     pub role: RoleState,
-    /// The server has held all writes since its start.
+    /// The server has held back all writes since startup.
     pub is_holding: bool,
     /// The files of this master, or former master, may be older than its last writes.
     pub may_lack_data: bool,
-    /// They had no keys, too.
+    /// `may_lack_data` is set, and the files contained no keys.
     pub started_empty: bool,
-    /// The server was stopped in order, and neither it nor its replicas persist their data.
+    /// The server was shut down cleanly, and neither it nor its replicas persist their data.
     pub is_stopped_cache: bool,
-    /// The server was stopped in order with all its data saved, and has just started.
+    /// The server has just started, after a clean shutdown that saved all its data.
     pub is_planned_start: bool,
-    /// This replica was a master, and has accepted no other since.
+    /// This replica is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// A Sentinel that knows fewer replicas must not confirm this master, because one of the others may have replaced it.
+    /// The number of replicas that this master is waiting for. A Sentinel that knows fewer must not confirm it, because
+    /// an unknown replica may have replaced it.
     pub awaited_replicas: usize,
-    /// After a restart, the server will hold writes, and it can become a replica. A Sentinel is told so only together
-    /// with `link`, because those that send none take refused connections for a crash.
+    /// The server will hold writes after a restart, and is able to become a replica. A Sentinel receives this only
+    /// together with `link`, because Sentinels that send no link treat a refused connection as a crash.
     pub allows_early_failover: bool,
     /// The server is a master that is about to shut down, and asks for a successor.
     pub is_leaving: bool,
     /// The replication offset.
     pub offset: u64,
-    /// For how long a replica has been without its master, if the master's stream ended after a complete command. The
-    /// stream to a replica that lags ends at any byte.
+    /// How long ago this replica's stream ended, if it ended on a command boundary. A lagging replica's stream ends at
+    /// an arbitrary byte.
     pub stream_ended_ms: Option<i64>,
-    /// In the reply to a notice: its subscription as the server sees it, if its end may start an early failover.
+    /// In the reply to a notice: the server's view of the Sentinel's Pub/Sub connection, if closing that connection may
+    /// trigger a fast failover.
     pub link: Option<Endpoints>,
 }
 
@@ -155,7 +157,7 @@ impl WatchState {
         })
     }
 
-    /// Returns the state for a Sentinel that has this direct link to the server, or none.
+    /// Returns the state to report to one Sentinel. `link` is its direct connection to this server, if it has one.
     pub fn for_sentinel(self, link: Option<Endpoints>) -> WatchState {
         let link = link.filter(|_| self.allows_early_failover);
         WatchState { allows_early_failover: link.is_some(), link, ..self }
@@ -208,7 +210,8 @@ impl<'a> Fields<'a> {
         self.text(name) == Some("1")
     }
 
-    /// Returns 0 if the field is missing. The result can be added to any time.
+    /// Parses a duration, or returns 0 if the field is missing. It is clamped so that adding it to a timestamp cannot
+    /// overflow.
     pub(crate) fn duration_ms(self, name: &str) -> i64 {
         self.number::<i64>(name).unwrap_or_default().clamp(0, i32::MAX.into())
     }

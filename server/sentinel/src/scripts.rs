@@ -16,7 +16,7 @@ const MAX_RUNNING: usize = 16;
 const MAX_QUEUED: usize = 256;
 const MAX_ATTEMPTS: u32 = 10;
 
-/// A script in the queue.
+/// Identifies a script in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ScriptId(u64);
 
@@ -30,7 +30,8 @@ pub enum ScriptExit {
 /// A task for the caller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScriptAction {
-    /// Start this process. Call [`ScriptQueue::ended`] when it ends, or at once with the signal 99 if it cannot be started.
+    /// Start this process. Call [`ScriptQueue::ended`] when it exits, or immediately with signal 99 if it cannot be
+    /// started.
     Start { script: ScriptId, path: String, args: Vec<String> },
     /// Emit `-script-timeout PATH PID`, and kill the process with SIGKILL.
     Kill { script: ScriptId, path: String },
@@ -70,7 +71,7 @@ impl Job {
     }
 }
 
-/// The scripts that run or wait, the oldest first.
+/// The running and scheduled scripts, oldest first.
 #[derive(Default)]
 pub struct ScriptQueue {
     jobs: VecDeque<Job>,
@@ -78,7 +79,7 @@ pub struct ScriptQueue {
 }
 
 impl ScriptQueue {
-    /// Adds a script. If the queue is full, the oldest script that does not run is removed.
+    /// Adds a script. If the queue is full, drops the oldest script that is not running.
     pub fn push(&mut self, now_ms: i64, path: String, args: Vec<String>) {
         self.added += 1;
         let state = State::Scheduled { not_before_ms: now_ms };

@@ -9,7 +9,7 @@ pub type Epoch = u64;
 /// The ID of a Sentinel: 40 hexadecimal digits.
 pub type SentinelId = String;
 
-/// Returns whether a text from the network can be the ID of a Sentinel: one short word.
+/// Returns whether untrusted text is acceptable as a Sentinel ID: 1 to 255 printable ASCII characters, without spaces.
 pub(crate) fn is_sentinel_id(text: &str) -> bool {
     (1..=255).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic())
 }
@@ -27,9 +27,9 @@ pub struct Conf {
 /// The settings that apply to all masters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GlobalOptions {
-    /// The address that other Sentinels are told. `None` means the local address of each connection.
+    /// The address announced to other Sentinels. `None` means each connection's local address.
     pub announce_ip: Option<String>,
-    /// The port that other Sentinels are told. `None` means the port on which this Sentinel listens.
+    /// The port announced to other Sentinels. `None` means this Sentinel's listening port.
     pub announce_port: Option<u16>,
     pub deny_scripts_reconfig: bool,
     /// The user and password for connections to other Sentinels.
@@ -63,7 +63,7 @@ pub struct MasterConf {
     pub options: MasterOptions,
     /// The epoch in which the current master was elected.
     pub config_epoch: Epoch,
-    /// A Sentinel has saved this state. The file of an operator or a template has no config epoch.
+    /// This state was saved by a Sentinel. A hand-written or templated file is recognized by its missing config epoch.
     pub is_saved: bool,
     /// The last epoch in which this Sentinel has voted.
     pub leader_epoch: Epoch,

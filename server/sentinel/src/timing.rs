@@ -1,11 +1,11 @@
 //! The intervals and time limits that SENTINEL DEBUG shows and changes.
 
-/// The times of a Sentinel in milliseconds.
+/// A Sentinel's intervals and timeouts, in milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// How often masters and replicas are asked for INFO.
     pub info_ms: i64,
-    /// How often instances are pinged, at least.
+    /// The maximum interval between pings to an instance.
     pub ping_ms: i64,
     /// How often other Sentinels are asked whether a master is down.
     pub ask_ms: i64,
@@ -15,20 +15,19 @@ pub struct Timing {
     pub default_down_after_ms: i64,
     /// `failover-timeout` of masters that are added with SENTINEL MONITOR.
     pub default_failover_timeout_ms: i64,
-    /// A tick that comes later than this, or before the previous one, means that the clock or the process is not
-    /// reliable.
+    /// The gap between ticks that triggers TILT mode. A clock that moves backward also triggers it.
     pub tilt_trigger_ms: i64,
     /// How long TILT mode lasts.
     pub tilt_ms: i64,
     /// A replica that does not report its new master within this time no longer delays the others.
     pub reconfiguration_ms: i64,
-    /// A connection is not closed for being silent before it has this age.
+    /// The minimum age of a connection before it can be closed for inactivity.
     pub min_link_age_ms: i64,
     /// A candidate gives up after this time, or after `failover-timeout` if it is shorter.
     pub election_ms: i64,
     /// A script that runs for longer is killed.
     pub script_runtime_ms: i64,
-    /// The time until the second attempt of a script. Each further pause is twice as long.
+    /// The delay before a script's first retry. It doubles with each further attempt.
     pub script_retry_ms: i64,
 }
 
@@ -53,7 +52,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Returns the names and values in the order of Redis.
+    /// Returns the names and values, in the same order as Redis.
     fn rows(&mut self) -> [(&'static str, &mut i64); 13] {
         [
             ("info-period", &mut self.info_ms),
@@ -77,7 +76,7 @@ impl Timing {
         self.clone().rows().into_iter().map(|(name, ms)| (name, *ms)).collect()
     }
 
-    /// Returns the value with this name, in any case, so that it can be changed.
+    /// Looks up a value by its case-insensitive name.
     pub fn find(&mut self, name: &str) -> Option<&mut i64> {
         self.rows().into_iter().find(|(row, _)| row.eq_ignore_ascii_case(name)).map(|(_, ms)| ms)
     }

@@ -1,5 +1,6 @@
-//! The part of a server in an early failover: it remembers that Sentinels watch it. Whenever they may have
-//! [evidence](protocol::link) that its process has ended, a master holds writes until they have confirmed its role.
+//! The monitored server's side of a fast failover. The server remembers across restarts that Sentinels monitor it.
+//! Whenever they may have [evidence](protocol::link) that its process has exited, a master holds writes until they
+//! confirm its role.
 //!
 //! ```text
 //!             loaded as a master               enough Sentinels say "master", REPLICAOF, or time
@@ -21,33 +22,35 @@ use protocol::restart_wait::RestartWait;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A node that has started waits this long for an absent node that may have replaced it, in a cluster too.
+/// How long a restarted node waits for an offline node that may have replaced it. Also used in cluster mode.
 pub const PLANNED_START_MS: i64 = 60_000;
 /// How long writes are held at first, and after each notice that does not confirm the role. Sentinels connect once a second.
 pub(crate) const HOLD_MS: i64 = 3000;
-/// This long after the hold has begun, the role is settled, unless a replica or a former master is missing.
+/// The maximum time that the role stays unconfirmed, unless a replica or former master is missing.
 pub(crate) const UNCONFIRMED_MS: i64 = 15_000;
-/// A replica that follows its master this long after the hold has begun was not promoted early.
+/// If a replica still follows this master this long after the hold began, it was not promoted in a fast failover.
 pub(crate) const FOLLOWS_MS: i64 = 2000;
 /// Sentinels need about this time to replace a master that is down.
 pub(crate) const FAILOVER_MS: i64 = 1000;
 /// A Sentinel that reaches the master sends it a notice within this time.
 const NOTICE_PERIOD_MS: i64 = 2000;
-/// After a stall, the notices that have waited are read within this time.
+/// How long notices are ignored after a stall, because they may have been queued during it.
 const STALE_NOTICES_MS: i64 = 300;
-/// A notice counts for this time.
+/// How long a notice stays valid.
 const NOTICE_MS: i64 = 10_000;
-/// After this time without notices of enough Sentinels, the server is not watched.
+/// The time without notices from enough Sentinels after which the server considers itself unmonitored.
 const FORGET_MS: i64 = 60_000;
-/// A replica waits this long for the replacement of a master that has lost its data. Then it follows this master.
+/// How long a replica waits for a master that has lost its data to be replaced. After that, it syncs from that master
+/// anyway.
 const KEEP_DATA_MS: i64 = PLANNED_START_MS + UNCONFIRMED_MS;
-/// The number of Sentinels whose notices are kept, and of servers that are listed as waiting.
+/// The maximum number of tracked Sentinels, and of servers listed as waiting.
 const NOTICES_MAX: usize = 128;
 
-/// What a watched server does after a restart, its own or that of its master. It keeps the rules in its record.
+/// What a monitored server does after it or its master restarts. The rules are saved in its replication state file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestartRules {
-    /// After a start as a master, writes are held until this many Sentinels have confirmed the role. 0: they are not held.
+    /// After starting as a master, the server holds writes until this many Sentinels confirm its role. 0 disables the
+    /// hold.
     pub confirmations: usize,
     /// As a replica, the server keeps its data if its master has lost its own.
     pub keeps_data: bool,
@@ -79,7 +82,7 @@ impl fmt::Display for RestartRules {
 /// The role with which a server starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StartRole {
-    /// `candidates`: the replicas whose files may have writes that this server lacks. `None` stands for all.
+    /// `candidates` lists the replicas whose files may have writes that this server lacks. `None` means all replicas.
     Master {
         candidates: Option<Vec<Address>>,
     },
@@ -93,32 +96,32 @@ enum Phase {
     Settled,
 }
 
-/// The wait of a master that may have been replaced early.
+/// The state of a master that holds writes, because a fast failover may have replaced it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Hold {
     since_ms: i64,
-    /// The end of the wait for Sentinels.
+    /// The deadline for hearing from the Sentinels.
     sentinels_until_ms: i64,
-    /// The end of the wait for replicas, because a missing one may be the new master. Then, the Sentinels of Redis
-    /// would have replaced this server, too.
+    /// The deadline for the replicas to connect, because a missing one may be the new master. By then, Redis Sentinels
+    /// would also have replaced this server.
     replicas_until_ms: i64,
-    /// The end of the wait for a replica that may have replaced this server before its start.
+    /// The deadline for a replica that may have replaced this server before it started.
     start_until_ms: i64,
     /// When a Sentinel last waited for a loading server, or when the hold began.
     renewed_ms: i64,
-    /// Notices that arrive earlier may have waited in the socket.
+    /// Notices are ignored until this time, because they may be stale data from the socket buffer.
     hears_from_ms: i64,
     expected_replicas: usize,
-    /// The addresses of the replicas that follow.
+    /// The addresses of the replicas that are known to follow this server.
     followers: BTreeSet<Address>,
-    /// The only replicas that can have replaced this server early, if these are known.
+    /// The only replicas that could have won a fast failover, if known.
     candidates: Option<Vec<Address>>,
-    /// The hold has lasted since the start.
+    /// Writes have been held continuously since startup.
     is_unbroken: bool,
 }
 
 impl Hold {
-    /// Without a rule to wait for confirmations, no write is held.
+    /// Starts a hold. Writes are held only if `rules` requires confirmations.
     fn new(now_ms: i64, rules: Option<RestartRules>, is_unbroken: bool) -> Hold {
         let rules = rules.filter(|rules| rules.confirmations > 0);
         let with_replicas = rules.filter(|rules| rules.replicas > 0);
@@ -146,13 +149,15 @@ impl Hold {
         (self.renewed_ms + UNCONFIRMED_MS).max(self.replicas_until_ms.max(self.start_until_ms) + HOLD_MS)
     }
 
-    /// Returns how many replicas the last process had, until all follow this one or the wait for their start is over.
+    /// Returns the number of replicas from before the restart, or 0 once no candidate is missing or the wait has timed
+    /// out.
     fn awaited_replicas(&self, now_ms: i64) -> usize {
         let is_over = now_ms >= self.start_until_ms || !self.misses_candidate();
         if is_over { 0 } else { self.expected_replicas }
     }
 
-    /// Whether a replica that may have replaced this server does not follow it. Addresses can change, so the number counts too.
+    /// Whether a replica that may have replaced this server has not connected. Addresses can change, so reaching the
+    /// expected count also ends the wait.
     fn misses_candidate(&self) -> bool {
         let is_missing = |address| !self.followers.contains(address);
         self.followers.len() < self.expected_replicas
@@ -169,11 +174,11 @@ impl Hold {
 struct Heard {
     notice: Notice,
     at_ms: i64,
-    /// The link that it names has ended in such a way that the Sentinel may take this process for dead.
+    /// The notice's connection has closed in a way that the Sentinel may interpret as this process exiting.
     has_evidence: bool,
 }
 
-/// What a server knows about the Sentinels that watch it. All times are those of a clock that cannot be set.
+/// A monitored server's state machine, which tracks its Sentinels and their confirmations. All times are monotonic.
 #[derive(Debug)]
 pub struct Watch {
     phase: Phase,
@@ -183,18 +188,19 @@ pub struct Watch {
     named_by: BTreeSet<SentinelId>,
     /// The open connections of Sentinels, as [`Endpoints::bits`].
     links: BTreeSet<u64>,
-    /// The servers that have reported to this one without replicating it, and when they did so last.
+    /// The servers that have announced themselves but are not replicating from this one, with the time of their last
+    /// announcement.
     waiting: BTreeMap<Address, i64>,
-    /// A Sentinel has got evidence since the last hold began.
+    /// Since the last hold began, a Sentinel may have seen evidence that this process exited.
     has_new_evidence: bool,
     rules: Option<RestartRules>,
     /// When enough Sentinels last confirmed the rules.
     rules_ms: i64,
-    /// The confirmations that the previous process has asked for.
+    /// The number of confirmations required by the previous process's rules.
     inherited_confirmations: usize,
-    /// Since when the master of this replica has been without its data.
+    /// When this replica found that its master had lost data.
     lost_data_since_ms: Option<i64>,
-    /// When this server was last seen to answer.
+    /// When this server was last known to be responsive.
     served_ms: Option<i64>,
 }
 
@@ -217,7 +223,7 @@ impl Watch {
         }
     }
 
-    /// The server has loaded its data, and is about to accept commands.
+    /// Records that the server has loaded its data, and is about to accept commands.
     pub fn loaded(&mut self, now_ms: i64, role: StartRole) {
         debug_assert_eq!(self.phase, Phase::Loading);
         self.rules_ms = now_ms;
@@ -237,7 +243,7 @@ impl Watch {
         };
     }
 
-    /// REPLICAOF has set the role.
+    /// Records that REPLICAOF has set the role, which ends any hold.
     pub fn role_was_set(&mut self) {
         if self.phase != Phase::Loading {
             (self.phase, self.has_new_evidence) = (Phase::Settled, false);
@@ -255,13 +261,13 @@ impl Watch {
         self.notices().any(|notice| notice.verdict == Verdict::Replica)
     }
 
-    /// A Sentinel has connected. `link` is how this server sees the connection.
+    /// Records a Sentinel's new connection. `link` is this server's view of its endpoints.
     pub fn link_opened(&mut self, link: Endpoints) {
         self.links.insert(link.bits());
     }
 
-    /// A server of this group is running, but does not replicate this one. Sentinels learn of it from [`Watch::waiting`].
-    /// Returns whether it is new there.
+    /// Records a server in this group that is running but not replicating from this one. Sentinels discover it through
+    /// [`Watch::waiting`]. Returns whether it was newly added.
     pub fn server_waits(&mut self, now_ms: i64, address: Address) -> bool {
         self.waiting.retain(|_, at_ms| now_ms - *at_ms < HOLD_MS);
         self.waiting.len() < NOTICES_MAX && self.waiting.insert(address, now_ms).is_none()
@@ -288,8 +294,8 @@ impl Watch {
         !self.links.is_empty()
     }
 
-    /// The connection of a Sentinel has ended. Sentinels reset their subscriptions, even if they are killed, so only a
-    /// proxy closes one in order.
+    /// Handles a closed Sentinel connection. Sentinels always reset their Pub/Sub connections, even when killed, so a
+    /// graceful close must come from a proxy.
     pub fn link_ended(&mut self, now_ms: i64, link: Endpoints, end: LinkEnd) {
         self.links.remove(&link.bits());
         for heard in self.notices.values_mut().filter(|heard| is_evidence(end, link, heard.notice.link)) {
@@ -299,7 +305,8 @@ impl Watch {
         self.hold_if_suspected(now_ms);
     }
 
-    /// Begins to hold writes if a Sentinel may take this process for dead, and too few others would contradict it.
+    /// Starts holding writes if a Sentinel may consider this process dead, and too few others support it to block a
+    /// failover.
     fn hold_if_suspected(&mut self, now_ms: i64) {
         self.has_new_evidence &= self.notices.values().any(|heard| heard.has_evidence);
         let is_replaceable = self.rules.is_some_and(|rules| rules.confirmations > 0 && rules.replicas > 0);
@@ -310,7 +317,7 @@ impl Watch {
         }
     }
 
-    /// Returns the number of Sentinels that take this server for the master.
+    /// Returns the number of Sentinels that consider this server the master.
     fn supporters(&self, now_ms: i64) -> usize {
         let supports = |heard: &&Heard| {
             let valid_ms = heard.notice.down_after_ms.clamp(NOTICE_PERIOD_MS, NOTICE_MS);
@@ -319,13 +326,13 @@ impl Watch {
         self.notices.values().filter(supports).count()
     }
 
-    /// Returns the fewest Sentinels without which no election can be won.
+    /// Returns the minimum number of Sentinels that can block an election.
     fn confirmations(&self) -> usize {
         let blocking = |notice: &Notice| notice.sentinels.saturating_sub(notice.votes_needed) + 1;
         self.notices().map(blocking).max().unwrap_or_default()
     }
 
-    /// The replica with this address has acknowledged the stream at this time, or has asked for it.
+    /// Records that the replica at `address` acknowledged or requested the replication stream at `at_ms`.
     pub fn replica_follows(&mut self, at_ms: i64, address: Address) {
         let Phase::Unconfirmed(hold) = &mut self.phase else { return };
         if hold.replicas_until_ms > 0 && at_ms - hold.since_ms >= FOLLOWS_MS {
@@ -336,12 +343,13 @@ impl Watch {
         }
     }
 
-    /// Processes the notice of a Sentinel. Returns its link if this server sees it in the same way.
+    /// Processes a Sentinel's notice. Returns the notice's link if this server has a connection with the same
+    /// endpoints.
     pub fn notice(&mut self, now_ms: i64, notice: Notice) -> Option<Endpoints> {
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
         let is_full = self.notices.len() >= NOTICES_MAX && last.is_none();
-        // It was sent before the Sentinel saw the end of the link.
+        // A notice that names the closed link was sent before the Sentinel saw it close.
         let is_outdated = last.is_some_and(|last| last.has_evidence && last.notice.link == notice.link);
         let is_stale = matches!(&self.phase, Phase::Unconfirmed(hold) if now_ms < hold.hears_from_ms);
         if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
@@ -373,7 +381,7 @@ impl Watch {
     /// Derives the restart rules from the notices.
     fn derive_rules(&mut self, now_ms: i64) {
         let votes_needed = self.notices().map(|notice| notice.votes_needed).max().unwrap_or_default();
-        // Other kinds of Sentinels send no notices, and would not act on the restart rules.
+        // Redis and Valkey Sentinels send no notices, and would not act on the restart rules.
         if self.notices.len() < votes_needed {
             return;
         }
@@ -399,13 +407,14 @@ impl Watch {
         }
     }
 
-    /// This replica has no link to its master. Sentinels may not know of it then, so it keeps its restart rules.
+    /// Records that this replica's link to its master is down. Sentinels may then be unable to discover it, so its
+    /// restart rules do not expire.
     pub fn note_link_down(&mut self, now_ms: i64) {
         self.rules_ms = now_ms;
     }
 
-    /// Notes whether this server answers. After a stall or a pause of its process in which it can have been replaced, it
-    /// holds writes as after a restart.
+    /// Records whether this server is responsive. After a stall or suspension long enough for a failover, it holds
+    /// writes as it would after a restart.
     pub fn note_service(&mut self, now_ms: i64, is_serving: bool) {
         self.served_ms.get_or_insert(now_ms);
         if self.has_been_silent(now_ms) && self.phase != Phase::Loading {
@@ -419,14 +428,14 @@ impl Watch {
         }
     }
 
-    /// Returns whether this server has not answered for so long that the Sentinels take it for down.
+    /// Returns whether this server has been unresponsive long enough for the Sentinels to consider it down.
     fn has_been_silent(&self, now_ms: i64) -> bool {
         let silent_ms = self.served_ms.map_or(0, |at_ms| now_ms - at_ms);
         self.rules.is_some_and(|rules| silent_ms >= rules.down_after_ms.max(NOTICE_PERIOD_MS))
     }
 
-    /// Returns whether this master has a reason to expect a successor. The answer is right from the first moment after a
-    /// pause of the process, before [`Watch::note_service`] has begun the hold. Absent Sentinels are no reason.
+    /// Returns whether this master may have been replaced. The result is valid immediately after the process resumes,
+    /// even before [`Watch::note_service`] starts the hold. Unreachable Sentinels alone do not count.
     pub fn may_be_replaced(&self, now_ms: i64) -> bool {
         self.phase == Phase::Loading
             || now_ms < self.holds_until_ms()
@@ -448,7 +457,7 @@ impl Watch {
         }
     }
 
-    /// Returns what the server must keep in its folder, or `None` if it is not watched.
+    /// Returns the rules that the server must save, or `None` if it is not monitored.
     pub fn restart_rules(&self) -> Option<RestartRules> {
         self.rules
     }
@@ -461,7 +470,7 @@ impl Watch {
         }
     }
 
-    /// Returns what this server holds writes for, if it does.
+    /// Returns why this server is holding writes, if it is.
     pub fn restart_wait(&self, now_ms: i64) -> Option<RestartWait> {
         let wait =
             if self.awaited_replicas(now_ms) > 0 { RestartWait::Successor } else { RestartWait::Sentinels };
@@ -473,15 +482,16 @@ impl Watch {
         self.rules.is_none_or(|rules| down_ms < grace_period_ms(rules.down_after_ms))
     }
 
-    /// Returns whether this replica has waited in vain for the replacement of a master that has lost its data.
+    /// Returns whether this replica has timed out waiting for a master that lost its data to be replaced.
     pub fn must_accept_master(&self, now_ms: i64) -> bool {
         self.lost_data_since_ms.is_some_and(|since_ms| now_ms - since_ms > KEEP_DATA_MS)
     }
 
-    /// Returns the watch state, without the fields about replication. `saved` is what the server's folder contains.
+    /// Returns the watch state, with defaults for the replication fields. `saved` is the rules that are on disk.
     pub fn state(&self, now_ms: i64, saved: Option<RestartRules>) -> WatchState {
         let sentinels = self.notices().map(|notice| notice.sentinels).max().unwrap_or_default();
-        // A Sentinel that has never named a settled master may not have heard of its promotion.
+        // If the role is settled, ignore Sentinels that have never named this server as master. They may not know of
+        // its promotion yet.
         let names_successor = |notice: &&Notice| {
             notice.verdict == Verdict::Replica
                 && (self.phase != Phase::Settled || self.named_by.contains(&notice.sentinel))

@@ -1,7 +1,8 @@
-//! Which server has the newest data after restarts, and which servers must be waited for to know that.
+//! Determines which server has the newest data after restarts, and which servers to wait for before deciding.
 //!
-//! Balas servers compare their lineages themselves, and a replica with newer data refuses its master. So a Sentinel
-//! neither confirms a restarted master nor chooses among the replicas until all have compared.
+//! Balas servers compare their replication histories themselves, and a replica with newer data refuses to sync from its
+//! master. A Sentinel therefore neither confirms a restarted master nor chooses a replica until all servers have
+//! compared their data.
 
 use super::event::Cx;
 use super::instance::{Master, Replica, Server};
@@ -9,12 +10,12 @@ use crate::address::Address;
 use crate::info::Role;
 use crate::notice::{RoleState, WatchState};
 
-/// A running replica connects to its master, and compares their data, within this time.
+/// The time allowed for a running replica to connect to its master and compare their data.
 const COMPARISON_MS: i64 = 1500;
-/// A running server answers the first INFO within this time.
+/// The time allowed for a running server to answer the first INFO.
 const FIRST_INFO_MS: i64 = 500;
 
-/// Why a server that may have newer data than the master is waited for.
+/// Why this Sentinel is waiting for a server that may have newer data than the master.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Awaited {
     FirstInfo,
@@ -30,7 +31,7 @@ impl Server {
         self.is_current() && !self.info.is_loading
     }
 
-    /// Returns whether the server has been a master, and has accepted no other one since.
+    /// Returns whether the server is a master, or a former master that has not accepted another master's data.
     fn was_master(&self) -> bool {
         self.role == Some(Role::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
     }
@@ -42,10 +43,10 @@ impl Server {
 }
 
 impl Master {
-    /// Returns the most lasting reason to wait for another server, while the role of the master is open.
+    /// While the master's role is unconfirmed, returns the longest-lasting reason to wait for another server.
     pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<Awaited> {
         let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
-        // With a file that was written anew, only the INFO of a replica tells whether it has been a master.
+        // If sentinel.conf was regenerated, only a replica's INFO reveals whether it used to be a master.
         let remembers = self.has_saved_state || self.config_epoch > 0;
         let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
         let unknown = (known.count() < state.awaited_replicas).then_some(Awaited::Absent);
@@ -69,7 +70,7 @@ impl Master {
         }
         let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
-            // Each change of its role disconnects the Sentinels for a moment.
+            // The server may be unreachable only briefly, because every role change disconnects the Sentinels.
             let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
             let may_return =
                 !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
@@ -96,7 +97,7 @@ impl Master {
         self.config_epoch == 0 && self.replicas.values().any(shows_failover)
     }
 
-    /// Returns whether the master has started as a replica, and has at least the data of this one.
+    /// Returns whether the configured master started as a replica, and has at least as much data as `replica`.
     pub(super) fn has_data_of(&self, replica: &Replica) -> bool {
         self.has_started_as_replica()
             && self.server.is_ready()
@@ -108,7 +109,7 @@ impl Master {
             }
     }
 
-    /// Returns whether a replica has data from a history of which the master's files do not have everything.
+    /// Returns whether a replica may have writes that are missing from the files that the master loaded.
     fn may_be_ahead(&self, replica: &Replica) -> bool {
         let (master, info) = (&self.server.info, &replica.server.info);
         let is_continued = info.replid == master.previous_replid && replica.offset <= master.previous_offset;
@@ -137,7 +138,8 @@ impl Master {
         (self.has_kept_running(address) || self.awaited_copy(cx).is_none()).then_some(address)
     }
 
-    /// Returns whether the present process of a replica has followed the master. No restarted server is waited for then.
+    /// Returns whether a replica has synced with the master since its own startup. If so, there is no need to wait for
+    /// restarted servers.
     fn has_kept_running(&self, address: &Address) -> bool {
         let replica = &self.replicas[address];
         self.histories.contains(replica.server.info.replid.as_ref())
@@ -152,14 +154,14 @@ impl Master {
             && server.info.watch_state.is_some()
     }
 
-    /// Returns since when the master has had the role of a replica. The time in which the data is loaded does not count.
+    /// Returns when the configured master began reporting itself as a replica. Time spent loading data is excluded.
     pub(super) fn wrong_role_since_ms(&self) -> Option<i64> {
         let servers = self.replicas.values().map(|replica| &replica.server).chain([&self.server]);
         let loaded = servers.filter_map(|server| server.new_run_ms).filter(|_| self.has_started_as_replica());
         (self.server.role == Some(Role::Replica)).then(|| loaded.fold(self.server.role_since_ms, i64::max))
     }
 
-    /// Returns whether a replica that can be promoted has newer data than the master, whose role is open.
+    /// Returns whether the master is unconfirmed, and a promotable replica has newer data.
     pub(super) fn is_refused(&self, cx: &Cx<'_>) -> bool {
         let refuses = |replica: &Replica| {
             replica.server.is_current() && replica.priority != 0 && self.is_newer(cx, replica)
@@ -175,7 +177,7 @@ impl Master {
         if info.master_lost_data || info.watch_state.is_some() {
             return info.master_lost_data;
         }
-        // Redis and Valkey do not compare, so only a master without any data is known to have less.
+        // Redis and Valkey replicas do not compare data, so the master is known to be behind only if it started empty.
         self.server.info.watch_state.is_some_and(|state| {
             state.role != RoleState::Settled
                 && state.started_empty
@@ -184,15 +186,15 @@ impl Master {
             && self.has_synchronized(cx, replica)
     }
 
-    /// Returns the server with the newest data if the master has started as a replica, because its configuration or that
-    /// of this Sentinel is from before a failover. The result can be the master itself.
+    /// Returns the server with the newest data, if the configured master started as a replica because its configuration
+    /// or this Sentinel's predates a failover. The result can be that master itself.
     pub(super) fn newest_after_wrong_role(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (server, info) = (&self.server, &self.server.info);
         let state = info.watch_state.filter(|_| self.has_started_as_replica() && server.is_ready())?;
         let longer = self.longest_copy(cx, |replica| {
             let has_claim = replica.server.info.master_lost_data
                 || replica.follows(cx, &self.profile.address) && self.has_synchronized(cx, replica);
-            // Of two equal copies, a former master goes first.
+            // If the offsets are equal, prefer a former master.
             let has_more =
                 if state.was_master { replica.offset > info.offset } else { replica.offset >= info.offset };
             has_claim && has_more && !replica.master_link_up
@@ -212,7 +214,7 @@ impl Master {
         }
         let Some((address, followed)) = self.followed_by(cx, server).filter(|(_, other)| other.is_ready())
         else {
-            // A replica follows itself if it has got the address of its master.
+            // A replica ends up following itself if it was assigned its master's old address.
             let follows_itself =
                 info.master.as_ref().is_some_and(|master| cx.hosts.are_same(master, &self.profile.address));
             let is_any_master =
@@ -227,7 +229,8 @@ impl Master {
         if !has_accepted {
             return newest.filter(|_| has_compared);
         }
-        // The master has no data of its own, so its offset does not count against a server that refuses the followed one.
+        // The configured master only has a copy of `followed`'s data, so a server that refuses `followed` wins
+        // regardless of offsets.
         let refuses =
             |replica: &Replica| replica.server.info.master_lost_data && replica.follows(cx, address);
         let will_compare = |(other, replica): (&Address, &Replica)| {
@@ -242,8 +245,9 @@ impl Master {
         self.longest_copy(cx, refuses).or(longer).or(Some(address)).filter(|_| has_compared && !is_open)
     }
 
-    /// Returns the restarted master whose data this one has accepted, after starting as its replica. Its promotion would end
-    /// all comparisons, so other masters must compare their data with it first.
+    /// Returns the restarted, unconfirmed master that the configured master has synced from, after starting as its
+    /// replica. Promoting that source would end all comparisons, so any other masters must compare their data with it
+    /// first.
     pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, source) = self.followed_by(cx, &self.server)?;
         let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();
@@ -252,7 +256,7 @@ impl Master {
             .then_some(address)
     }
 
-    /// Returns the server that `server` replicates, if this Sentinel takes it for a replica.
+    /// Returns the server that `server` replicates from, if this Sentinel lists that one as a replica.
     pub(super) fn followed_by(&self, cx: &Cx<'_>, server: &Server) -> Option<(&Address, &Server)> {
         let followed = server.info.master.as_ref().filter(|_| server.role == Some(Role::Replica))?;
         let (address, replica) =
@@ -260,9 +264,11 @@ impl Master {
         Some((address, &replica.server))
     }
 
-    /// Returns whether the group is being started after a planned stop, and the master may have been elected during that
-    /// stop. Its last writes are then in its files only. This stays true after the master has started, until a replica has
-    /// synchronized, because the master counts as down until the next tick and must not be replaced in that time.
+    /// Returns whether the group is starting after a planned shutdown, during which the master may have been elected.
+    /// Its last writes then exist only in its own files.
+    ///
+    /// This stays true until a replica has synced, because a master that has just started counts as down until the next
+    /// tick, and must not be replaced in that time.
     pub(super) fn awaits_start_of_master(&self, cx: &Cx<'_>) -> bool {
         let is_starting = |replica: &Replica| {
             replica.server.info.watch_state.is_some_and(|state| state.is_planned_start)

@@ -1,12 +1,14 @@
-//! The early failover: a master that has ended, or has returned unfit, is replaced before `down-after-milliseconds`.
+//! Fast failover: replaces a master before `down-after-milliseconds` if its process has exited, or it has restarted
+//! with missing data or the wrong role.
 //!
-//! A process that has ended may be back in a moment, so an early failover needs all of these:
+//! A process that has exited may restart at any moment, so a fast failover requires all of these:
 //!
-//! * the end of the subscription on the master is [evidence](protocol::link);
-//! * the master holds writes after its start, or after it has seen the same evidence, until Sentinels have confirmed its role
+//! * the Pub/Sub connection to the master closed in a way that is [evidence of an exit](protocol::link);
+//! * after startup, or after seeing the same close, the master holds writes until Sentinels confirm its role
 //!   ([`Watch`](crate::Watch));
-//! * the replica that would be promoted was in sync until the end;
-//! * each Sentinel that elects the leader has seen this itself, and then confirms no master for [`VOTE_BINDS_MS`].
+//! * the replica to be promoted was in sync until the exit;
+//! * each Sentinel that votes for the leader has observed this itself, and then confirms no master for
+//!   [`VOTE_BINDS_MS`].
 
 use super::Shared;
 use super::copies::Awaited;
@@ -18,20 +20,21 @@ use crate::notice::Verdict;
 use crate::watch::FOLLOWS_MS;
 use protocol::link::{Endpoints, grace_period_ms};
 
-/// The winner of an early election promotes a replica within this time after it has asked for votes, or not at all.
+/// The deadline for promoting a replica in a fast failover, measured from the vote request.
 pub(super) const ELECTION_MS: i64 = 1000;
-/// After a vote, a Sentinel confirms no master for this time. By then, it has heard of the new one.
+/// How long after voting a Sentinel refuses to confirm a master. By then, it will have learned of any new master.
 pub(super) const VOTE_BINDS_MS: i64 = 2 * ELECTION_MS;
 /// A master that is back within this time keeps its role.
 const RESTART_MS: i64 = 200;
-/// After a master has closed its connection, its replicas are asked for INFO at each tick for this time.
+/// How long the replicas are polled for INFO on every tick, after the master's connection closes.
 const ALERT_MS: i64 = 5500;
-/// A replica that has lost its master earlier than this Sentinel, by more than this, was not in sync.
+/// A replica was not in sync if it lost the master more than this long before this Sentinel did.
 const SAME_MOMENT_MS: i64 = 500;
-/// One that has lost it later by more than this has followed a living master, which may accept writes again.
+/// If a replica lost the master more than this long after this Sentinel did, the master was still alive and may accept
+/// writes again.
 const LATER_MS: i64 = FOLLOWS_MS / 2;
 
-/// Why a master is replaced early.
+/// The reason for a fast failover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reason {
     Crashed,
@@ -39,7 +42,7 @@ pub(super) enum Reason {
     RestartedAsReplica,
 }
 
-/// The last process of the master that could accept writes, as this Sentinel has last heard of it.
+/// The last known replication position of the master, from when it could still accept writes.
 #[derive(Debug)]
 pub(super) struct Run {
     replid: String,
@@ -64,7 +67,8 @@ impl Master {
         });
     }
 
-    /// Notes how the master sees the subscription. It says nothing if it must not be replaced early.
+    /// Records the Pub/Sub connection's endpoints as the master sees them. The master omits them if it does not allow a
+    /// fast failover.
     pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<Endpoints>) {
         self.server.link.set_peers_endpoints(endpoints);
         if std::mem::replace(&mut self.allows_early_failover, endpoints.is_some()) != endpoints.is_some() {
@@ -112,13 +116,13 @@ impl Master {
         let run = self.run.as_ref()?;
         let lost_ms = self.server.link.ended_ms().filter(|at_ms| cx.steady_ms - at_ms >= RESTART_MS)?;
         let address = self.best_replica(cx, |replica| self.was_in_sync(cx, run, lost_ms, replica))?;
-        // The priorities of the operator count more than speed.
+        // The configured replica priorities take precedence over a fast failover.
         let preferred = self.best_replica(cx, |replica| self.has_synchronized(cx, replica))?;
         (self.replicas[address].priority <= self.replicas[preferred].priority)
             .then_some((Reason::Crashed, address))
     }
 
-    /// Returns whether a replica had everything that the master wrote until its end at `lost_ms`, as far as that can be known.
+    /// Returns whether a replica appears to have every write that the master made before it exited at `lost_ms`.
     fn was_in_sync(&self, cx: &Cx<'_>, run: &Run, lost_ms: i64, replica: &Replica) -> bool {
         let Some(info_ms) = replica.server.info_ms else { return false };
         let info = &replica.server.info;
@@ -130,7 +134,8 @@ impl Master {
             && replica.offset >= run.offset
     }
 
-    /// Returns whether the election in which this Sentinel has voted may have had a winner of which it has not heard.
+    /// Returns whether the election that this Sentinel voted in may have produced a new master that it does not know
+    /// about.
     fn may_have_successor(&self, now_ms: i64, voted_ms: i64) -> bool {
         let may_be_promoted = |replica: &Replica| {
             let server = &replica.server;
@@ -143,7 +148,8 @@ impl Master {
                 && self.replicas.values().any(may_be_promoted)
     }
 
-    /// Returns what the master is told about its role, or `None` if this Sentinel will know that in a moment.
+    /// Returns the role to report to the master, or `None` while this Sentinel is waiting for another server's first
+    /// INFO.
     pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<Verdict> {
         if self.current_address() != &self.profile.address {
             return Some(Verdict::Replica);

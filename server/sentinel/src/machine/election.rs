@@ -13,17 +13,18 @@ use super::{Peer, Shared};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
 
-/// Failovers start with a random delay, so that Sentinels do not ask for votes at the same time.
+/// The maximum random delay before a failover, so that Sentinels do not request votes at the same time.
 pub(super) const MAX_DELAY_MS: i64 = 1000;
-/// The same for the first candidate after an election without a winner.
+/// The maximum random delay for the first candidate after a split vote.
 pub(super) const MAX_RETRY_DELAY_MS: i64 = 200;
-/// All Sentinels notice the end of a process, or its request for a successor, at the same time. So each leaves this time to those with a smaller ID.
+/// The head start given to Sentinels with a smaller ID. It is needed because all Sentinels notice a process exit or a
+/// handover request at the same time.
 const PRECEDENCE_MS: i64 = 300;
 
 impl Master {
     /// Updates ODOWN.
     pub(super) fn check_objectively_down(&mut self, cx: &mut Cx<'_>) {
-        // Only Sentinels that agree take part in an early election.
+        // In a fast failover, only Sentinels that agree can vote, so ODOWN needs enough of them to win the election.
         let quorum = if self.is_overdue { self.profile.options.quorum } else { self.votes_needed() };
         let agree = 1 + self.sentinels.values().filter(|watcher| watcher.says_down).count();
         let is_down = self.server.down.is_down && agree >= quorum;
@@ -37,13 +38,13 @@ impl Master {
         }
     }
 
-    /// Asks the other Sentinels whether the master is down. A candidate also asks for their votes. With `now`, it asks
-    /// again although it asked a moment ago.
+    /// Asks the other Sentinels whether the master is down. A candidate also requests their votes. `now` bypasses the
+    /// rate limit.
     pub(super) fn ask_sentinels(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, now: bool) {
         let is_candidate = self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::WaitStart);
         let candidate = if is_candidate { shared.my_id.as_str() } else { "*" };
         let has_question = self.server.down.is_down || is_candidate && self.is_coordinated();
-        // The others notice the end of a process at almost the same time.
+        // Poll rapidly, because the other Sentinels notice a process exit at almost the same time.
         let is_early = !self.is_overdue && self.is_alert(cx.steady_ms);
         let ask_ms = if is_early && (is_candidate || self.failover.is_none()) { 1 } else { cx.timing.ask_ms };
         let epoch = shared.current_epoch.to_string();
@@ -80,7 +81,7 @@ impl Master {
         if candidate == shared.my_id {
             return;
         }
-        // This Sentinel does not start a failover while the other one has time for its own.
+        // Delay this Sentinel's own failover, to give the candidate time to finish.
         let later_ms = cx.steady_ms + cx.rng.i64(0..MAX_DELAY_MS);
         let is_gone =
             self.early_reason.is_some() || !self.server.link.is_connected() || self.is_alert(cx.steady_ms);
@@ -130,8 +131,8 @@ impl Master {
         self.sentinels.keys().filter(|id| shared.peers.get(*id).is_some_and(|peer| peer.link.is_connected()))
     }
 
-    /// Returns whether enough of the Sentinels that have elected this one consider the master as down. Others, such as
-    /// those of Redis, vote for any candidate.
+    /// Returns whether enough of the Sentinels that voted for this one also consider the master down. A vote alone does
+    /// not imply that: Redis Sentinels, for example, vote for any candidate.
     pub(super) fn voters_agree(&self, shared: &Shared, epoch: Epoch) -> bool {
         let vote = Vote { epoch, leader: Some(shared.my_id.clone()) };
         let others = self.sentinels.values().filter(|watcher| watcher.vote == vote && watcher.says_down);
@@ -167,7 +168,7 @@ impl Master {
         cx.rng.i64(if waits { MAX_DELAY_MS / 2..MAX_DELAY_MS } else { 0..MAX_RETRY_DELAY_MS })
     }
 
-    /// Starts a failover if the master is objectively down and the last attempt is long ago.
+    /// Starts a failover if the master is objectively down, and enough time has passed since the last attempt.
     pub(super) fn start_failover_if_needed(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) -> bool {
         let awaits_start =
             self.objectively_down.is_down && self.is_overdue && self.awaits_start_of_master(cx);
@@ -209,8 +210,9 @@ impl Master {
         true
     }
 
-    /// Returns whether a failover that has found no replica may be repeated before its time. A master that is only cut off
-    /// would lose writes, so it is replaced only if Redis would have another master, too: its predecessor, or a replica without data.
+    /// Returns whether a failover that found no replica may be retried early. A master that is merely partitioned would
+    /// lose writes, so it is replaced only if Redis would also have a different master: its predecessor, or a replica
+    /// without data.
     fn may_repeat_failover(&self, cx: &Cx<'_>) -> bool {
         let link = &self.server.link;
         let may_be_cut_off =
@@ -244,12 +246,13 @@ impl Master {
         self.profile.warn(cx, "+try-failover", Subject::Master);
         self.lacks_replica = false;
         if kind == FailoverKind::Coordinated {
-            // The master would wait for a replica that has just stopped answering.
+            // Refresh the replicas' status, so that the master is not left waiting for one that has just stopped
+            // responding.
             for replica in self.replicas.values_mut() {
                 replica.server.request_info(cx, self.profile.options.command("INFO"));
             }
         }
-        // An early attempt that fails must not delay the failover after `down-after-milliseconds`.
+        // A failed fast failover must not delay the regular one after `down-after-milliseconds`.
         let is_early =
             kind == FailoverKind::Early || kind == FailoverKind::Coordinated && self.server.is_leaving();
         if !is_early {

@@ -5,11 +5,12 @@ use crate::hosts::Hosts;
 use crate::timing::Timing;
 use protocol::link::{Endpoints, LinkEnd};
 
-/// The time, the resolved host names, the random numbers and the list of actions for one call of the machine.
+/// The context for one call into the state machine: clocks, resolved host names, random number generator and output
+/// buffer.
 pub struct Cx<'a> {
-    /// The time of a clock that cannot be set, in milliseconds since any moment. All intervals are measured with it.
+    /// Monotonic time, in milliseconds since an arbitrary origin. Used for all intervals.
     pub steady_ms: i64,
-    /// Unix time. It shows that the clock of the host was set, and is the lowest epoch for SENTINEL FAILOVER … TO.
+    /// Unix time. Used to detect clock changes, and as the minimum epoch for SENTINEL FAILOVER … TO.
     pub unix_ms: i64,
     pub timing: &'a Timing,
     pub hosts: &'a Hosts,
@@ -31,13 +32,13 @@ impl LinkId {
 /// An input of the machine. Events about closed links are ignored.
 #[derive(Debug)]
 pub enum Event {
-    /// Time has passed. Redis does the same work every 50 to 100 ms.
+    /// Runs periodic work, which Redis does every 50 to 100 ms.
     Tick,
     /// A connection is established. `local_ip` is the address of this Sentinel.
     LinkUp { link: LinkId, local_ip: String, endpoints: Endpoints },
     /// A connection has ended, or could not be established for another reason than a refusal.
     LinkDown { link: LinkId, end: LinkEnd },
-    /// A connection was refused. This only makes the next attempt come sooner.
+    /// A connection was refused. Like `LinkDown`, except that the next attempt comes sooner.
     ConnectRefused { link: LinkId },
     /// The reply to the oldest command on this link that has no reply yet.
     Reply { link: LinkId, reply: Reply },
@@ -52,7 +53,7 @@ pub enum Event {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
     Status(String),
-    /// The text without `-`.
+    /// An error message, without the leading `-`.
     Error(String),
     Integer(i64),
     Text(String),
@@ -69,12 +70,12 @@ pub enum LogLevel {
     Warning,
 }
 
-/// The use of a connection.
+/// What a connection is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     Commands,
-    /// Messages on this connection are sent to the machine as [`Event::Hello`]. Its end must be a reset, even if the process
-    /// is killed, because an orderly close can make the master hold writes.
+    /// Messages on this connection are passed to the machine as [`Event::Hello`]. It must always close with a TCP
+    /// reset, even if the process is killed, because a graceful close can make the master hold writes.
     Subscription,
 }
 
@@ -98,7 +99,7 @@ pub enum Action {
     Close {
         link: LinkId,
     },
-    /// Look a host name up, unless that has happened a moment ago. See [`Event::NameResolved`].
+    /// Resolve a host name, unless it was just looked up. See [`Event::NameResolved`].
     Resolve {
         name: String,
     },
@@ -112,11 +113,11 @@ pub enum Action {
         level: LogLevel,
         text: String,
     },
-    /// Add a script of the user to the [`ScriptQueue`](crate::ScriptQueue).
+    /// Add a user script to the [`ScriptQueue`](crate::ScriptQueue).
     RunScript {
         path: String,
         args: Vec<String>,
     },
-    /// SENTINEL SIMULATE-FAILURE: end the process at once.
+    /// SENTINEL SIMULATE-FAILURE: exit the process immediately.
     Crash,
 }

@@ -10,7 +10,7 @@
 //!                                                                              the replica reports that it is a master
 //! ```
 //!
-//! The new master is announced from `ReconfigureReplicas` on, and the failover can no longer be aborted.
+//! On entering `ReconfigureReplicas`, the new master is announced, and the failover can no longer be aborted.
 
 use super::Shared;
 use super::early;
@@ -23,9 +23,9 @@ use crate::address::Address;
 use crate::info::Role;
 use crate::settings::Epoch;
 
-/// How long the selection of a replica waits for INFO of all replicas, and for a suitable one.
+/// How long replica selection waits for every replica's INFO, and for a suitable replica to appear.
 const SELECTION_MS: i64 = 1000;
-/// How long a handover waits for INFO of the best replica, before it prefers one that answers.
+/// How long a handover waits for the best replica's INFO, before choosing one that has responded.
 const ANSWER_MS: i64 = 200;
 /// How long a master may wait for the replica to which it hands over its role. Meanwhile, writes are paused.
 const HANDOVER_MS: i64 = 10_000;
@@ -64,7 +64,7 @@ impl Stage {
 pub(crate) enum FailoverKind {
     /// The master is down.
     Automatic,
-    /// The master has ended, or has returned unfit. See [`early`].
+    /// A fast failover: the master has exited, or has restarted with missing data or the wrong role. See [`early`].
     Early,
     /// SENTINEL FAILOVER: no votes are needed.
     Forced,
@@ -134,7 +134,8 @@ impl Master {
     fn abort_failover(&mut self, cx: &mut Cx<'_>, channel: &'static str) {
         self.profile.warn(cx, channel, Subject::Master);
         if self.is_coordinated() && channel != "-failover-abort-not-elected" {
-            // The master still serves. If it fails next, its failover must not wait for twice the `failover-timeout`.
+            // The master is still serving. If it fails later, that failover must not wait for twice the
+            // `failover-timeout`.
             self.failover_started_ms = None;
         }
         self.failover = None;
@@ -156,7 +157,7 @@ impl Master {
         let Some(failover) = &mut self.failover else { return };
         let is_forced = failover.kind == FailoverKind::Forced;
         if !is_forced {
-            // Votes of an earlier epoch can no longer be won. Those of the current one can.
+            // An election in an earlier epoch can no longer be won, so move to the current one.
             failover.epoch = shared.current_epoch;
         }
         let (epoch, kind, since_ms) = (failover.epoch, failover.kind, failover.stage_since_ms);
@@ -180,7 +181,7 @@ impl Master {
                 cx.steady_ms - self.failover_started_ms.unwrap_or(since_ms).max(since_ms) > timeout_ms;
             let has_no_winner = leader.is_none() && (is_late || self.is_vote_split(shared, epoch));
             if has_no_winner {
-                // No Sentinel performs a failover now, so the next election need not wait for its end.
+                // No Sentinel is performing a failover, so the next election need not wait for one to finish.
                 self.next_election_ms = Some(cx.steady_ms + self.retry_delay_ms(cx, shared, epoch));
                 self.failover_started_ms = None;
             }
@@ -227,7 +228,8 @@ impl Master {
         self.enter(cx, Stage::SendReplicaofNoOne(address));
     }
 
-    /// Returns the server to promote. That is the master itself if it has the newest data, but the role of a replica.
+    /// Returns the server to promote. This is the configured master itself if it is running as a replica but has the
+    /// newest data.
     fn successor(&self, cx: &Cx<'_>, kind: FailoverKind) -> Option<&Address> {
         let early = || self.early_successor(cx).map(|(_, address)| address);
         if kind == FailoverKind::Early || kind == FailoverKind::Automatic && self.awaits_start_of_master(cx) {
@@ -240,7 +242,7 @@ impl Master {
         }
         let synchronized =
             early().or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
-        // Only an operator can give up the data of a master that does not return.
+        // Only an operator may promote an unsynced replica, because that discards the data of the master that is down.
         let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down;
         synchronized.or_else(|| self.best_replica(cx, |_| is_given_up))
     }
@@ -250,7 +252,7 @@ impl Master {
         replica.server.info_ms >= self.failover.as_ref().map(|failover| failover.started_ms)
     }
 
-    /// Returns the replica that has taken the role in a handover whose leader has not announced it.
+    /// Returns the replica that has already become master in an earlier handover that its leader never announced.
     fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, server) = self.followed_by(cx, &self.server)?;
         (server.role == Some(Role::Master) && !server.down.is_down).then_some(address)
@@ -267,7 +269,7 @@ impl Master {
         }
     }
 
-    /// Makes the master a master again if it answers, but was restarted as a replica.
+    /// Promotes the configured master if it is reachable but was restarted as a replica.
     fn restore_master(&mut self, cx: &mut Cx<'_>) {
         let link = &self.server.link;
         let answers =
@@ -284,8 +286,8 @@ impl Master {
         }
     }
 
-    /// Returns whether a replica has not sent INFO since the master failed. Its offset can be out of date, and so the
-    /// wrong replica would be selected.
+    /// Returns whether a reachable replica has not sent INFO since the master failed. Its stale offset could cause the
+    /// wrong replica to be selected.
     fn awaits_final_offsets(&self) -> bool {
         let failed_ms = self.server.link.available_ms;
         self.replicas.values().map(|replica| &replica.server).any(|server| {
@@ -315,11 +317,11 @@ impl Master {
         self.failover.as_ref().is_some_and(|failover| failover.kind == FailoverKind::Coordinated)
     }
 
-    /// The master has refused to hand over its role.
+    /// Handles the master's refusal to hand over its role.
     pub(super) fn failover_refused(&mut self, cx: &mut Cx<'_>) {
         let unpause = [self.profile.options.command("CLIENT"), "UNPAUSE"];
         self.server.link.send(cx, Expected::Logged("CLIENT UNPAUSE"), &unpause);
-        // The replica may be the master already, through the command of an earlier leader.
+        // An earlier leader's command may have promoted the replica already.
         if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
             if self.server.is_leaving() {
@@ -343,14 +345,15 @@ impl Master {
             return;
         }
         if self.is_coordinated() && matches!(failover.stage, Stage::WaitPromotion(_)) {
-            // A replica can stall after it has confirmed all writes. The master would hold its writes until it answers.
+            // A replica can stall after acknowledging all writes. Without ABORT, the master would hold writes until the
+            // replica responds.
             self.server.link.send(cx, Expected::Abort, &[options.command("FAILOVER"), "ABORT"]);
             self.server.request_info(cx, options.command("INFO"));
         }
         self.abort_failover(cx, "-failover-abort-slave-timeout");
     }
 
-    /// The selected replica reports that it is a master, so the other Sentinels can be told.
+    /// Announces the new master, after the selected replica has reported its promotion.
     pub(super) fn promoted(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address) {
         let Some(failover) = &self.failover else { return };
         self.config_epoch = failover.epoch;
@@ -359,7 +362,7 @@ impl Master {
         self.profile.warn(cx, "+promoted-slave", Subject::Replica(address));
         shared.crash_if(cx, |simulated| simulated.after_promotion);
         self.profile.warn(cx, "+failover-state-reconf-slaves", Subject::Master);
-        // The old master is about to refuse writes, so clients cannot wait for the other replicas.
+        // The old master is about to refuse writes, so notify clients now, before reconfiguring the other replicas.
         self.profile.announce_switch(cx, &self.profile.address, address);
         if self.is_coordinated() {
             let promoted = self.replicas.get_mut(address).map(|replica| &mut replica.server);
@@ -367,7 +370,8 @@ impl Master {
                 server.end_handover(cx, &self.profile);
             }
         } else {
-            // The old master may still accept writes, or do so when it has been hanging. They would be lost.
+            // Demote the old master now. It may still accept writes, or resume after a hang, and those writes would be
+            // lost.
             self.server.send_replicaof(cx, &self.profile, Some(address));
         }
         self.profile.run_reconfig_script(cx, "leader", &self.profile.address, address);
@@ -417,7 +421,8 @@ impl Master {
             .all(|(_, replica)| is_finished(replica));
         let new_is_down = self.replicas.get(new).is_none_or(|replica| replica.server.down.is_down);
         let timeout_ms = self.profile.options.failover_timeout_ms;
-        // If the new master is down, too, only a new failover helps. It needs this Sentinel's vote for the new address.
+        // If the new master is also down, finish now. Another failover is needed, and this Sentinel must be able to
+        // vote for the new address.
         let timed_out = new_is_down || cx.steady_ms - failover.stage_since_ms > timeout_ms;
         if !finished && !timed_out {
             return;
@@ -432,7 +437,7 @@ impl Master {
         self.switch_to(cx, shared, new.clone());
     }
 
-    /// Points all remaining replicas to the new master at once, without waiting for the result.
+    /// Points all remaining replicas to the new master in parallel, without waiting for the result.
     fn reconfigure_the_rest(&mut self, cx: &mut Cx<'_>, new: &Address) {
         for (address, replica) in self.replicas.iter_mut().filter(|(address, _)| *address != new) {
             let not_started = replica.reconfiguration == Reconfiguration::NotStarted;
@@ -452,7 +457,8 @@ impl Server {
         profile: &Profile,
         master: Option<&Address>,
     ) -> bool {
-        // It would refuse SLAVEOF, but disconnect its clients at each attempt. Its cluster sets its role.
+        // A cluster node would refuse SLAVEOF, but still disconnect its clients on each attempt. Its role is set by its
+        // cluster.
         if self.info.is_cluster_node {
             return true;
         }

@@ -1,10 +1,10 @@
-//! What applies to all masters: the settings of SENTINEL CONFIG, and simulated failures.
+//! Sentinel-wide settings: SENTINEL CONFIG and simulated failures.
 
 use super::event::{Action, Cx, LogLevel};
 use super::{Machine, Shared};
 use crate::settings::GlobalOptions;
 
-/// The moments at which the process crashes, set by SENTINEL SIMULATE-FAILURE.
+/// The points at which the process crashes, set by SENTINEL SIMULATE-FAILURE.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SimulatedFailures {
     /// After this Sentinel was elected to perform a failover.
@@ -52,7 +52,7 @@ impl Machine {
 }
 
 impl Shared {
-    /// Crashes if `is_moment` says that this is the moment of a simulated failure.
+    /// Requests a crash if the simulated failure that `is_moment` selects is enabled.
     pub(super) fn crash_if(&self, cx: &mut Cx<'_>, is_moment: impl Fn(&SimulatedFailures) -> bool) {
         if is_moment(&self.simulated) {
             let text = "Sentinel CRASH because of SENTINEL simulate-failure".to_owned();

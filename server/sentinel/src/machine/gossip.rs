@@ -9,9 +9,10 @@ use crate::address::Address;
 use crate::hello::Hello;
 use crate::info::Role;
 
-/// The number of other Sentinels of one master. Anybody who can publish on it can announce Sentinels that do not exist.
+/// The maximum number of other Sentinels per master. Any client that can publish on the master could announce fake
+/// ones.
 const MAX_SENTINELS: usize = 100;
-/// Another Sentinel with the address of this one is gone if it has missed so many hello messages.
+/// The number of missed hello messages after which another Sentinel with this one's address is considered gone.
 const SILENT_HELLOS: i64 = 3;
 
 impl Machine {
@@ -20,8 +21,8 @@ impl Machine {
             return;
         }
         if hello.id == self.shared.my_id {
-            // A partial resync can replay the messages of an earlier Sentinel at this address. One that keeps sending is
-            // another process, behind NAT.
+            // A partial resync can replay hellos from an earlier Sentinel at this address, so remove such peers. One
+            // that keeps sending is a different process behind the same NAT.
             return self.remove_peers_at(cx, hello, cx.steady_ms - SILENT_HELLOS * cx.timing.hello_ms);
         }
         let [knows_sentinel, knows_master] =
@@ -118,8 +119,8 @@ impl Machine {
         true
     }
 
-    /// Removes Sentinels with another ID at the address of this sender, because they no longer exist. Those that have sent a
-    /// hello message since `silent_since_ms` stay.
+    /// Removes an obsolete Sentinel that has the sender's address but a different ID, unless it has sent a hello since
+    /// `silent_since_ms`.
     fn remove_peers_at(&mut self, cx: &mut Cx<'_>, hello: &Hello, silent_since_ms: i64) {
         let Some(master) = self.masters.get(&hello.master_name) else { return };
         let same_address = |id: &&String| {
@@ -152,13 +153,14 @@ impl Machine {
 }
 
 impl Master {
-    /// Monitors another address under the same name, and returns the one that clients had. The old master becomes a replica.
+    /// Switches to a new master address, and returns the address previously given to clients. The old master becomes a
+    /// replica.
     ///
-    /// If this Sentinel has just promoted a replica, a later election can have returned the role to the old master.
+    /// `new` can be the old master's own address, if a later election has reversed a promotion by this Sentinel.
     pub(super) fn switch_to(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: Address) -> Address {
         let monitored = self.profile.address.clone();
         let old = self.current_address().clone();
-        // The leader has announced its master after the promotion.
+        // The failover leader has already announced the switch, right after the promotion.
         if old != new {
             self.profile.announce_switch(cx, &old, &new);
         }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Down {
     pub is_down: bool,
-    /// When it was last marked as down. This remains when it is up again.
+    /// When the instance was last marked as down. Kept after it recovers.
     pub last_ms: Option<i64>,
 }
 
@@ -35,25 +35,25 @@ impl Down {
 pub(super) struct Server {
     pub link: Link,
     pub run_id: Option<String>,
-    /// The role that the server reported, and since when. Until the first INFO, it is the expected one.
+    /// The role that the server last reported. Before the first INFO, this is the expected role.
     pub role: Option<Role>,
     pub role_since_ms: i64,
     /// When the server was first seen with its run ID, and with its data loaded.
     pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
-    /// The last reply to INFO. Its watch state is also that of later replies to notices.
+    /// The last INFO reply. Its watch state is also updated from replies to notices.
     pub info: Info,
     pub info_text: Option<String>,
     pub info_requested_ms: Option<i64>,
-    /// When the last hello message was published there. `None` means as soon as possible.
+    /// When a hello was last published on this server. `None` makes the next one due immediately.
     pub published_ms: Option<i64>,
-    /// The last notice on the present connection, and when it was sent.
+    /// The last notice sent on the current connection, and when it was sent.
     pub notice: Option<(Notice, i64)>,
-    /// INFO has arrived on the present connection.
+    /// INFO has arrived on the current connection.
     pub has_info_of_link: bool,
-    /// SDOWN: this Sentinel considers it as down.
+    /// SDOWN: this Sentinel considers the server down.
     pub down: Down,
-    /// SCRIPT KILL was sent since the server is down.
+    /// SCRIPT KILL has been sent since the server went down.
     pub script_killed: bool,
 }
 
@@ -77,22 +77,23 @@ impl Server {
         }
     }
 
-    /// Returns whether `info` is that of the process that runs now.
+    /// Returns whether `info` came from the server's current process.
     pub(super) fn is_current(&self) -> bool {
         self.has_info_of_link && self.link.is_connected()
     }
 
-    /// Returns whether the server has the role of a master, and the Sentinels have not confirmed it or name another.
+    /// Returns whether the server runs as a master, but the Sentinels have not confirmed that role or have chosen
+    /// another master.
     pub(super) fn is_unconfirmed(&self) -> bool {
         self.info.watch_state.is_some_and(|state| state.role != RoleState::Settled)
     }
 
-    /// Returns whether the server is a master that asks for a successor.
+    /// Returns whether the server is a master that is requesting a handover before shutdown.
     pub(super) fn is_leaving(&self) -> bool {
         self.role == Some(Role::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
     }
 
-    /// Returns whether this is the other server, under another address.
+    /// Returns whether `self` and `other` are the same process, reached at different addresses.
     pub(super) fn is_same_process(&self, other: &Server) -> bool {
         self.run_id.is_some() && self.run_id == other.run_id
     }
@@ -157,7 +158,7 @@ pub(super) struct Replica {
     pub master_link_down_ms: i64,
     /// When the replica was last seen in sync. `None` if it never was, or has lost its data since.
     pub synced_ms: Option<i64>,
-    /// Until when it was the master, if it has not been seen in sync since.
+    /// When this server last served as the master, unless it has synced as a replica since.
     pub served_ms: Option<i64>,
     pub reconfiguration: Reconfiguration,
 }
@@ -179,7 +180,8 @@ impl Replica {
         }
     }
 
-    /// Returns whether the master can hand over its role to this replica. One that is about to shut down has just handed it over.
+    /// Returns whether the master can hand over to this replica. A replica that is shutting down is excluded: it has
+    /// just handed over the role itself.
     pub(super) fn can_take_over(&self) -> bool {
         self.master_link_up && !self.server.info.watch_state.is_some_and(|state| state.is_leaving)
     }
@@ -207,7 +209,7 @@ pub(super) struct Watcher {
     pub hello_ms: i64,
     pub asked_ms: Option<i64>,
     pub answered_ms: i64,
-    /// It considers the master as down.
+    /// The other Sentinel considers the master down.
     pub says_down: bool,
     pub vote: Vote,
 }
@@ -225,7 +227,7 @@ impl Watcher {
         }
     }
 
-    /// Forgets what it said about the previous master.
+    /// Clears the other Sentinel's opinion about the previous master.
     pub(super) fn forget_opinion(&mut self) {
         self.says_down = false;
         self.asked_ms = None;
@@ -237,7 +239,7 @@ impl Watcher {
 pub(super) struct Master {
     pub profile: Profile,
     pub config_epoch: Epoch,
-    /// This Sentinel has started with a file that it had saved, so it remembers the failovers before its start.
+    /// This Sentinel started from a file that it saved itself, so it remembers earlier failovers.
     pub has_saved_state: bool,
     /// The last vote of this Sentinel.
     pub vote: Vote,
@@ -245,24 +247,24 @@ pub(super) struct Master {
     pub server: Server,
     /// ODOWN: enough Sentinels agree that the master is down.
     pub objectively_down: Down,
-    /// When the master was restarted, until it serves commands again.
+    /// When a restart of the master was detected. Cleared once it serves commands again.
     pub restarted_ms: Option<i64>,
     pub run: Option<Run>,
-    /// The log says that the master can be replaced early.
+    /// Whether the master allows a fast failover, as last logged.
     pub allows_early_failover: bool,
     pub histories: Histories,
     pub early_reason: Option<Reason>,
-    /// The master is down by the rules of Redis. Until then, only an early failover is allowed.
+    /// The master is down according to Redis' rules. Until then, only a fast failover is allowed.
     pub is_overdue: bool,
     pub replicas: BTreeMap<Address, Replica>,
-    /// The most replicas that have answered at one time. Those that went down while the master served do not count.
+    /// The peak number of responsive replicas, excluding those that went down while the master was serving.
     pub most_replicas: usize,
-    /// When an operator has named this master. The other servers are then pointed to it without the usual waits.
+    /// When an operator appointed this master. The other servers are then reconfigured without the usual delays.
     pub appointed_ms: Option<i64>,
-    /// The log says that the failover waits for the start of the master.
+    /// The failover is waiting for the master to start, and this has been logged.
     pub awaits_start: bool,
     pub sentinels: BTreeMap<SentinelId, Watcher>,
-    /// The log says that there are too many Sentinels.
+    /// The warning about too many Sentinels has been logged.
     pub is_full: bool,
     pub failover: Option<Failover>,
     pub failovers: super::Failovers,
@@ -272,12 +274,13 @@ pub(super) struct Master {
     pub next_election_ms: Option<i64>,
     /// The last failover has ended because no replica was suitable.
     pub lacks_replica: bool,
-    /// The value of `failover_started_ms` for which the log names the time of the next failover.
+    /// The value of `failover_started_ms` for which "Next failover delay" was last logged.
     pub delay_logged_for_ms: Option<i64>,
 }
 
 impl Master {
-    /// Returns the address that clients should use: that of the new master as soon as it has accepted its role.
+    /// Returns the address that clients should use. During a failover, it changes as soon as the new master accepts its
+    /// role.
     pub(super) fn current_address(&self) -> &Address {
         let promoted = self.failover.as_ref().and_then(Failover::new_master);
         promoted.unwrap_or(&self.profile.address)

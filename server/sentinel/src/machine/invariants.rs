@@ -1,4 +1,4 @@
-//! What holds for each master after each call. Only debug builds check it.
+//! Invariants for each master, checked after each call in debug builds.
 
 use super::failover::Stage;
 use super::instance::Master;

@@ -6,13 +6,13 @@ use crate::address::Address;
 use protocol::link::{Endpoints, LinkEnd, is_evidence};
 use std::collections::VecDeque;
 
-/// Redis connects again at most once in this time.
+/// The minimum interval between connection attempts, as in Redis.
 pub(super) const RECONNECT_MS: i64 = 1000;
-/// After a refusal, this is the time until the next attempt, for the first [`QUICK_ATTEMPTS_MS`]. A master that returns waits
-/// for its Sentinels, or accepts writes that are lost.
+/// The retry interval during the first [`QUICK_ATTEMPTS_MS`] after a refused connection. It is short because a
+/// restarted master either waits for its Sentinels, or accepts writes that will be lost.
 const RECONNECT_AFTER_REFUSAL_MS: i64 = 50;
 const QUICK_ATTEMPTS_MS: i64 = 30_000;
-/// No periodic commands are sent while this number of replies is missing.
+/// The number of outstanding replies at which periodic commands are suspended.
 const MAX_PENDING: usize = 100;
 
 /// What the machine does with a reply.
@@ -50,7 +50,7 @@ impl Expected {
     }
 }
 
-/// The name in the log for the commands with which each connection begins.
+/// The expected reply to the setup commands that start each connection.
 pub(super) const GREETING: Expected = Expected::Logged("AUTH or CLIENT SETNAME");
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(super) struct Connection {
     pub is_up: bool,
     opened_ms: i64,
     pub local_ip: String,
-    /// How this Sentinel sees the connection, and what the server has said about it.
+    /// The connection's endpoints as this Sentinel sees them. `peers_endpoints` is the server's view.
     pub endpoints: Option<Endpoints>,
     peers_endpoints: Option<Endpoints>,
     expected: VecDeque<Expected>,
@@ -68,24 +68,24 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Link {
     pub commands: Option<Connection>,
-    /// Sentinels have no subscription, because they send hello messages with PUBLISH.
+    /// The Pub/Sub connection. Links to other Sentinels have none, because those send hellos directly with PUBLISH.
     pub subscription: Option<Connection>,
     subscribes: bool,
     attempted_ms: Option<i64>,
     last_message_ms: i64,
-    /// The last valid reply to PING.
+    /// When the last valid reply to PING arrived.
     pub available_ms: i64,
-    /// When the first PING was sent that has no valid reply, or when the link was created.
+    /// When the oldest PING without a valid reply was sent. Initially, when the link was created.
     unanswered_since_ms: Option<i64>,
     pinged_ms: Option<i64>,
-    /// The last reply to PING, valid or not.
+    /// When the last reply to PING arrived, valid or not.
     ponged_ms: i64,
     /// When the last established connection for commands ended.
     pub lost_ms: Option<i64>,
-    /// When the end of the subscription showed that the process has ended, unless the server has answered since. A killed
-    /// process resets connections with unread data, and the subscription never has any.
+    /// When the Pub/Sub connection's close showed that the process had exited. Cleared if the server responds again.
+    /// This connection is used because it never has unread data, which would turn a killed process's FIN into a reset.
     pub evidence_ms: Option<i64>,
-    /// The first refusal since the last connection was established.
+    /// When a connection was first refused since the last successful one.
     refused_ms: Option<i64>,
     pub refusals: Refusals,
 }
@@ -187,7 +187,7 @@ impl Link {
         close(cx, &mut self.subscription);
     }
 
-    /// Returns the connection with this ID and its use.
+    /// Returns the connection with this ID, and its purpose.
     pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut Connection, Purpose)> {
         let is_it = |connection: &&mut Connection| connection.id == id;
         if let Some(connection) = self.commands.as_mut().filter(is_it) {
@@ -209,17 +209,18 @@ impl Link {
         }
     }
 
-    /// Returns how this Sentinel sees the subscription, after the server has answered all commands on it.
+    /// Returns this Sentinel's view of the Pub/Sub connection's endpoints, once all setup commands have been answered.
     pub(super) fn subscription_endpoints(&self) -> Option<Endpoints> {
         self.subscription.as_ref().filter(|connection| connection.expected.is_empty())?.endpoints
     }
 
-    /// Notes how the server sees the subscription.
+    /// Records the server's view of the Pub/Sub connection's endpoints.
     pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<Endpoints>) {
         self.subscription.iter_mut().for_each(|connection| connection.peers_endpoints = endpoints);
     }
 
-    /// Returns when the process has ended, if there is evidence for that, and no other one has accepted a connection.
+    /// Returns when the server's process exited, if there is evidence of that and no new process has accepted a
+    /// connection.
     pub(super) fn ended_ms(&self) -> Option<i64> {
         self.evidence_ms.filter(|_| !self.commands.as_ref().is_some_and(|connection| connection.is_up))
     }
@@ -257,7 +258,7 @@ impl Link {
         close(cx, &mut self.subscription);
     }
 
-    /// Returns what the oldest command without a reply expects.
+    /// Dequeues the expected reply for the oldest outstanding command.
     pub(super) fn take_expected(&mut self, id: LinkId) -> Option<Expected> {
         self.find(id)?.0.expected.pop_front()
     }
@@ -266,8 +267,8 @@ impl Link {
         self.pending() >= MAX_PENDING
     }
 
-    /// Sends PING if it is time. `ping` is the name of the command on this instance. If another command is sent now, PING
-    /// is sent earlier, because both together cost little more than one.
+    /// Sends PING if it is due. `ping` is the command's name on this instance. If another command is being sent
+    /// (`with_another`), PING is sent early, because batching them is nearly free.
     pub(super) fn ping_if_due(
         &mut self,
         cx: &mut Cx<'_>,

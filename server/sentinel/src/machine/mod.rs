@@ -8,7 +8,7 @@
 //!                                                  ──RunScript─────────────▶ scripts of the user
 //! ```
 //!
-//! The states in which a Sentinel considers a master:
+//! A master's states, as seen by a Sentinel:
 //!
 //! ```text
 //!          no valid reply for down-after-milliseconds        `quorum` Sentinels agree
@@ -16,7 +16,7 @@
 //!       ▲ ◀──────────────── valid reply ────────────────┘ ▲ ◀── fewer agree ────────────┘
 //! ```
 //!
-//! [`failover`] shows the states of a failover, and [`early`] says when a master is down sooner.
+//! [`failover`] describes the stages of a failover, and [`early`] the conditions for a fast failover.
 //!
 //! **Invariant:** the same events in the same order cause the same actions.
 
@@ -71,11 +71,11 @@ struct Shared {
     my_id: SentinelId,
     /// The port on which this Sentinel listens.
     port: u16,
-    /// The password of this Sentinel (`requirepass`). Other Sentinels get it if `sentinel-pass` is not set.
+    /// This Sentinel's `requirepass`. Also used to authenticate to other Sentinels if `sentinel-pass` is not set.
     own_pass: Option<String>,
     current_epoch: Epoch,
     options: GlobalOptions,
-    /// The other Sentinels. All masters that one monitors share its connection.
+    /// The other Sentinels. Each has one connection, shared by all masters that it monitors.
     peers: BTreeMap<SentinelId, Peer>,
     links: LinkTable,
     /// Hello messages that wait for the lookup of a name.
@@ -91,7 +91,7 @@ struct Peer {
     link: Link,
 }
 
-/// TILT mode: the clock was set or the process was stopped, so timeouts mean nothing. The Sentinel collects information,
+/// TILT mode: the clock jumped or the process stalled, so timeouts are unreliable. The Sentinel collects information,
 /// but does not act.
 #[derive(Default)]
 struct Tilt {
@@ -237,7 +237,7 @@ impl Machine {
         }
     }
 
-    /// Returns the connections of the instance to which this one belongs.
+    /// Returns the link state of the instance that owns this connection.
     fn link_mut(&mut self, link: LinkId) -> Option<&mut Link> {
         match self.shared.links.owners.get(&link)? {
             Owner::Master(name) => Some(&mut self.masters.get_mut(name)?.server.link),
@@ -283,7 +283,7 @@ impl Shared {
         self.tilt.since_ms.is_some()
     }
 
-    /// Takes over a greater epoch.
+    /// Advances the current epoch to `epoch`, if that is greater.
     fn adopt_epoch(&mut self, cx: &mut Cx<'_>, profile: &Profile, epoch: Epoch) {
         if epoch > self.current_epoch {
             self.current_epoch = epoch;

@@ -18,8 +18,9 @@ use std::collections::BTreeSet;
 
 /// How often INFO is requested while the reply matters for a failover.
 const URGENT_INFO_MS: i64 = 1000;
-/// The same while writes wait for the reply: for the replica that is becoming the master, for a server that waits for the
-/// confirmation of its role, and for the replicas of a master that has just ended or started, or may be replaced.
+/// How often INFO is requested while client writes are waiting on the result. This applies to a replica being promoted,
+/// a server awaiting confirmation of its role, and the replicas of a master that has just exited or started, or may be
+/// replaced.
 const QUICK_INFO_MS: i64 = 50;
 
 impl Machine {
@@ -78,8 +79,8 @@ impl Machine {
         }
     }
 
-    /// Asks the master to which a link belongs for INFO, and the replica that is taking over from it. Any client can publish
-    /// a message, so only INFO is believed.
+    /// Requests INFO from the master that owns `link`, and from any replica that is taking over. A published state
+    /// change is only a hint, because any client can publish.
     pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         let Some(Owner::Master(name)) = self.shared.links.owners.get(&link) else { return };
         let Some(Master { server, replicas, failover, profile, .. }) = self.masters.get_mut(name) else {
@@ -202,7 +203,8 @@ impl Master {
         let can_promote = self.replicas.values().any(|replica| replica.priority != 0);
         let answering = self.replicas.values().filter(|replica| replica.server.is_current());
         let processes: BTreeSet<_> = answering.map(|replica| &replica.server.run_id).collect();
-        // A replica that the serving master has left behind may be retired, so a restart must not wait for it.
+        // A replica that went down while the master was serving may have been decommissioned, so a restart must not
+        // wait for it.
         let is_serving =
             self.server.is_current() && !self.server.is_unconfirmed() && !self.server.info.is_loading;
         let counted = self.replicas.values().filter(|replica| !is_serving || !replica.server.down.is_down);
@@ -222,8 +224,8 @@ impl Master {
         let (publish, timing) = (self.profile.options.command("PUBLISH"), cx.timing);
         let link = self.server.link.subscription_endpoints();
         if let Some(verdict) = self.verdict(cx).filter(|_| link.is_some()) {
-            // The reply contains the offset that a replica must have reached for an early failover. At first, it also
-            // tells when the master has saved its restart rules.
+            // The reply contains the offset that a replica needs for a fast failover. Just after startup, poll quickly
+            // to learn when the master has saved its restart rules.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_early_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
             let notice = Notice { verdict, link, ..notice.clone() };
@@ -245,7 +247,7 @@ impl Master {
         let Master { profile, server, replicas, sentinels, .. } = self;
         let down_after_ms = profile.options.down_after_ms;
 
-        // A master that says that it is a replica is down if it does not change its mind.
+        // A master that keeps reporting itself as a replica counts as down.
         let patience_ms = down_after_ms.saturating_add(2 * cx.timing.info_ms);
         let wrong_role = wrong_role_since_ms.is_some_and(|since_ms| now_ms - since_ms > patience_ms);
         let restart_failed = self.restarted_ms.is_some_and(|at_ms| {
@@ -306,7 +308,7 @@ impl Server {
         }
         let options = &profile.options;
         let is_waiting = self.is_unconfirmed() && self.info.role == Some(Role::Master);
-        // A wait for an absent server can be long.
+        // Back off, because the wait for an offline server can be long.
         let waited_ms = self.new_run_ms.map_or(0, |at_ms| cx.steady_ms - at_ms);
         let info_ms =
             if is_waiting { (waited_ms / 10).clamp(QUICK_INFO_MS, URGENT_INFO_MS / 2) } else { info_ms };
@@ -326,7 +328,7 @@ impl Server {
         self.request_info(cx, info);
     }
 
-    /// Sends a notice to a Balas server, if it differs from the last one or that is older than `period_ms`.
+    /// Sends a notice to a Balas server, if it has changed or `period_ms` has passed since the last one.
     fn send_notice(&mut self, cx: &mut Cx<'_>, publish: &str, notice: &Notice, period_ms: i64) {
         let is_ready = self.is_current() && self.info.watch_state.is_some() && !self.info.is_loading;
         let period_ms = if self.is_unconfirmed() { period_ms.min(URGENT_INFO_MS) } else { period_ms };
@@ -371,7 +373,7 @@ struct Announcement<'a> {
 }
 
 impl Announcement<'_> {
-    /// Returns whether the message was sent.
+    /// Publishes a hello if one is due. Returns whether it was sent.
     fn publish_if_due(
         &self,
         cx: &mut Cx<'_>,

@@ -1,5 +1,6 @@
-//! Host names. An instance with a name is only added when the name has been resolved, because it may be known already
-//! under another one. Without `resolve-hostnames`, it is never added, and so sentinel.conf contains no name.
+//! Host name handling. An instance identified by name is added only once the name resolves, because it may already be
+//! known under another name. Without `resolve-hostnames`, it is never added, so sentinel.conf contains only IP
+//! addresses.
 
 use super::event::{Action, Cx};
 use super::instance::Master;
@@ -22,7 +23,7 @@ impl Shared {
 }
 
 impl Machine {
-    /// Continues with what has waited for the IP address of a name.
+    /// Retries the replica additions and hello messages that were waiting for a name lookup.
     pub(super) fn name_resolved(&mut self, cx: &mut Cx<'_>) {
         for master in self.masters.values_mut() {
             master.add_replicas(cx, &mut self.shared);

@@ -8,7 +8,7 @@ use crate::address::Address;
 use crate::settings::{Epoch, MasterConf, SentinelId, is_sentinel_id};
 use std::fmt;
 
-/// The error of a SENTINEL subcommand. `Display` returns the text of Redis, with `ERR ` where Redis adds it.
+/// An error from a SENTINEL subcommand. `Display` produces Redis' message, including the error code.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandError {
     UnknownMaster,
@@ -65,8 +65,8 @@ impl Machine {
         Opinion { is_down, vote }
     }
 
-    /// SENTINEL FAILOVER. With `is_coordinated`, other Sentinels must agree, and the master hands over its role. Without,
-    /// the failover begins at once.
+    /// SENTINEL FAILOVER. With `is_coordinated`, other Sentinels must agree, and the master hands over its role.
+    /// Otherwise, the failover begins immediately.
     pub fn failover(
         &mut self,
         cx: &mut Cx<'_>,
@@ -92,8 +92,8 @@ impl Machine {
         Ok(())
     }
 
-    /// SENTINEL FAILOVER … TO: makes a server the master, whatever its state and that of the others. It needs no votes, because
-    /// the other Sentinels follow the greatest config epoch.
+    /// SENTINEL FAILOVER … TO: makes a server the master unconditionally. No votes are needed, because the other
+    /// Sentinels follow the greatest config epoch.
     pub fn appoint(&mut self, cx: &mut Cx<'_>, name: &str, address: &Address) -> Result<(), CommandError> {
         let start = cx.out.len();
         let master = self.masters.get_mut(name).ok_or(CommandError::UnknownMaster)?;
@@ -102,8 +102,8 @@ impl Machine {
             master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
         let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
         cx.out.push(Action::Log { level: LogLevel::Notice, text });
-        // Absent Sentinels can have greater epochs than this one knows. The Unix time exceeds them, also if they come
-        // from an earlier SENTINEL FAILOVER … TO.
+        // Offline Sentinels may have greater epochs than this one knows of. The Unix time exceeds them all, including
+        // any from an earlier SENTINEL FAILOVER … TO.
         let epoch = self.shared.current_epoch.saturating_add(1).max(cx.unix_ms.try_into().unwrap_or(0));
         self.shared.adopt_epoch(cx, &master.profile, epoch);
         master.config_epoch = self.shared.current_epoch;
@@ -174,7 +174,7 @@ impl Machine {
         &self.shared.my_id
     }
 
-    /// Returns the epoch in which the present master was elected.
+    /// Returns the epoch in which the current master was elected.
     pub fn config_epoch(&self, name: &str) -> Option<Epoch> {
         self.masters.get(name).map(|master| master.config_epoch)
     }

@@ -22,8 +22,8 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// Emits an event. Its text begins with the subject in the format of Redis, and ends with `details`. An event with
-    /// the level Warning also runs the notification script.
+    /// Emits an event, whose text is the subject in Redis' format followed by `details`. A warning also runs the
+    /// notification script.
     pub(super) fn emit(
         &self,
         cx: &mut Cx<'_>,

@@ -1,18 +1,19 @@
-//! Logs the error replies of instances. Without them, a missing permission or a renamed command looks like a timeout.
+//! Logs error replies from instances. Otherwise, a missing permission or a renamed command would look like a timeout.
 
 use super::event::{Action, Cx, LogLevel, Reply};
 use std::collections::BTreeMap;
 
-/// The same refusal is logged again after this time. Some commands are sent every second.
+/// The minimum interval between log lines for the same error, because some commands are sent every second.
 const REPEAT_MS: i64 = 60_000;
-/// The most refusals of one instance that are logged in that time.
+/// The maximum number of distinct errors logged per instance in that interval.
 const REFUSALS_MAX: usize = 32;
 /// The number of characters of a reply that the log shows.
 const REPLY_LEN_MAX: usize = 300;
-/// The codes of a server that is loading, busy or without its master. The Sentinel notices these states with PING and INFO.
+/// Error codes that only reflect a server's state. They are not logged for periodic commands, because the Sentinel
+/// already tracks these states.
 const STATE_CODES: [&str; 3] = ["LOADING", "BUSY", "MASTERDOWN"];
 
-/// The commands and replies of one instance that were logged recently, with the time.
+/// An instance's recently logged errors: maps each command and error to the time at which it was logged.
 #[derive(Default, Debug)]
 pub(super) struct Refusals(BTreeMap<(&'static str, String), i64>);
 

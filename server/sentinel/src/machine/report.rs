@@ -1,4 +1,4 @@
-//! Replies of instances: PING, INFO, and opinions of other Sentinels.
+//! Handles replies to PING, INFO and SENTINEL IS-MASTER-DOWN-BY-ADDR.
 
 use super::event::{Cx, LinkId, LogLevel, Reply};
 use super::failover::{Failover, Stage};
@@ -58,7 +58,8 @@ impl Machine {
                     master.note_link(cx, watch_state.link);
                     master.note_run(cx);
                 } else if let Some(known) = &mut server.info.watch_state {
-                    // For a replica, the time in the watch state refers to that of INFO.
+                    // For a replica, update only the role, because `stream_ended_ms` must stay relative to the time of
+                    // the last INFO.
                     known.role = watch_state.role;
                 }
             }
@@ -163,7 +164,7 @@ impl Master {
         let master = self.current_address().clone();
         if let Some(reported) = info.master.as_ref().filter(|reported| cx.hosts.ip(&reported.host).is_none())
         {
-            // It may be another name of the master.
+            // Request a lookup, because this may be an alias of the master.
             shared.knows_host(cx, reported);
         }
         let Some(replica) = self.replicas.get_mut(address) else { return };
@@ -211,7 +212,7 @@ impl Master {
     /// Turns a replica that has become a master back into a replica.
     fn correct_role(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
-        // Within this time, a hello message can say that another Sentinel has promoted it.
+        // Allow time for a hello message to report that another Sentinel promoted this replica.
         let wrong_role_ms = 4 * cx.timing.hello_ms;
         let (sane, is_appointed) = (self.looks_sane(cx), self.is_appointed(now_ms));
         let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
@@ -219,7 +220,8 @@ impl Master {
             self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let server = &mut replica.server;
-        // Redis and Valkey do not compare.
+        // Only a Balas server may be pointed at an unconfirmed master. Redis and Valkey would sync without comparing
+        // their data first.
         let to = if sane {
             Some(self.profile.address.clone())
         } else {
@@ -227,7 +229,7 @@ impl Master {
         };
         let long_enough =
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
-        // A majority of the Sentinels names another master, and it has not been promoted since.
+        // A majority of the Sentinels reports a different master, and this server has not been promoted since.
         let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
         let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
         if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
@@ -235,7 +237,7 @@ impl Master {
         }
     }
 
-    /// Points a replica with another master to this one.
+    /// Reconfigures a replica that follows the wrong master.
     fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
@@ -252,14 +254,16 @@ impl Master {
         }
     }
 
-    /// Returns whether a replica has started with another master, and is pointed to this one without the usual wait.
+    /// Returns whether a replica started up with an outdated master, and should be reconfigured without the usual
+    /// delay.
     fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
         let Some(replica) = self.replicas.get(address) else { return false };
         let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
-        // It gets the master's writes already, so it needs no full sync.
+        // A chained replica already receives the master's writes, so it needs no full sync.
         let is_chained = replica.master_link_up
             && followed.is_some_and(|old| old.master_link_up && old.follows(cx, &self.profile.address));
-        // It may have the writes of a master that does not return, and must compare them.
+        // An orphaned replica may have the writes of a master that is gone, so it must compare its data with this
+        // master's.
         let is_orphan = !replica.master_link_up
             && replica.server.info.watch_state.is_some()
             && self.server.is_unconfirmed()

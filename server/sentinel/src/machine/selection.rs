@@ -1,4 +1,4 @@
-//! Which replica becomes the master.
+//! Selects the replica to promote.
 
 use super::event::Cx;
 use super::instance::{Master, Replica};
@@ -6,10 +6,10 @@ use crate::address::Address;
 use crate::watch::FAILOVER_MS;
 use std::collections::VecDeque;
 
-/// The number of replication IDs that are remembered for a master. It gets a new one at each start.
+/// The number of replication IDs remembered per master. A master gets a new ID on every restart.
 const HISTORIES_MAX: usize = 8;
 
-/// The replication IDs under which the present master has accepted writes.
+/// The replication IDs under which the current master has accepted writes.
 #[derive(Default, Debug)]
 pub(super) struct Histories(VecDeque<String>);
 
@@ -43,7 +43,7 @@ impl Master {
                 && now_ms - server.link.available_ms <= 5 * timing.ping_ms
                 && replica.priority != 0
                 && server.info_ms.is_some_and(|at_ms| now_ms - at_ms <= max_info_age_ms)
-                // However old its data is, it has more than a master that has lost it.
+                // Even a stale replica is better than a master that has lost its data.
                 && (replica.master_link_down_ms <= max_link_down_ms || server.info.master_lost_data)
                 && !server.is_same_process(&self.server)
         };
@@ -60,14 +60,15 @@ impl Master {
         self.profile.options.down_after_ms.saturating_mul(10)
     }
 
-    /// Returns whether a replica is a former master that the Sentinels of Redis would not have replaced while the present one answered.
+    /// Returns whether a replica is a former master whose successor failed before Redis Sentinels would even have
+    /// failed over.
     fn was_replaced_early(&self, replica: &Replica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS);
         replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)
     }
 
-    /// Returns whether a replica has a copy of the master's data. Redis promotes any replica that answers, and then the
-    /// others delete their data.
+    /// Returns whether a replica has a copy of the master's data. Redis skips this check, and can promote an empty
+    /// replica, which then wipes the others.
     pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
         let info = &replica.server.info;
         if self.has_data_of(replica) {
@@ -76,12 +77,13 @@ impl Master {
         if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {
             return true;
         }
-        // Not all servers keep the replication ID when they restart, and a new master has another one than its replicas.
+        // A different ID is not conclusive: some servers change it on restart, and a newly promoted master's differs
+        // from its replicas'.
         if let Some(synced_ms) = replica.synced_ms {
             let lag_ms = self.server.link.available_ms - synced_ms;
             return lag_ms <= self.max_lag_ms().saturating_add(cx.timing.info_ms);
         }
-        // A Sentinel that has started during the failure knows nothing to compare with.
+        // A Sentinel that started during the failure has no replication IDs to compare with.
         self.histories.0.is_empty() && replica.served_ms.is_none() && (info.has_keys || replica.offset > 1)
     }
 }

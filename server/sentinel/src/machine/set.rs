@@ -7,7 +7,7 @@ use super::profile::Subject;
 use crate::conf::{directive_name, set_master_option};
 use std::fmt;
 
-/// The error of SENTINEL SET. `Display` returns the text of Redis without `ERR `.
+/// An error from SENTINEL SET. `Display` produces Redis' message, without the `ERR ` prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SetError {
     UnknownMaster,
@@ -71,7 +71,7 @@ impl Machine {
 }
 
 impl Master {
-    /// Changes the first option, and returns how many words belong to it.
+    /// Applies the first option in `words`, and returns the number of words consumed.
     fn set_next(
         &mut self,
         cx: &mut Cx<'_>,

@@ -1,4 +1,4 @@
-//! The figures of a Sentinel, for INFO and metrics.
+//! A Sentinel's status, for INFO and metrics.
 
 use super::event::Cx;
 use super::instance::Master;
@@ -16,7 +16,7 @@ pub struct MasterSummary {
     pub name: String,
     /// `ok`, `sdown` or `odown`.
     pub status: &'static str,
-    /// The host and the port, with a colon between them.
+    /// The address, as `host:port`.
     pub address: String,
     /// The time since its last valid reply to PING.
     pub silent_ms: i64,

@@ -1,4 +1,4 @@
-//! The replies of the SENTINEL subcommands that only read.
+//! Replies to the read-only SENTINEL subcommands.
 
 use super::event::Cx;
 use super::failover::{Failover, FailoverKind, Stage};
@@ -10,17 +10,17 @@ use crate::info::Role;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The names and values that describe an instance, in the order of Redis. All values are bulk strings.
+/// The fields that describe an instance, in the same order as in Redis. All values are bulk strings.
 pub type Fields = Vec<(&'static str, String)>;
 
-/// The reply to SENTINEL CKQUORUM. `Display` returns the text of Redis, without `+` or `-`.
+/// The reply to SENTINEL CKQUORUM. `Display` produces the reply text, without the leading `+` or `-`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuorumCheck {
     /// The number of Sentinels that are not down, including this one.
     pub usable: usize,
-    /// They can agree that the master is down.
+    /// Enough Sentinels are usable to agree that the master is down.
     pub has_quorum: bool,
-    /// They can elect a leader.
+    /// Enough Sentinels are usable to elect a leader.
     pub has_majority: bool,
 }
 
@@ -88,8 +88,8 @@ impl Machine {
         self.masters.get(name).map(Master::check_quorum).ok_or(CommandError::UnknownMaster)
     }
 
-    /// Returns the last reply to INFO of each instance, for SENTINEL INFO-CACHE. `names` selects masters; without names,
-    /// there are all.
+    /// Returns each instance's last INFO reply, for SENTINEL INFO-CACHE. `names` selects the masters, or all of them if
+    /// it is empty.
     pub fn cached_info(&self, cx: &Cx<'_>, names: &[&str]) -> Vec<(String, Vec<CachedInfo>)> {
         let is_selected = |name: &str| names.is_empty() || names.contains(&name);
         let cached = |server: &Server| CachedInfo {
@@ -125,7 +125,7 @@ pub struct CachedInfo {
     pub text: Option<String>,
 }
 
-/// The description of an instance while it is being written.
+/// Builds the field list that describes an instance.
 struct View {
     now_ms: i64,
     fields: Fields,
@@ -148,7 +148,7 @@ impl View {
         self.fields.push((name, value.to_string()));
     }
 
-    /// Adds the time since a moment, or 0 if there was none.
+    /// Adds the time elapsed since `at_ms`, or 0 if it is `None`.
     fn add_age(&mut self, name: &'static str, at_ms: Option<i64>) {
         self.add(name, at_ms.map_or(0, |at_ms| self.now_ms - at_ms));
     }
