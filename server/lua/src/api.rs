@@ -1,4 +1,4 @@
-//! What the host and native functions do with a state.
+//! The API through which the host and native functions use a Lua state.
 
 use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::roots::Root;
@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 /// Limits and the collector.
 impl Lua {
-    /// From now on, an allocation beyond this many bytes in all fails with [`crate::Error::Memory`].
+    /// Sets the total memory limit. Allocations beyond it fail with [`crate::Error::Memory`].
     pub fn set_memory_limit(&mut self, bytes: usize) {
         self.meter.limit_bytes.set(bytes.min(isize::MAX as usize));
     }
@@ -20,9 +20,8 @@ impl Lua {
         self.meter.used_bytes()
     }
 
-    /// Sets the function that is called after about every millisecond of work, or sooner. It ends the script by
-    /// returning [`crate::Error::Interrupted`].
-    /// It gets the bytes of memory in use.
+    /// Sets a callback that runs at least about once per millisecond of work, and receives the memory usage in bytes.
+    /// It can abort the script by returning [`crate::Error::Interrupted`].
     pub fn set_poll(&mut self, poll: impl FnMut(usize) -> Result<()> + 'static) {
         *self.meter.poll.borrow_mut() = Some(Box::new(poll));
     }
@@ -78,12 +77,12 @@ impl Lua {
         Buffer::new(&self.meter)
     }
 
-    /// Returns the string with the bytes of a buffer.
+    /// Converts a buffer into a Lua string.
     pub fn finish(&mut self, buffer: Buffer) -> Result<Str> {
         self.heap.strings.intern_buffer(buffer)
     }
 
-    /// Appends a string or a number to a buffer. Returns false for another value.
+    /// Appends a string or number to a buffer. Returns false for any other type.
     #[inline]
     pub fn append(&self, buffer: &mut Buffer, value: Value) -> Result<bool> {
         match value.view() {
@@ -97,7 +96,7 @@ impl Lua {
         Ok(true)
     }
 
-    /// Converts a number, or a string that is a numeral.
+    /// Converts a number or a numeric string to a number.
     #[inline]
     pub fn to_number(&self, value: Value) -> Option<f64> {
         value.as_number().or_else(|| self.parse_number(value.as_str()?))
@@ -109,7 +108,7 @@ impl Lua {
         number::parse(bytes)
     }
 
-    /// Converts a string or a number.
+    /// Converts a string or number to a string. Returns `None` for other types.
     #[inline]
     pub fn to_str(&mut self, value: Value) -> Result<Option<Str>> {
         match value.as_number() {
@@ -119,7 +118,7 @@ impl Lua {
     }
 }
 
-/// Tables. The functions whose names begin with `raw`, and those for fields, ignore metatables.
+/// Tables. The `raw_*` methods, `field` and `set_field` ignore metatables.
 impl Lua {
     /// Returns a table with room for the keys from 1 to `array_len`, and for `hash_len` others.
     #[inline]
@@ -179,7 +178,7 @@ impl Lua {
         self.heap.tables[table.0].border(&self.heap.strings, &self.meter)
     }
 
-    /// Returns the next key and value in the order of `pairs`. The cursor begins with 0.
+    /// Returns the next key and value in `pairs` order. Start with a `cursor` of 0.
     #[inline]
     pub fn next_entry(&self, table: Table, cursor: &mut usize) -> Result<Option<(Value, Value)>> {
         self.meter.charge(1)?;
@@ -201,7 +200,7 @@ impl Lua {
         self.heap.fixed.string_metatable
     }
 
-    /// Every change of a read-only table or of its metatable fails, even a raw one.
+    /// Sets the read-only flag. Writing to a read-only table or replacing its metatable fails, even with raw access.
     #[inline]
     pub fn set_readonly(&mut self, table: Table, is_readonly: bool) {
         self.heap.tables[table.0].is_readonly = is_readonly;
@@ -212,7 +211,7 @@ impl Lua {
         self.heap.tables[table.0].is_readonly
     }
 
-    /// Returns the environment that the running coroutine gives to the chunks that it loads.
+    /// Returns the running coroutine's globals, which become the environment of newly loaded chunks.
     #[inline]
     pub fn globals(&self) -> Table {
         self.stack.globals
@@ -338,7 +337,7 @@ impl Lua {
     }
 }
 
-/// The arguments of the running native function, which count from 1. The errors are those of Lua's `luaL_check…`.
+/// The running native function's arguments, numbered from 1. Error messages match Lua's `luaL_check*` functions.
 impl Lua {
     #[inline]
     pub fn args(&self) -> &[Value] {
@@ -394,7 +393,7 @@ impl Lua {
         self.opt_integer(number, default.into()).map(|integer| integer as i32)
     }
 
-    /// A number is converted, and the string replaces it among the arguments.
+    /// Returns a string argument. A number argument is converted to a string in place.
     #[inline]
     pub fn check_str(&mut self, number: usize) -> Result<Str> {
         self.arg(number).as_str().map_or_else(|| self.convert_arg(number), Ok)

@@ -1,7 +1,7 @@
 //! Compiled functions and their instructions.
 //!
-//! The instructions correspond to those of Lua 5.1, so that the limits of the compiler, the lines of errors and the
-//! names in them are the same. Unlike there, a closure is one instruction, however many upvalues it has.
+//! The instructions mirror Lua 5.1, so that compiler limits, and the line numbers and names in error messages, are the
+//! same. One difference is that creating a closure takes a single instruction, regardless of its upvalues.
 
 use crate::meter::{Buffer, Reservation};
 use crate::value::{Str, Value};
@@ -54,19 +54,19 @@ pub(crate) enum Op {
     /// `R[a] = R[b] .. … .. R[c]`
     Concat,
     Jump,
-    /// Takes the jump that follows if `(B == C) == (a != 0)`, and skips it otherwise. Like the other tests, it has
-    /// the target of that jump in its own `x`.
+    /// Takes the following jump if `(B == C) == (a != 0)`, and skips it otherwise. Every test instruction caches that
+    /// jump's target in its own `x`.
     Equal,
     Less,
     LessEqual,
-    /// Takes the jump that follows if the truth of `R[a]` is `c != 0`.
+    /// Takes the following jump if the truthiness of `R[a]` equals `c != 0`.
     Test,
-    /// Takes the jump that follows if the truth of `R[b]` is `c != 0`, and then sets `R[a] = R[b]`.
+    /// If the truthiness of `R[b]` equals `c != 0`, sets `R[a] = R[b]` and takes the following jump.
     TestSet,
-    /// Calls `R[a]` with `b - 1` arguments for `c - 1` results. 0 stands for all up to the top of the stack.
+    /// Calls `R[a]` with `b - 1` arguments, expecting `c - 1` results. 0 means all values up to the top of the stack.
     Call,
     TailCall,
-    /// Returns `b - 1` values from `R[a]` on. 0 stands for all up to the top of the stack.
+    /// Returns `b - 1` values starting at `R[a]`. 0 means all values up to the top of the stack.
     Return,
     /// Checks the numbers `R[a..a + 3]` of a loop, and jumps to its [`Op::ForLoop`].
     ForPrepare,
@@ -79,7 +79,7 @@ pub(crate) enum Op {
     Close,
     /// `R[a] =` a closure of the child `x`.
     Closure,
-    /// Copies `b - 1` extra arguments to `R[a]` and on. 0 stands for all.
+    /// Copies `b - 1` varargs to the registers starting at `R[a]`. 0 means all of them.
     Vararg,
 
     // Faster forms of the above, for operands of known kinds: R is a register, and K a constant.
@@ -95,14 +95,14 @@ pub(crate) enum Op {
     MulRK,
     DivRK,
     ModRK,
-    /// The constant is not zero, so that the bits decide.
+    /// The constant is not zero, so comparing bits is enough.
     EqualRK,
     LessRR,
     LessEqualRR,
 }
 
 impl Op {
-    /// Returns the operation of which this is a faster form.
+    /// Returns the general form of a specialized operation.
     pub(crate) fn general(self) -> Op {
         match self {
             Op::GetField => Op::GetTable,
@@ -119,7 +119,7 @@ impl Op {
         }
     }
 
-    /// Whether the operation decides about the jump that follows it.
+    /// Whether the operation is a test that controls the following jump.
     pub(crate) fn is_test(self) -> bool {
         matches!(self.general(), Op::Equal | Op::Less | Op::LessEqual | Op::Test | Op::TestSet | Op::ForIn)
     }
@@ -142,7 +142,7 @@ impl Op {
 /// Rounds down. For positive numbers this avoids a call, which x86-64 needs without SSE 4.1.
 #[inline]
 pub(crate) fn floor(number: f64) -> f64 {
-    /// From here on, all numbers are integers.
+    /// Every double of at least this magnitude is an integer.
     const WHOLE: f64 = (1u64 << 52) as f64;
     if number > 0.0 && number < WHOLE {
         let nearest = (number + WHOLE) - WHOLE;
@@ -208,8 +208,8 @@ impl Instruction {
     }
 }
 
-/// Rounds a size up to a number with four significant bits, and packs it into a byte. The rounding shows in the
-/// order of `pairs` and in the length of a table with holes.
+/// Rounds a size up to four significant bits, and packs it into a byte. Scripts can observe the rounding through
+/// `pairs` order and the length of a table with holes.
 pub(crate) fn pack_size(mut size: usize) -> u8 {
     let mut exponent = 1;
     while size >= 16 {
@@ -224,7 +224,7 @@ pub(crate) fn unpack_size(packed: u8) -> usize {
     if packed < 8 { packed.into() } else { (usize::from(packed & 7) + 8) << ((packed >> 3) - 1) }
 }
 
-/// A local variable, and the instructions during which it exists.
+/// A local variable, and the range of instructions in which it is in scope.
 #[derive(Clone, Copy)]
 pub(crate) struct Local {
     pub name: Str,
@@ -269,11 +269,11 @@ pub(crate) struct Prototype {
     /// 0 for a whole chunk.
     pub line_defined: u32,
     pub parameters: u8,
-    /// The registers below this one are nil at the start, unless they are parameters.
+    /// Registers below this index, other than parameters, are set to nil on entry.
     pub initialized: u8,
     pub registers: u8,
     pub varargs: Varargs,
-    /// The number of the last collection that has reached this function.
+    /// The last GC cycle that marked this function.
     pub marked_in: Cell<u64>,
     /// Counts the memory of this struct.
     pub _reservation: Reservation,

@@ -1,4 +1,4 @@
-//! Lua 5.1 without unsafe code.
+//! A Lua 5.1 interpreter without unsafe code.
 //!
 //! A [`Lua`] is one state: a heap, a stack and the standard libraries. The host limits its memory
 //! ([`Lua::set_memory_limit`]) and can end a script at any point ([`Lua::set_poll`]). The crate reads no clock and
@@ -40,7 +40,7 @@ pub use vm::inspect::{FrameInfo, FrameKind};
 
 use std::rc::Rc;
 
-/// Is called with the number of a line before it runs.
+/// A debug hook that is called with the line number before each line runs.
 pub type LineHook = Rc<dyn Fn(&mut Lua, u32) -> Result<()>>;
 
 /// A Lua state.
@@ -49,16 +49,16 @@ pub struct Lua {
     /// The stack of the running coroutine.
     stack: heap::stack::Stack,
     meter: Rc<meter::Meter>,
-    /// The number of calls and resumed coroutines that nest on the stack of Rust.
+    /// The number of calls and resumed coroutines nested on the Rust stack.
     native_depth: usize,
-    /// The most frames that a stack can have. An error handler gets more.
+    /// The maximum number of frames per stack. Raised while an error handler runs.
     frames_max: usize,
     line_hook: Option<LineHook>,
-    /// Whether the running hook has set another one, or none.
+    /// Whether the running hook has replaced or removed itself.
     is_hook_replaced: bool,
-    /// Memory for short concatenations.
+    /// A scratch buffer for short concatenations.
     scratch: Vec<u8>,
-    /// Memory for searches.
+    /// Scratch space for pattern matching.
     workspace: patterns::Workspace,
     random: fastrand::Rng,
 }
@@ -70,7 +70,7 @@ impl Lua {
         Lua::with_string_hash(seed, StringHash::default())
     }
 
-    /// As [`Lua::new`], with the order of keys that `string_hash` gives.
+    /// Like [`Lua::new`], but selects the string hash, which determines `pairs` order.
     pub fn with_string_hash(seed: u64, string_hash: StringHash) -> Result<Lua> {
         let meter = Rc::new(meter::Meter::new());
         let (heap, stack) = heap::Heap::new(seed, string_hash, &meter)?;

@@ -1,4 +1,4 @@
-//! Counts the memory and the work of a Lua state.
+//! Memory and CPU accounting for a Lua state.
 //!
 //! Work is counted in *steps*. A step is about one instruction, or 16 bytes that are copied or compared. After a
 //! number of steps, the host is *polled*, and can end the script.
@@ -12,7 +12,7 @@ const STEPS_PER_POLL: isize = 20_000;
 
 pub(crate) const BYTES_PER_STEP: usize = 16;
 
-/// Long operations handle this many bytes or elements at a time, and count their steps in between.
+/// Long operations work in chunks of this many bytes or elements, and charge their steps between chunks.
 pub(crate) const PIECE: usize = 32 << 10;
 
 type Poll = Box<dyn FnMut(usize) -> Result<()>>;
@@ -75,7 +75,7 @@ impl Meter {
     pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
         let used = self.used_bytes.get().saturating_add(bytes);
         if used > self.limit_bytes.get() {
-            // The collector may find garbage for the next attempt.
+            // Request a collection, which may free enough memory for a retry.
             self.threshold_bytes.set(0);
             return Err(Error::Memory);
         }
@@ -88,13 +88,13 @@ impl Meter {
         self.used_bytes.set(self.used_bytes.get() - bytes);
     }
 
-    /// Brings the next collection nearer, for an object that is put into memory that is counted already.
+    /// Lowers the GC threshold by `bytes`, for an object placed in memory that is already counted.
     #[inline]
     pub(crate) fn hasten_collection(&self, bytes: usize) {
         self.threshold_bytes.set(self.threshold_bytes.get().saturating_sub(bytes));
     }
 
-    /// Puts the next collection off until half of the memory is used.
+    /// Postpones collection until half of the memory limit is used.
     pub(crate) fn stop_collector(&self) {
         self.restart_collector();
         let threshold = self.threshold_bytes.get();
@@ -114,8 +114,8 @@ impl Meter {
         self.used_bytes.get() > self.threshold_bytes.get()
     }
 
-    /// Returns a vector of `len` elements, which begins with `start` and continues with `filler`. The caller
-    /// releases its memory.
+    /// Allocates a vector of `len` elements: `start`, padded with `filler`. The caller must release its size from the
+    /// meter.
     #[inline]
     pub(crate) fn vector<T: Copy>(&self, start: &[T], len: usize, filler: T) -> Result<Vec<T>> {
         let bytes = len.saturating_mul(size_of::<T>());
@@ -219,7 +219,7 @@ impl<T: Copy> Buffer<T> {
         Ok(())
     }
 
-    /// Frees the room for more elements, unless that takes long.
+    /// Frees spare capacity, unless the buffer is too large to copy quickly.
     pub(crate) fn shrink(&mut self) {
         if self.items.len() > PIECE {
             return;

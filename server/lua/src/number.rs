@@ -1,12 +1,12 @@
-//! Converts between numbers and text, with the results of the GNU C library.
+//! Number formatting and parsing, matching glibc.
 
 use std::io::Write;
 use std::ops::Deref;
 
-/// A longer text is not a number. Parsing cannot be interrupted, and this many bytes take about a millisecond.
+/// The maximum length of a numeric string. Parsing cannot be interrupted, and this length takes about a millisecond.
 const NUMERAL_MAX_BYTES: usize = 1 << 20;
 
-/// The most significant digits that [`general`] writes.
+/// The maximum precision that [`general`] supports.
 const PRECISION_MAX: usize = 24;
 
 /// A number as text.
@@ -60,12 +60,12 @@ pub fn general(number: f64, precision: usize) -> Digits {
     Digits::new(&text)
 }
 
-/// Formats a number such as 19.99, which is the nearest to a decimal with few digits.
+/// A fast path for numbers such as 19.99, which are the closest double to a short decimal.
 fn short_decimal(number: f64, precision: usize) -> Option<Digits> {
     const DECIMALS: usize = 6;
     const SCALE: f64 = 1e6;
     let scaled = (number.abs() * SCALE + 0.5) as u64;
-    // Only up to 15 digits are sure to come back from the nearest number. Below 0.0001, there is an exponent.
+    // Only 15 digits are guaranteed to round-trip, and numbers below 0.0001 need exponent notation.
     if !(100..1_000_000_000_000_000).contains(&scaled) || scaled as f64 / SCALE != number.abs() {
         return None;
     }
@@ -183,7 +183,7 @@ pub fn parse(text: &[u8]) -> Option<f64> {
     matches!(skip_spaces(&text[len..]), [] | [0, ..]).then_some(number)
 }
 
-/// Converts the beginning of a text like `strtod`. Returns the number and the bytes that it takes.
+/// Parses a leading number, like `strtod`. Returns the number and the count of bytes consumed.
 pub fn parse_prefix(text: &[u8]) -> Option<(f64, usize)> {
     let text = &text[..text.len().min(NUMERAL_MAX_BYTES)];
     let (is_negative, rest) = split_sign(skip_spaces(text));
@@ -200,7 +200,7 @@ pub(crate) fn split_sign(text: &[u8]) -> (bool, &[u8]) {
     }
 }
 
-/// Returns the length of the digits with at most one point at the beginning of a text, if there is a digit.
+/// Returns the length of the leading digits and optional decimal point, or `None` if there are no digits.
 fn mantissa_len(text: &[u8], is_digit: impl Fn(&u8) -> bool) -> Option<usize> {
     let whole = count_while(text, &is_digit);
     if text.get(whole) != Some(&b'.') {
@@ -210,7 +210,7 @@ fn mantissa_len(text: &[u8], is_digit: impl Fn(&u8) -> bool) -> Option<usize> {
     (whole + fraction > 0).then_some(whole + 1 + fraction)
 }
 
-/// Returns the exponent that `letter` introduces at the beginning of a text, and its length; or zeros.
+/// Parses a leading exponent introduced by `letter`. Returns its value and length, or `(0, 0)` if there is none.
 fn parse_exponent(text: &[u8], letter: u8) -> (i64, usize) {
     if text.first().map(u8::to_ascii_lowercase) != Some(letter) {
         return (0, 0);

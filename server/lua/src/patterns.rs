@@ -1,6 +1,6 @@
 //! The patterns of Lua 5.1, for `string.find`, `match`, `gmatch` and `gsub`.
 //!
-//! The code does not call Lua. Errors have the texts of Lua.
+//! The matcher never calls Lua code. Its error messages match Lua's.
 //!
 //! The *subject* is the text that is searched. A pattern is a sequence of *items*, such as `a`, `%d*`, `[xyz]-`
 //! or `(`. In all functions, `at` is an offset in the subject, and `item` is the offset in the pattern at which
@@ -16,8 +16,8 @@
 //!            └── does not match ──▶ next way from the stack; if the stack is empty: no match at this position
 //! ```
 //!
-//! Lua uses recursion instead, so there a pattern can overflow the stack of the thread. A search counts its steps,
-//! so the host can end it.
+//! The C implementation recurses instead, so a pattern can overflow its stack. Matching is metered, so the host can
+//! interrupt it.
 
 use crate::heap::strings::compare;
 use crate::meter::{BYTES_PER_STEP, Buffer, Meter, PIECE};
@@ -81,7 +81,7 @@ enum Backtrack {
     ReopenCapture { index: usize, start: usize },
 }
 
-/// The memory of a search. The next search uses it again, which saves allocations.
+/// Scratch space that is reused between searches to avoid allocations.
 pub(crate) struct Workspace {
     captures: Vec<Capture>,
     backtracks: Buffer<Backtrack>,
@@ -92,7 +92,7 @@ impl Workspace {
         Workspace { captures: Vec::new(), backtracks: Buffer::new(meter) }
     }
 
-    /// Frees the memory that an unusual pattern has needed.
+    /// Frees the backtracking stack if a complex pattern has made it large.
     pub(crate) fn trim(&mut self) {
         if self.backtracks.capacity() > 1024 {
             self.backtracks.truncate(0);
@@ -110,12 +110,12 @@ impl Workspace {
 pub(crate) struct Pattern<'a> {
     /// The pattern without the anchor. It ends at the first NUL, as in Lua 5.1.
     items: &'a [u8],
-    /// Whether it matches only where a search begins.
+    /// Whether the pattern starts with `^`, and so matches only at the start position.
     pub is_anchored: bool,
 }
 
 impl<'a> Pattern<'a> {
-    /// For `gmatch`, `^` at the beginning is no anchor.
+    /// `can_be_anchored` is false for `gmatch`, where a leading `^` is a literal.
     pub(crate) fn new(text: &'a [u8], can_be_anchored: bool, meter: &Meter) -> Result<Pattern<'a>, Failure> {
         let text = &text[..find_byte(meter, 0, text)?.unwrap_or(text.len())];
         match text {
@@ -253,8 +253,7 @@ impl Matcher<'_> {
         Ok(Step::Next { at, item: item + 1 })
     }
 
-    /// `%bxy` matches from an `x` to the `y` that belongs to it, such as `%b()` from a parenthesis to the closing
-    /// one.
+    /// `%bxy` matches a balanced string from `x` to `y`. For example, `%b()` matches nested parentheses.
     fn balanced(&mut self, at: usize, item: usize) -> Result<Step, Failure> {
         let Some(&[open, close]) = self.pattern.get(item + 2..item + 4) else {
             return Err(Failure::Pattern("unbalanced pattern"));
@@ -344,7 +343,7 @@ impl Matcher<'_> {
 
     /// Returns the number of bytes at the beginning of a text that match the item before `end`.
     fn run_len(&self, text: &[u8], item: usize, end: usize) -> Result<usize, Failure> {
-        /// The most bytes that are tested against a set before their steps are counted.
+        /// The maximum number of bytes tested before their steps are charged.
         const BATCH: usize = 256;
         let mut len = 0;
         for piece in text.chunks(if end - item > BATCH { 1 } else { BATCH }) {
@@ -519,7 +518,7 @@ pub(crate) fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Opt
     if let [byte] = *wanted {
         return find_byte(meter, byte, text);
     }
-    // The beginning is searched in windows that overlap, and the rest is compared.
+    // Search overlapping windows for a bounded prefix of `wanted`, then compare the rest.
     let (head, tail) = wanted.split_at(wanted.len().min(PIECE));
     let mut from = 0;
     while from + wanted.len() <= text.len() {

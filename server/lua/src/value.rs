@@ -2,14 +2,15 @@
 
 use std::fmt;
 
-/// A value of Lua.
+/// A NaN-boxed Lua value.
 ///
-/// A number is its own bits. Every other value is a NaN that arithmetic never produces, with a tag in the upper
-/// half and a handle in the lower half. So one test of a sum for NaN also checks the types of both operands.
+/// A number is stored as its IEEE 754 bits. Every other value is a NaN that arithmetic never produces, with a tag in
+/// the upper half and a handle in the lower half. Checking an arithmetic result for NaN therefore also checks both
+/// operands' types.
 #[derive(Clone, Copy)]
 pub struct Value(u64);
 
-/// A value in a form that can be matched.
+/// A [`Value`] decoded into an enum, for use with `match`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum View {
     Nil,
@@ -33,7 +34,7 @@ const STR_TAG: u32 = FIRST_TAG + 2;
 const TABLE_TAG: u32 = FIRST_TAG + 3;
 const FUNCTION_TAG: u32 = FIRST_TAG + 4;
 const THREAD_TAG: u32 = FIRST_TAG + 5;
-/// Is added to the tag of a table's key whose object may have been freed.
+/// Set in the tag of a table key whose object may have been freed.
 const DEAD_BIT: u64 = 0x100 << 32;
 
 macro_rules! handle {
@@ -124,7 +125,7 @@ impl Value {
         if self.tag() < FIRST_TAG { Some(self.float()) } else { None }
     }
 
-    /// Returns what `type` returns.
+    /// Returns the type's name, like Lua's `type`.
     pub fn type_name(self) -> &'static str {
         TYPE_NAMES[self.type_index()]
     }
@@ -144,7 +145,7 @@ impl Value {
         }
     }
 
-    /// Returns a number that identifies an object and looks like an address, or 0 if the value is no object.
+    /// Returns a fake address that identifies an object, or 0 for other values.
     pub fn address(self) -> u64 {
         if !self.is_object() {
             return 0;
@@ -158,7 +159,7 @@ impl Value {
         f64::from_bits(self.0)
     }
 
-    /// Requires: `number` is not NaN.
+    /// Wraps a number without checking for NaN. Requires: `number` is not NaN.
     #[inline]
     pub(crate) fn ordinary(number: f64) -> Value {
         Value(number.to_bits())
@@ -181,13 +182,13 @@ impl Value {
         !self.is_nil() && !self.as_number().is_some_and(f64::is_nan)
     }
 
-    /// Returns the value as an integer, if it is one that `ipairs` can continue from.
+    /// Returns the value as an `ipairs` index, if it is a non-negative integer below `i32::MAX`.
     #[inline]
     pub(crate) fn as_index(self) -> Option<usize> {
         Some(self.to_u32()? as usize).filter(|&index| index < i32::MAX as usize)
     }
 
-    /// Returns the value as an integer, if it is exactly one.
+    /// Returns the value as a `u32`, if that conversion is exact.
     #[inline]
     pub(crate) fn to_u32(self) -> Option<u32> {
         /// After this is added to a small integer, the lowest bits of the sum are that integer.
@@ -202,7 +203,7 @@ impl Value {
         (STR_TAG..=THREAD_TAG).contains(&self.tag())
     }
 
-    /// Returns a key that equals no value, but by which `next` still finds the place of this one.
+    /// Returns a tombstone for this key. It equals no live value, but lets `next` find the key's position.
     #[inline]
     pub(crate) fn to_dead_key(self) -> Value {
         if self.is_object() { Value(self.0 | DEAD_BIT) } else { self }
@@ -258,13 +259,13 @@ impl From<bool> for Value {
 /// Why Lua code or an operation did not finish.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Error {
-    /// An error of Lua, with its value.
+    /// A Lua error, with its error value.
     Raised(Value),
     /// The memory limit is reached.
     Memory,
     /// The host has ended the script. Lua code cannot catch this.
     Interrupted,
-    /// A coroutine yields. This only travels from `coroutine.yield` to `coroutine.resume`.
+    /// A coroutine is yielding. This propagates only from `coroutine.yield` to `coroutine.resume`.
     Yield,
 }
 

@@ -1,4 +1,4 @@
-//! What the globals of a script are, and what those functions do through which keys usually pass.
+//! Models a script's globals, and the library functions that keys commonly pass through.
 
 use super::sets::{Atom, List, Set};
 use super::{Analysis, KEYS};
@@ -14,7 +14,8 @@ pub(super) enum Builtin {
     TableLibrary,
     /// The table `cjson` or `cmsgpack`.
     CodecLibrary,
-    /// A function that does not change, call or return its arguments. A table with a metamethod has escaped already.
+    /// A function that does not modify, call or return its arguments. Metamethods do not matter here, because a table
+    /// that has one has already escaped.
     Inspect,
     Assert,
     Insert,
@@ -33,7 +34,8 @@ impl Builtin {
 }
 
 impl Analysis<'_> {
-    /// Returns `None` for a global that is not listed, such as `_G`, `getfenv`, `setfenv` and `loadstring`.
+    /// Returns a global's possible values, or `None` if it defeats the analysis, as `_G`, `getfenv`, `setfenv` and
+    /// `loadstring` do.
     pub(super) fn global(&mut self, name: Str) -> Option<Set> {
         let builtin = match self.lua.bytes(name) {
             b"KEYS" => return Some(self.sets.single(Atom::Table(KEYS))),
@@ -49,7 +51,7 @@ impl Analysis<'_> {
             b"ARGV" | b"_VERSION" | b"bit" | b"collectgarbage" | b"coroutine" | b"error" | b"gcinfo"
             | b"getmetatable" | b"math" | b"os" | b"rawget" | b"rawset" | b"select" | b"setmetatable"
             | b"string" | b"struct" | b"xpcall" => return Some(Set::UNKNOWN),
-            // To read a global that does not exist is an error.
+            // Reading an undefined global raises an error, so it yields no value.
             _ if self.lua.raw_get(self.lua.globals(), name).is_nil() => return Some(Set::EMPTY),
             _ => return None,
         };
@@ -63,7 +65,7 @@ impl Analysis<'_> {
                 return self.sets.union(call, Set::UNKNOWN);
             }
             (Builtin::Api, Some(b"call" | b"pcall")) => Builtin::CallCommand,
-            // The host names the registered functions itself.
+            // Registered functions do not escape, because the host passes them to the analysis as callbacks.
             (Builtin::Api, Some(b"register_function"))
             | (Builtin::TableLibrary, Some(b"concat" | b"getn" | b"maxn"))
             | (Builtin::CodecLibrary, Some(b"encode" | b"pack")) => Builtin::Inspect,
@@ -89,7 +91,7 @@ impl Analysis<'_> {
                 let value = self.sets.any_of(&arguments.skip(if has_position { 2 } else { 1 }));
                 self.store(first, None, value).map(|()| List::default())?
             }
-            // The keys of all tables have escaped.
+            // Table keys are not tracked: any value used as a key has escaped.
             Builtin::Next => List::of([Set::UNKNOWN, self.load(first, None)?]),
             Builtin::Pairs => List::of([self.sets.single(Atom::Builtin(Builtin::Next)), first, Set::UNKNOWN]),
             Builtin::ProtectedCall if !self.sets.atoms(first).contains(&Atom::Builtin(builtin)) => {

@@ -1,11 +1,11 @@
-//! Finds all commands that compiled code can call, and what their arguments can be, without running it.
+//! Static analysis that finds all commands that a script can call, and their possible arguments.
 //!
 //! This is an abstract interpretation. Each register has the [set](sets) of the values that it can hold at an instruction. Each
 //! captured variable, each table constructor and the parameters of each function have one set for the whole run. All functions are
 //! [walked](walk) again until no set grows.
 //!
-//! A value *escapes* if it reaches code that is not followed: most library functions, and metamethods. An escaped table can contain
-//! anything, and an escaped function can be called with anything.
+//! A value *escapes* if it reaches code that the analysis does not model: metamethods and most library functions. An
+//! escaped table may contain anything, and an escaped function may be called with any arguments.
 //!
 //! **Invariant:** the result covers every call of every run. If `redis.call` itself escapes, or the code names a global through
 //! which it could be found, there is no result.
@@ -22,7 +22,7 @@ use foldhash::HashMap;
 use sets::{Atom, List, Set, Sets};
 use std::ptr;
 
-/// What an argument of a command can be. Values that `redis.call` refuses are left out.
+/// A possible value of a command argument. Values that `redis.call` rejects are omitted.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Argument<'l> {
     Text(&'l [u8]),
@@ -32,24 +32,24 @@ pub enum Argument<'l> {
     Unknown,
 }
 
-/// A place in the code that calls `redis.call` or `redis.pcall`.
+/// A call site of `redis.call` or `redis.pcall`.
 pub struct CommandCall<'a> {
     analysis: &'a Analysis<'a>,
     arguments: &'a List,
 }
 
 impl CommandCall<'_> {
-    /// Returns the number of arguments with the command's name, if it is always the same.
+    /// Returns the number of arguments, including the command name, if that number is fixed.
     pub fn exact_count(&self) -> Option<usize> {
         self.arguments.is_exact.then_some(self.arguments.first.len())
     }
 
-    /// Returns the position from which all arguments can have the same values.
+    /// Returns the position from which all remaining arguments share one set of possible values.
     pub fn uniform_from(&self) -> usize {
         self.arguments.first.len()
     }
 
-    /// Returns all that an argument can be. The name of the command has position 0.
+    /// Returns an argument's possible values. The command name is at position 0.
     pub fn argument(&self, position: usize) -> impl Iterator<Item = Argument<'_>> {
         self.analysis.sets.atoms(self.arguments.get(position)).iter().filter_map(|&atom| match atom {
             Atom::Text(text) => Some(Argument::Text(self.analysis.lua.bytes(Str(text)))),
@@ -62,8 +62,8 @@ impl CommandCall<'_> {
 }
 
 impl Lua {
-    /// Analyses a script, or a library with the `callbacks` that it has registered. Returns for the script, or for each callback, the
-    /// highest rating of the calls that it can make. Returns `None` if these are not known.
+    /// Analyzes a script, or a library and its registered `callbacks`. For the script or for each callback, returns the
+    /// maximum of `rate` over all reachable command calls. Returns `None` if the calls cannot be determined.
     ///
     /// Requires: the globals and the tables in them are read-only.
     pub fn rate_calls<R: Ord + Copy + Default>(
@@ -95,7 +95,7 @@ impl Lua {
 
 /// The index of the outermost function.
 const CHUNK: usize = 0;
-/// The index of the table of the declared keys.
+/// The index of the `KEYS` table.
 const KEYS: usize = 0;
 
 /// A captured variable: a function and one of its registers.
@@ -103,16 +103,16 @@ type Variable = (usize, usize);
 
 struct FunctionFacts<'l> {
     code: &'l Prototype,
-    /// The index of its first child. The others follow.
+    /// The index of the first nested function. Its siblings follow consecutively.
     first_child: usize,
     upvalues: Vec<Variable>,
-    /// `None` if it is never called.
+    /// The possible arguments, or `None` if the function is never called.
     parameters: Option<List>,
     results: List,
     has_escaped: bool,
-    /// The registers at the targets of jumps.
+    /// The register state at each jump target.
     at_targets: HashMap<usize, Vec<walk::Register>>,
-    /// The instructions that create tables, with the indexes of these.
+    /// Each table constructor's instruction position and table index.
     constructors: Vec<(usize, usize)>,
     /// The functions that it calls.
     callees: Vec<usize>,
@@ -184,7 +184,7 @@ impl<'l> Analysis<'l> {
         }
     }
 
-    /// Raises the rating of each function to those of the functions that it can call. These include all escaped ones.
+    /// Raises each function's rating to the maximum over its possible callees, which include all escaped functions.
     fn with_callees<R: Ord + Copy>(&mut self, mut ratings: Vec<R>) -> Option<Vec<R>> {
         loop {
             let escaped = self.functions.iter().zip(&ratings).filter(|(function, _)| function.has_escaped);
@@ -236,7 +236,7 @@ impl<'l> Analysis<'l> {
         values.first.iter().chain([&values.rest]).try_for_each(|&value| self.escape(value))
     }
 
-    /// Records that values escape. The contents of a table and the results of a function follow in the next walk.
+    /// Marks values as escaped. The next walk propagates this to table contents and function results.
     fn escape(&mut self, values: Set) -> Option<()> {
         for atom in self.sets.each(values)? {
             let has_escaped = match atom {
@@ -253,7 +253,7 @@ impl<'l> Analysis<'l> {
         Some(())
     }
 
-    /// Returns what `tables[name]` can be. Without a name, the key can be any.
+    /// Returns the possible values of `tables[name]`. If `name` is `None`, the key is unknown.
     fn load(&mut self, tables: Set, name: Option<Str>) -> Option<Set> {
         let mut found = Set::EMPTY;
         for atom in self.sets.each(tables)? {
@@ -273,7 +273,7 @@ impl<'l> Analysis<'l> {
         Some(found)
     }
 
-    /// Records `tables[name] = value`. Without a name, the key can be any.
+    /// Records `tables[name] = value`. If `name` is `None`, the key is unknown.
     fn store(&mut self, tables: Set, name: Option<Str>, value: Set) -> Option<()> {
         for atom in self.sets.each(tables)? {
             match atom {

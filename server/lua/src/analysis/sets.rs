@@ -1,17 +1,18 @@
-//! The sets of values that a register or variable can hold, and the limit of the work on them.
+//! Sets of possible values for registers and variables, and the analysis' work budget.
 
 use super::builtins::Builtin;
 use foldhash::HashMap;
 use std::rc::Rc;
 
-/// The analysis gives up after so many steps, each of which takes some nanoseconds and bytes.
+/// The maximum number of steps before the analysis gives up. Each step costs a few nanoseconds and bytes.
 const STEPS_MAX: usize = 4_000_000;
-/// A set with more constants has [`Atom::Unknown`] in their place.
+/// A set with more constants than this replaces them with [`Atom::Unknown`].
 const CONSTANTS_MAX: usize = 32;
-/// It also gives up at a set with more members, because building one costs the square of its size.
+/// The analysis gives up on larger sets, because building one takes quadratic time.
 const ATOMS_MAX: usize = 256;
 
-/// A member of a set. Nil and the booleans need none: they cannot be called, indexed or sent.
+/// A member of a value set. Nil and booleans are not tracked, because they cannot be called, indexed or passed to a
+/// command.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Atom {
     /// Any string or number, any value that has escaped, or a part of the library that cannot call commands.
@@ -38,13 +39,13 @@ impl Set {
     pub(super) const DECLARED_KEY: Set = Set(2);
 }
 
-/// Arguments or results.
+/// The possible values of an argument list or result list.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct List {
     pub first: Vec<Set>,
-    /// Each of the values that can follow.
+    /// The possible values at every position after `first`.
     pub rest: Set,
-    /// There are always as many values as `first` has. Otherwise, there can be more or fewer.
+    /// Whether the list always has exactly `first.len()` values. Otherwise, it may have more or fewer.
     pub is_exact: bool,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct Sets {
     members: Vec<Rc<[Atom]>>,
     handles: HashMap<Rc<[Atom]>, Set>,
     steps: usize,
-    /// Something has grown that may have been read before, so another walk is necessary.
+    /// Whether a set has grown after it may have been read, which requires another walk.
     pub has_grown: bool,
 }
 
@@ -89,7 +90,7 @@ impl Sets {
         sets
     }
 
-    /// Counts work. Returns `None` if there has been too much.
+    /// Charges `steps` to the budget. Returns `None` if the budget is exhausted.
     pub(super) fn spend(&mut self, steps: usize) -> Option<()> {
         self.steps += steps;
         (self.steps <= STEPS_MAX).then_some(())
@@ -150,7 +151,7 @@ impl Sets {
         List { first, rest: self.union(one.rest, other.rest), is_exact: false }
     }
 
-    /// Returns what any value of a list can be.
+    /// Returns the union of all positions in a list.
     pub(super) fn any_of(&mut self, list: &List) -> Set {
         list.first.iter().fold(list.rest, |all, &value| self.union(all, value))
     }

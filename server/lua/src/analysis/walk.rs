@@ -1,17 +1,19 @@
-//! One walk through the instructions of a function. It takes both ways at each test.
+//! One pass over a function's instructions, following both branches of every test.
 
 use super::sets::{Atom, List, Set};
 use super::{Analysis, CHUNK, TableFacts};
 use crate::code::{Instruction, Op, Operand, Origin, Prototype, Varargs};
 use crate::value::{Str, Value, View};
 
-/// Further constructors of a function count as the last of these. Otherwise, rows of data in the code would make huge sets.
+/// The number of table constructors tracked per function. Later ones share the last entry, so that large data literals
+/// do not create huge sets.
 const CONSTRUCTORS_MAX: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Register {
     values: Set,
-    /// A closure may share it. Then it can also hold all values of its [variable](super::Variable).
+    /// Whether a closure may have captured this register. If so, it can also hold any value of its
+    /// [variable](super::Variable).
     is_captured: bool,
 }
 
@@ -21,10 +23,10 @@ struct Walk<'a, 'l> {
     code: &'l Prototype,
     pc: usize,
     registers: Vec<Register>,
-    /// The previous instruction can be followed by this one.
+    /// Whether control can fall through from the previous instruction.
     is_reached: bool,
     varargs: List,
-    /// The values up to the top of the stack that the previous instruction has left, and their first register.
+    /// The variable-length result list left by the previous instruction, and its first register.
     open: Option<(usize, List)>,
 }
 
@@ -84,7 +86,7 @@ impl Walk<'_, '_> {
                 self.analysis.load(table, name)?
             }
             Op::NewTable => self.new_table(),
-            // The metamethod of one operand also gets the other one.
+            // Both operands escape, because a metamethod of either one receives both.
             Op::Add | Op::Sub | Op::Mul | Op::Div | Op::Mod | Op::Pow => {
                 self.escape([i.operand_b(), i.operand_c()]).map(|()| Set::UNKNOWN)?
             }
@@ -110,7 +112,7 @@ impl Walk<'_, '_> {
         sets.single(Atom::Table(table))
     }
 
-    /// Follows an instruction that does more than to set its register `a`.
+    /// Interprets an instruction that does more than set register `a`.
     fn statement(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
         match i.op.general() {
             Op::LoadNil => (a..=b).try_for_each(|at| self.set(at, Set::EMPTY))?,
@@ -119,11 +121,12 @@ impl Walk<'_, '_> {
                 let Analysis { functions, variables, sets, .. } = &mut *self.analysis;
                 sets.grow(variables.entry(functions[self.function].upvalues[b]).or_default(), value);
             }
-            // It fails, because the globals are read-only.
+            // This always fails at runtime, because globals are read-only.
             Op::SetGlobal => {}
             Op::SetTable => {
                 let (name, value) = (self.name(i.operand_b())?, self.operand(i.operand_c())?);
-                // A register can also hold a boolean, which is a valid key, but is in no set.
+                // Trust only constant keys. A register could also hold a boolean, which is a valid key but is not
+                // tracked.
                 let name = name.filter(|_| matches!(i.operand_b(), Operand::Constant(_)));
                 let table = self.get(a)?;
                 self.analysis.store(table, name, value)?;
@@ -154,7 +157,7 @@ impl Walk<'_, '_> {
         Some(())
     }
 
-    /// Follows an instruction that can be followed by another than the next one.
+    /// Interprets an instruction that can branch.
     fn jump(&mut self, i: Instruction, (a, b, c): (usize, usize, usize)) -> Option<()> {
         match i.op.general() {
             Op::LoadBool => {
@@ -167,7 +170,7 @@ impl Walk<'_, '_> {
                 self.branch(i.x())
             }
             Op::ForLoop => self.set(a + 3, Set::UNKNOWN).and_then(|()| self.branch(i.x())),
-            // A comparison calls only a metamethod that both operands have, so these have escaped.
+            // A comparison calls a metamethod only if both operands have it, in which case both have already escaped.
             Op::Equal | Op::Less | Op::LessEqual | Op::Test => self.branch(1),
             Op::TestSet => {
                 self.branch(1)?;
@@ -185,14 +188,14 @@ impl Walk<'_, '_> {
         }
     }
 
-    /// Records that the code can continue so many instructions after the next one.
+    /// Records a possible jump by `distance`, relative to the next instruction.
     fn branch(&mut self, distance: i32) -> Option<()> {
         let has_grown = self.merge_into((self.pc + 1).checked_add_signed(distance as isize)?)?;
         self.analysis.sets.has_grown |= has_grown && distance < 0;
         Some(())
     }
 
-    /// Adds the registers to those at an instruction. Returns whether these have grown.
+    /// Merges the current registers into the state at `target`. Returns whether that state grew.
     fn merge_into(&mut self, target: usize) -> Option<bool> {
         let Analysis { functions, sets, .. } = &mut *self.analysis;
         let known = functions[self.function].at_targets.entry(target).or_default();
@@ -282,7 +285,7 @@ impl Walk<'_, '_> {
         operands.try_for_each(|operand| self.operand(operand).and_then(|values| self.analysis.escape(values)))
     }
 
-    /// Lets the key of a table escape. Returns its text, if it can be no other string or number.
+    /// Marks a table key as escaped. Returns its text if the only tracked value is one constant string.
     fn name(&mut self, key: Operand) -> Option<Option<Str>> {
         let values = self.operand(key)?;
         self.analysis.escape(values)?;

@@ -10,7 +10,7 @@ use crate::value::{Result, Str};
 /// A table constructor that is being parsed.
 struct Constructor {
     table: u8,
-    /// The number of items without a key, and of those with one.
+    /// The number of list items. `fields` counts the keyed entries.
     items: usize,
     fields: usize,
     /// The number of items that are not stored yet, including `last`.
@@ -24,8 +24,8 @@ impl Compiler<'_> {
         self.subexpression(0)
     }
 
-    /// Parses expressions with commas between them. Puts all but the last into registers, and returns the last and
-    /// their number.
+    /// Parses a comma-separated list, and puts all expressions but the last into registers. Returns the last expression
+    /// and the count.
     pub(super) fn expression_list(&mut self) -> Result<(Expr, usize)> {
         let (mut last, mut count) = (self.expression()?, 1);
         while self.accept(Token::Sign(b','))? {
@@ -152,7 +152,7 @@ impl Compiler<'_> {
         Ok(Place::Indexed { table, key: self.operand(&mut key)? }.into())
     }
 
-    /// Parses `:name` before a call. Returns the register of the method, after which the object follows.
+    /// Parses `:name` before a call. Returns the method's register. The object is in the next register.
     fn method(&mut self, mut object: Expr) -> Result<u8> {
         self.lexer.advance()?;
         let mut key = self.name_as_key()?;
@@ -184,7 +184,7 @@ impl Compiler<'_> {
         Ok(Place::Call(pc).into())
     }
 
-    /// Returns the last argument.
+    /// Parses `(arguments)`, and returns the last argument.
     fn parenthesized_arguments(&mut self) -> Result<Expr> {
         let line = self.lexer.line;
         if line != self.lexer.previous_line {
@@ -268,7 +268,7 @@ impl Compiler<'_> {
         if constructor.waiting == 0 { Ok(()) } else { self.store_items(constructor, constructor.waiting) }
     }
 
-    /// Stores the waiting items. A `count` of 0 stands for all up to the top of the stack.
+    /// Emits a store of the pending items. A `count` of 0 means all values up to the top of the stack.
     fn store_items(&mut self, constructor: &mut Constructor, count: usize) -> Result<()> {
         let pc =
             self.emit_x(Op::SetList, constructor.table, ((constructor.items - 1) / LIST_BATCH) as i32)?;

@@ -15,7 +15,7 @@ const REGISTERS_MAX: usize = 249;
 const ACTIVE_LOCALS_MAX: usize = 200;
 const LOCALS_MAX: usize = i16::MAX as usize;
 const UPVALUES_MAX: usize = 60;
-/// The most constants, and the most children, of a function.
+/// The maximum number of constants, and of nested functions, per function.
 const CONSTANTS_MAX: usize = (1 << 18) - 1;
 
 pub(super) struct Block {
@@ -47,7 +47,7 @@ impl FunctionState {
     pub(super) fn new(lexer: &mut Lexer<'_>, line_defined: u32) -> Result<FunctionState> {
         let meter = lexer.meter;
         let mut reservation = Reservation::new(meter);
-        // The rest is for the counters of the `Rc`, and for the place among the parent's children.
+        // The extra words cover the `Rc` counters and the entry in the parent's `children`.
         reservation.grow(size_of::<Prototype>() + 4 * size_of::<usize>())?;
         let prototype = Prototype {
             code: Buffer::new(meter),
@@ -120,7 +120,8 @@ impl Compiler<'_> {
         self.function.prototype.lines[last] = line;
     }
 
-    /// Sets registers to nil, with an existing instruction or at the start of the call if possible.
+    /// Sets registers to nil. If possible, extends the previous instruction or relies on initialization at function
+    /// entry.
     pub(super) fn emit_nil(&mut self, first: u8, count: u8) -> Result<()> {
         let last = first + count - 1;
         if self.function.last_target != Some(self.pc()) {
@@ -169,7 +170,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Takes the next registers into use, and returns the first.
+    /// Allocates the next `count` registers, and returns the first.
     pub(super) fn reserve_registers(&mut self, count: usize) -> Result<u8> {
         self.need_registers(count)?;
         let first = self.function.free_register;
@@ -184,7 +185,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Fails because the function that is defined in this line exceeds a limit.
+    /// Reports that the function defined at `line_defined` exceeds a limit.
     pub(super) fn fail_limit<T>(&mut self, line_defined: u32, limit: usize, what: &str) -> Result<T> {
         let problem = match line_defined {
             0 => format!("main function has more than {limit} {what}"),
@@ -225,7 +226,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Lets the innermost variable begin at the next instruction, for a debugger and for messages.
+    /// Moves the start of the newest variable's scope to the next instruction, for the debugger and error messages.
     pub(super) fn restart_last_local(&mut self) {
         let index = self.function.declared[usize::from(self.function.active) - 1];
         self.function.prototype.locals[index].start = self.pc() as u32;
@@ -298,7 +299,7 @@ impl Compiler<'_> {
         Ok(children.len() as i32 - 1)
     }
 
-    /// Emits the last return, and gives the instructions their fastest forms.
+    /// Emits the final return, and specializes the instructions for their operand kinds.
     pub(super) fn finish_function(&mut self) -> Result<()> {
         self.deactivate(0);
         self.emit(Op::Return, 0, 1, 0)?;
@@ -339,7 +340,7 @@ fn specialize(instruction: &mut Instruction, constants: &[Value], strings: &Stri
         (Op::Mul, Register(_), Constant(_)) => Op::MulRK,
         (Op::Div, Register(_), Constant(_)) => Op::DivRK,
         (Op::Mod, Register(_), Constant(_)) => Op::ModRK,
-        // Only zero has two forms, and NaN is never a constant.
+        // Comparing bits is exact: only zero has two representations, and a constant is never NaN.
         (Op::Equal, Register(_), Constant(index)) if constant(index).as_number() != Some(0.0) => Op::EqualRK,
         (Op::Less, Register(_), Register(_)) => Op::LessRR,
         (Op::LessEqual, Register(_), Register(_)) => Op::LessEqualRR,

@@ -10,13 +10,13 @@ use crate::value::Result;
 /// The position of the first jump.
 pub(super) type JumpList = Option<usize>;
 
-/// The distance of the last jump of a list.
+/// The jump offset that marks the end of a list.
 pub(super) const LIST_END: i32 = -1;
 
 const DISTANCE_MAX: usize = (1 << 17) - 1;
 
 impl Compiler<'_> {
-    /// Emits a jump without a target. The jumps that would lead to it join its list.
+    /// Emits a jump without a target. Pending jumps to this position are added to its list.
     pub(super) fn emit_jump(&mut self) -> Result<usize> {
         let pending = self.function.pending_jumps.take();
         let jump = self.emit_x(Op::Jump, 0, LIST_END)?;
@@ -61,7 +61,7 @@ impl Compiler<'_> {
         Ok(first)
     }
 
-    /// Returns the test that decides about a jump, or the jump if it is unconditional.
+    /// Returns the test that controls a jump, or the jump itself if it is unconditional.
     pub(super) fn test_of(&mut self, jump: usize) -> &mut Instruction {
         let is_conditional = jump > 0 && self.instruction(jump - 1).op.is_test();
         self.instruction(jump - usize::from(is_conditional))
@@ -78,7 +78,8 @@ impl Compiler<'_> {
         Ok(false)
     }
 
-    /// Lets a jump put its value into a register, or drop it. Returns whether it has a value.
+    /// Makes a jump store its tested value in `register`, or discard it for `None`. Returns whether the jump carries a
+    /// value.
     fn deliver_value(&mut self, jump: usize, register: Option<u8>) -> bool {
         let test = self.test_of(jump);
         if test.op != Op::TestSet {
@@ -99,7 +100,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Leads the jumps that carry a value to `with_value`, and the others to `without_value`.
+    /// Patches jumps that carry a value to target `with_value`, and the others to target `without_value`.
     pub(super) fn patch_with_values(
         &mut self,
         mut list: JumpList,
@@ -123,7 +124,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Leads jumps to the next instruction.
+    /// Patches jumps to target the next instruction.
     pub(super) fn patch_to_here(&mut self, list: JumpList) -> Result<()> {
         self.label();
         self.function.pending_jumps = self.join_jumps(self.function.pending_jumps, list)?;

@@ -8,7 +8,7 @@ use crate::value::{Error, Result, Str};
 use std::fmt;
 use std::rc::Rc;
 
-/// The steps that reading and compiling a token counts as.
+/// The work charged for reading and compiling one token.
 const TOKEN_STEPS: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ impl Word {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Token {
-    /// A byte that begins no longer token.
+    /// A single-character token.
     Sign(u8),
     /// A reserved word.
     Word(Word),
@@ -99,7 +99,7 @@ impl fmt::Display for Token {
     }
 }
 
-/// Stands for the text of a token that is not complete, in an error.
+/// A placeholder that makes an error message quote the partially read token.
 const PARTIAL: Option<Token> = Some(Token::Number(0.0));
 
 pub(super) struct Lexer<'a> {
@@ -148,7 +148,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// Returns the token after the current one. Requires: it is called once for a token.
+    /// Peeks at the token after the current one. Requires: at most one call per token.
     pub(super) fn look_ahead(&mut self) -> Result<Token> {
         let token = self.read_token()?;
         Ok(*self.lookahead.insert(token))
@@ -177,7 +177,7 @@ impl<'a> Lexer<'a> {
         self.heap.strings.intern(message).map_or_else(|error| error, |message| Error::Raised(message.into()))
     }
 
-    /// Consumes and returns the bytes that `accepts` accepts.
+    /// Consumes and returns bytes while `accepts` is true.
     #[inline]
     fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> Result<&'a [u8]> {
         let mut len = 0;
@@ -328,7 +328,7 @@ impl<'a> Lexer<'a> {
             .map(Token::String)
     }
 
-    /// Reads a square bracket and the `=` after it. Returns their number if the same bracket follows.
+    /// Reads a square bracket and any `=` signs. Returns the number of `=` signs if the same bracket follows.
     fn read_bracket(&mut self) -> Result<Option<usize>> {
         let (bracket, before) = (self.rest[0], self.text.len());
         self.keep(1)?;

@@ -19,19 +19,19 @@ use function::FunctionState;
 use lexer::{Lexer, Token};
 use std::rc::Rc;
 
-/// The most blocks and expressions that can nest, together with the calls on the stack of Rust.
+/// The maximum nesting depth of blocks and expressions, including native calls already on the Rust stack.
 const DEPTH_MAX: usize = 200;
 
 struct Compiler<'a> {
     lexer: Lexer<'a>,
     /// The function that is being compiled.
     function: FunctionState,
-    /// The functions around it, from the outermost on.
+    /// The enclosing functions, outermost first.
     enclosing: Vec<FunctionState>,
     depth: usize,
 }
 
-/// Compiles a chunk. `depth` is the number of calls on the stack of Rust.
+/// Compiles a chunk. `depth` is the current nesting of native calls.
 pub(crate) fn compile(
     source: &[u8],
     name: &[u8],
@@ -51,13 +51,14 @@ pub(crate) fn compile(
     Ok(Rc::new(compiler.function.prototype))
 }
 
-/// Returns the text that C would see. Names and messages are cut after a length that takes no noticeable time.
+/// Returns the bytes before the first NUL, as C would see them. The length is capped to bound the time spent on names
+/// and messages.
 pub(crate) fn until_nul(text: &[u8]) -> &[u8] {
     let text = &text[..text.len().min(32 * PIECE)];
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
-/// Returns the name of a chunk as messages show it. Syntax errors have more room for it.
+/// Shortens a chunk name for error messages. Syntax errors allow a longer name.
 pub(crate) fn short_source(name: &[u8], is_syntax_error: bool) -> Vec<u8> {
     let room = if is_syntax_error { 80 } else { 60 };
     match name {
@@ -77,7 +78,7 @@ impl Compiler<'_> {
         self.lexer.token
     }
 
-    /// Skips the current token if it is this one.
+    /// Consumes the current token if it equals `token`.
     fn accept(&mut self, token: Token) -> Result<bool> {
         let is_there = self.token() == token;
         if is_there {
@@ -95,7 +96,7 @@ impl Compiler<'_> {
         self.lexer.advance()
     }
 
-    /// Expects the token that closes what `opening` has begun in `line`.
+    /// Consumes `closing`, which must match the `opening` token on `line`.
     fn expect_closing(&mut self, closing: Token, opening: Token, line: u32) -> Result<()> {
         if self.token() != closing && line != self.lexer.line {
             return self.fail(&format!("'{closing}' expected (to close '{opening}' at line {line})"));

@@ -1,4 +1,4 @@
-//! Expressions that have been parsed, and the instructions that bring their values to where they are needed.
+//! Parsed expressions, and code generation that moves their values into registers or operands.
 
 use super::Compiler;
 use super::jumps::JumpList;
@@ -30,7 +30,7 @@ pub(super) enum Place {
     Register(u8),
     /// The results of the call at this position, whose number can still be chosen.
     Call(usize),
-    /// Likewise for `...`.
+    /// Like `Call`, for `...`.
     Vararg(usize),
 }
 
@@ -88,7 +88,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Turns a variable into its value, and several values into the first.
+    /// Emits the load of a variable, or truncates a multi-value expression to its first value.
     pub(super) fn read(&mut self, expr: &mut Expr) -> Result<()> {
         expr.place = match expr.place {
             Place::Local(register) => Place::Register(register),
@@ -115,7 +115,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Puts the value into a register, for the case that none of the expression's jumps is taken.
+    /// Loads the value into a register on the fall-through path, ignoring the expression's jumps.
     fn load_into(&mut self, expr: &mut Expr, register: u8) -> Result<()> {
         self.read(expr)?;
         match expr.place {
@@ -135,7 +135,8 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Like [`Compiler::load_into`], for any register, which it frees for the next instruction and returns.
+    /// Like [`Compiler::load_into`], but picks the register. It is released immediately, so only the next instruction
+    /// may read it.
     pub(super) fn load_for_test(&mut self, expr: &mut Expr) -> Result<u8> {
         let register = match expr.place {
             Place::Register(register) => register,
@@ -146,7 +147,7 @@ impl Compiler<'_> {
         Ok(register)
     }
 
-    /// Puts the value into a register, also where the expression's jumps are taken.
+    /// Loads the value into a register on all paths, including the expression's jumps.
     fn put_into(&mut self, expr: &mut Expr, register: u8) -> Result<()> {
         self.load_into(expr, register)?;
         let is_condition = matches!(expr.place, Place::Condition(_));
@@ -171,7 +172,7 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Puts the value into the first free register, and returns that.
+    /// Loads the value into the first free register, and returns that register.
     pub(super) fn put_into_next(&mut self, expr: &mut Expr) -> Result<u8> {
         self.read(expr)?;
         self.release_expr(expr);
@@ -180,7 +181,7 @@ impl Compiler<'_> {
         Ok(register)
     }
 
-    /// Puts the value into a register unless it is in one, and returns that.
+    /// Returns a register that holds the value, loading it if necessary.
     pub(super) fn put_into_any(&mut self, expr: &mut Expr) -> Result<u8> {
         self.read(expr)?;
         match expr.place {
@@ -198,7 +199,8 @@ impl Compiler<'_> {
         if expr.has_jumps() { self.put_into_any(expr).map(drop) } else { self.read(expr) }
     }
 
-    /// Returns the value as a constant if an instruction can address that, and otherwise in a register.
+    /// Returns a constant operand if the value is a constant whose index fits in an instruction. Otherwise, loads it
+    /// into a register.
     pub(super) fn operand(&mut self, expr: &mut Expr) -> Result<Operand> {
         self.settle(expr)?;
         let literal = match expr.place {

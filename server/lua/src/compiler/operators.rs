@@ -1,4 +1,4 @@
-//! Emits the instructions of operators.
+//! Code generation for operators.
 
 use super::Compiler;
 use super::jumps::JumpList;
@@ -14,9 +14,9 @@ pub(super) const UNARY_PRIORITY: u8 = 8;
 pub(super) enum Binary {
     Arithmetic(Op),
     Concat,
-    /// A test, and whether it must hold.
+    /// A comparison and its expected result, which is false for `~=`.
     Comparison(Op, bool),
-    /// A test that must hold with the operands exchanged.
+    /// A comparison with swapped operands: `a > b` compiles as `b < a`.
     Mirrored(Op),
     And,
     Or,
@@ -51,7 +51,7 @@ impl Compiler<'_> {
         self.test_of(jump).a ^= 1;
     }
 
-    /// Emits a jump that is taken if the truth of the expression is `truth`.
+    /// Emits a jump that is taken if the expression's truthiness equals `truth`.
     fn jump_if(&mut self, expr: &mut Expr, truth: bool) -> Result<JumpList> {
         if let Place::Result(pc) = expr.place
             && let Instruction { op: Op::Not, b, .. } = *self.instruction(pc)

@@ -133,7 +133,7 @@ impl Compiler<'_> {
         self.expect_closing(Token::Word(Word::Until), Token::Word(Word::Repeat), line)?;
         let repeats = self.condition()?;
         if self.function.blocks.last().is_some_and(|block| block.is_captured) {
-            // Both ways out of the body must close its upvalues.
+            // The body's upvalues must be closed both when repeating and when exiting.
             self.leave_loop()?;
             self.patch_to_here(repeats)?;
             self.close_block()?;
@@ -219,7 +219,7 @@ impl Compiler<'_> {
         self.jump_back(prepare + 1)
     }
 
-    /// Parses the body of a loop with `count` variables, and leads the jump `prepare` behind it.
+    /// Parses the body of a loop with `count` variables, and patches the `prepare` jump to land after it.
     fn for_body(&mut self, prepare: usize, count: usize) -> Result<()> {
         self.open_block(false);
         self.activate(count);
@@ -229,7 +229,7 @@ impl Compiler<'_> {
         self.patch_to_here(Some(prepare))
     }
 
-    /// Declares the names that follow with commas before them, and returns their number.
+    /// Parses and declares any further `, name` items. Returns their count.
     fn declare_further_names(&mut self) -> Result<usize> {
         let mut count = 0;
         while self.accept(COMMA)? {
@@ -373,7 +373,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// Lets earlier targets use a copy of a variable that the same statement assigns to, as in `t[i], i = 1, 2`.
+    /// Redirects earlier targets to a copy of `variable`, which the same statement overwrites, as in `t[i], i = 1, 2`.
     fn preserve(&mut self, variable: u8, targets: &mut [Place]) -> Result<()> {
         let (copy, mut is_used) = (self.function.free_register, false);
         for target in targets {

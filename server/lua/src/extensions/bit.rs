@@ -6,7 +6,7 @@ use std::cell::Cell;
 
 pub(super) fn library(lua: &mut Lua) -> Result<Table> {
     let bit = lua.table(0, 0)?;
-    // Each operation has a shortcut for arguments that are numbers.
+    // Each operation has a fast path for numeric arguments.
     macro_rules! register {
         ($name:literal, $kind:ident, $operation:expr) => {
             lua.register(bit, $name, |lua| $kind(lua, $operation))?;
@@ -40,7 +40,7 @@ mod shortcuts {
     }
 
     pub(super) fn fold(args: &[Cell<Value>], f: impl Fn(u32, u32) -> u32) -> Option<u32> {
-        // The work for more arguments must be counted.
+        // Calls with more arguments take the slow path, which meters the work.
         const ARGS_MAX: usize = 8;
         let (first, others) = args.split_first().filter(|_| args.len() <= ARGS_MAX)?;
         others.iter().try_fold(bits(first)?, |result, arg| Some(f(result, bits(arg)?)))
@@ -59,7 +59,7 @@ fn unary(lua: &mut Lua, f: impl Fn(u32) -> u32) -> Result<usize> {
 
 fn fold(lua: &mut Lua, f: impl Fn(u32, u32) -> u32) -> Result<usize> {
     let mut bits = low_bits(lua, 1)?;
-    // In the order of LuaBitOp, so that an error is about the same argument.
+    // Check arguments in the same order as LuaBitOp, so that errors name the same one.
     for n in (2..lua.arg_count() + 1).rev() {
         bits = f(bits, low_bits(lua, n)?);
     }
@@ -88,7 +88,7 @@ fn signed(bits: u32) -> Value {
     f64::from(bits as i32).into()
 }
 
-/// Returns up to eight digits, the lowest ones. A negative number of digits means upper case.
+/// Formats up to eight of the lowest hex digits. A negative digit count selects upper case.
 fn tohex(lua: &mut Lua) -> Result<usize> {
     let bits = low_bits(lua, 1)?;
     let digits = if lua.arg_count() < 2 { 8 } else { low_bits(lua, 2)? as i32 };

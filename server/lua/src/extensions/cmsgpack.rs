@@ -1,5 +1,5 @@
-//! `cmsgpack`: MessagePack with the behaviour of lua-cmsgpack 0.4, which decides what tables are arrays, what
-//! numbers are integers, how deep tables can be nested, and what a stream of several objects returns.
+//! `cmsgpack`: MessagePack, compatible with lua-cmsgpack 0.4. That includes which tables are arrays, which numbers are
+//! integers, the nesting limit, and how multi-object streams are returned.
 
 use super::{DEPTH_MAX, Indices, list_for, set_text};
 use crate::{Buffer, Lua, Result, Table, Value, View};
@@ -71,7 +71,7 @@ fn encode_table(lua: &Lua, out: &mut Buffer, table: Table, depth: usize) -> Resu
     Ok(())
 }
 
-/// Appends the byte of a type, and the bytes of a number.
+/// Appends a type tag, followed by `bytes`.
 #[inline]
 fn tagged<const N: usize>(out: &mut Buffer, tag: u8, bytes: [u8; N]) -> Result<()> {
     out.push(tag)?;
@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
 
     fn array(&mut self, len: usize, depth: usize) -> Result<Value> {
         self.check_depth(depth)?;
-        // The header is not trusted with memory.
+        // Do not preallocate, because the length in the header is untrusted.
         let mut values = self.lua.buffer_of::<Value>();
         let mut has_holes = false;
         for _ in 0..len {
@@ -239,7 +239,7 @@ impl<'a> Reader<'a> {
 
     fn map(&mut self, len: usize, depth: usize) -> Result<Value> {
         self.check_depth(depth)?;
-        // Without a size, as in C, because it decides the order of the keys.
+        // Do not presize the table. Its size affects key order, which must match lua-cmsgpack.
         let table = self.lua.table(0, 0)?;
         for _ in 0..len {
             let (key, value) = (self.value(depth)?, self.value(depth)?);

@@ -1,7 +1,7 @@
-//! What Redis adds to Lua, apart from the table `redis`: the libraries bit, cjson, cmsgpack and struct, and its own
-//! `pcall` and `math.random`. Results and errors are those of the originals in C.
+//! Redis' additions to Lua, other than the `redis` table: the bit, cjson, cmsgpack and struct libraries, and
+//! replacements for `pcall` and `math.random`. Results and errors match the C implementations.
 //!
-//! The libraries call no Lua code, so the collector does not run meanwhile, and values can be kept in variables.
+//! These libraries never call Lua code, so the collector cannot run inside them, and values need no rooting.
 
 mod bit;
 mod cjson;
@@ -39,7 +39,7 @@ pub fn open(lua: &mut Lua) -> Result<Rc<CjsonSettings>> {
     Ok(settings)
 }
 
-/// The errors of commands are tables. This `pcall` returns their field `err`.
+/// Like Lua's `pcall`, but returns the `err` field of an error table, which is what failed commands raise.
 fn pcall(lua: &mut Lua) -> Result<usize> {
     let count = crate::library::base::pcall(lua)?;
     let (status, last) = (lua.at(lua.top() - count), lua.at(lua.top() - 1));
@@ -54,8 +54,8 @@ fn pcall(lua: &mut Lua) -> Result<usize> {
     Ok(count)
 }
 
-/// Creates a table for a list of `len` values. It has the size that it would reach if they were appended one by one,
-/// which decides its length once it has holes.
+/// Creates a table for `len` list items. Its capacity matches a table built by appending, because capacity affects `#`
+/// once there are holes.
 pub fn list_for(lua: &mut Lua, len: usize) -> Result<Table> {
     lua.table(if len == 0 { 0 } else { len.next_power_of_two() }, 0)
 }
@@ -66,7 +66,7 @@ pub fn set_text(lua: &mut Lua, table: Table, name: &str, text: impl AsRef<[u8]>)
     lua.set_field(table, name, text)
 }
 
-/// The keys of a table that has only positive integers as keys, or none.
+/// A summary of a table whose keys, if any, are all positive integers.
 struct Indices {
     max: f64,
     count: usize,

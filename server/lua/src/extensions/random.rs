@@ -1,8 +1,8 @@
 //! math.random. It is the 48-bit linear congruential generator of drand48, so a seed gives the same numbers
 //! everywhere.
 //!
-//! The process has one sequence, from which all states and threads draw. A script that sets a seed draws from a sequence of its
-//! own, so that other threads do not take its numbers. When it ends, all continue with that sequence.
+//! All Lua states and threads share one sequence. A script that sets a seed switches to a private sequence, so that
+//! other threads cannot consume its numbers. When the script ends, that sequence becomes the shared one.
 
 use crate::{Lua, Result};
 use std::cell::Cell;
@@ -19,7 +19,7 @@ thread_local! {
     static SEEDED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes the seed of the script that has run on this thread, if it has set one, that of all scripts.
+/// If this thread's last script set a seed, makes its sequence the shared one.
 #[inline]
 pub fn share_random_seed() {
     if let Some(state) = SEEDED.take() {

@@ -1,5 +1,5 @@
-//! `struct`: packs values into strings like C structs. Formats, sizes and errors are those of the library by
-//! Roberto Ierusalimschy (0.2).
+//! `struct`: packs values into strings like C structs. Formats, sizes and errors match Roberto Ierusalimschy's library
+//! (0.2).
 
 use crate::meter::{BYTES_PER_STEP, PIECE};
 use crate::number::to_integer;
@@ -26,7 +26,7 @@ struct Format {
 }
 
 impl Format {
-    /// Takes the first argument.
+    /// Reads the format from the first argument.
     fn new(lua: &mut Lua) -> Result<Format> {
         Ok(Format { text: lua.check_text(1)?, at: 0, big_endian: false, align: 1 })
     }
@@ -121,7 +121,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
         out.fill(0, format.padding(out.len(), option, size))?;
         arg += usize::from(is_integer(option) || matches!(option, b'f' | b'd' | b'c' | b's'));
         if arg > lua.arg_count() {
-            // The original has pushed a nil after the arguments.
+            // The C library pushes a nil after the arguments, so its error says "got nil".
             let expected = if matches!(option, b'c' | b's') { "string" } else { "number" };
             return Err(lua.arg_error(arg, &format!("{expected} expected, got nil")));
         }
@@ -135,7 +135,7 @@ fn pack(lua: &mut Lua) -> Result<usize> {
             b'c' | b's' => {
                 let text = lua.check_text(arg)?;
                 let len = if size == 0 { text.len() } else { size };
-                // The original names the next argument.
+                // The C library reports the next argument's number here.
                 out.extend(text.get(..len).ok_or_else(|| lua.arg_error(arg + 1, "string too short"))?)?;
                 out.fill(0, usize::from(option == b's'))?;
             }

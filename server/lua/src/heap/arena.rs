@@ -1,17 +1,16 @@
-//! Holds the objects of one type.
+//! An arena allocator for heap objects of one type.
 
 use crate::meter::Meter;
 use crate::value::{Error, Result};
 use std::ops::{Index, IndexMut};
 
-/// The slots in a block, and the bits in a word of the bitmaps.
+/// The number of slots per block, which equals the bits in one bitmap word.
 const BLOCK_SLOTS: usize = 64;
 
 /// This many empty blocks stay allocated after a collection.
 const SPARE_BLOCKS: usize = 128;
 
-/// Objects that are addressed by an index. They lie in blocks, so growing copies none of them. A free slot holds
-/// the default object.
+/// Objects addressed by index. They are stored in blocks, so growing never moves them. Free slots hold `T::default()`.
 pub(crate) struct Arena<T> {
     blocks: Vec<Box<[T; BLOCK_SLOTS]>>,
     used: Vec<u64>,
@@ -53,7 +52,7 @@ impl<T: Default> Arena<T> {
         }
         meter.reserve(Self::BLOCK_BYTES)?;
         meter.spend(BLOCK_SLOTS);
-        // The slots bring the next collection nearer when they are occupied.
+        // Slots count toward the GC threshold only when they are occupied, so offset this block's size.
         meter.threshold_bytes.set(meter.threshold_bytes.get().saturating_add(Self::BLOCK_BYTES));
         self.blocks.push(Box::new(std::array::from_fn(|_| T::default())));
         self.used.push(0);
@@ -79,7 +78,7 @@ impl<T: Default> Arena<T> {
         self.marked[index as usize / BLOCK_SLOTS] & 1 << (index as usize % BLOCK_SLOTS) != 0
     }
 
-    /// Frees the objects without a mark. `forget` is called for each, and returns the bytes that it owns.
+    /// Frees unmarked objects. `forget` is called for each one, and returns the heap bytes that it owned.
     pub(crate) fn sweep(&mut self, meter: &Meter, mut forget: impl FnMut(u32, &T) -> usize) -> Result<()> {
         self.first_free = 0;
         for (number, block) in self.blocks.iter_mut().enumerate() {

@@ -1,7 +1,7 @@
-//! Marks what is reachable, and frees the rest.
+//! A stop-the-world mark-and-sweep garbage collector.
 //!
-//! No Lua code runs during a collection, so stores need no barriers. The host is polled, and can interrupt a
-//! collection at any point: marks are not kept, and sweeping only frees what nothing reachable refers to.
+//! No Lua code runs during a collection, so no write barriers are needed. The host can safely interrupt a collection at
+//! any point: each cycle starts with fresh marks, and sweeping frees only unreachable objects.
 
 use super::objects::{FunctionData, Upvalue};
 use super::stack::Stack;
@@ -12,19 +12,19 @@ use crate::meter::PIECE;
 use crate::value::{Result, Str, Table, Value, View};
 use std::mem::take;
 
-/// Which references of a table do not keep objects alive.
+/// Whether a table's keys and values are weak references.
 #[derive(Clone, Copy, Default)]
 struct Weakness {
     keys: bool,
     values: bool,
 }
 
-/// The entries of a table that are visited at a time, which keeps the list of pending objects short.
+/// The number of table entries traced at a time, which keeps the work list short.
 const ENTRIES_PER_VISIT: usize = 1024;
 
 struct Marker<'a> {
     heap: &'a mut Heap,
-    /// Marked objects whose references are not marked yet; for a table, from this entry on.
+    /// The work list: marked objects that have not been traced yet, with the entry at which to resume for a table.
     pending: Vec<(Value, usize)>,
     weak: Vec<(Table, Weakness)>,
 }
@@ -60,7 +60,7 @@ impl Heap {
         Ok(())
     }
 
-    /// Whether a value is an object that will be freed. The strings in weak tables are marked.
+    /// Whether a value is an unmarked object. Strings need no check, because they are marked even in weak tables.
     fn is_garbage(&self, value: Value) -> bool {
         match value.view() {
             View::Table(table) => !self.tables.is_marked(table.0),
@@ -134,7 +134,8 @@ impl Marker<'_> {
         self.mark_all(&self.heap.roots.clone().borrow().values)
     }
 
-    /// Visits the pending objects. Each is taken out of the heap meanwhile, so that others can be marked.
+    /// Traces the pending objects. Each is temporarily moved out of the heap, so that the heap can be borrowed for
+    /// marking.
     fn propagate(&mut self) -> Result<()> {
         while let Some((object, from)) = self.pending.pop() {
             self.heap.meter.charge(16)?;
@@ -164,7 +165,7 @@ impl Marker<'_> {
     }
 
     fn weakness(&self, table: Table) -> Weakness {
-        /// A mode is a few letters. Only so many are searched, for each table.
+        /// Limits how much of `__mode` is scanned for each table. A real mode has only a few letters.
         const MODE_MAX_BYTES: usize = 64;
         let Some(mode) = self.heap.metamethod(table.into(), Event::Mode).as_str() else {
             return Weakness::default();

@@ -21,7 +21,7 @@ use string_hash::StringHash;
 use strings::Strings;
 use table::TableData;
 
-/// A field of metatables.
+/// A metatable field, such as `__index`.
 #[derive(Clone, Copy)]
 pub(crate) enum Event {
     Index,
@@ -74,7 +74,7 @@ pub(crate) struct Fixed {
     pub string_metatable: Table,
     /// The value of a memory error.
     pub out_of_memory: Value,
-    /// The iterators of `pairs` and `ipairs`, which a loop runs without a call.
+    /// The iterators of `pairs` and `ipairs`, which `for` loops recognize and run inline.
     pub next_entry: Value,
     pub next_item: Value,
 }
@@ -169,9 +169,9 @@ impl Heap {
         self.meter.used_bytes() - free
     }
 
-    /// Lets the objects grow to twice their size before the next collection, and less near the limit.
+    /// Schedules the next collection for when the live size has doubled, or sooner near the memory limit.
     pub(crate) fn schedule_collection(&self) {
-        /// Short scripts mostly pay for their own garbage, and a heap of this size stays in the cache.
+        /// Small enough that short scripts mostly collect their own garbage, and that the heap stays in the CPU cache.
         const GROWTH_MIN_BYTES: usize = 256 << 10;
         let (used, limit) = (self.meter.used_bytes(), self.meter.limit_bytes.get());
         let growth = self.occupied_bytes().max(GROWTH_MIN_BYTES);

@@ -12,8 +12,8 @@ use std::rc::Rc;
 /// A function in Rust. It pushes its results and returns their number.
 pub(crate) type Native = Rc<dyn Fn(&mut Lua) -> Result<usize>>;
 
-/// Computes the only result of a native function from its arguments, for the usual ones. This needs no frame, so the
-/// inner loop of the interpreter can call it. For other arguments it returns `None`, and the function is called.
+/// A fast path that computes a native function's single result for common arguments. It needs no call frame, so the
+/// interpreter's inner loop can run it. Returns `None` to fall back to a regular call.
 pub(crate) type Shortcut = fn(&[Cell<Value>], &Strings, &Fixed) -> Option<Value>;
 
 pub(crate) struct Closure {
@@ -72,7 +72,7 @@ impl Default for Upvalue {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Status {
     Suspended,
-    /// It runs, or waits for a coroutine that it has resumed.
+    /// Running, or waiting for a coroutine that it resumed.
     Active,
     #[default]
     Dead,
@@ -86,7 +86,7 @@ pub(crate) struct Coroutine {
 }
 
 impl Coroutine {
-    /// Returns the variable of an open upvalue. Requires: the coroutine waits.
+    /// Returns the stack slot of an open upvalue. Requires: the coroutine is neither running nor dead.
     #[cold]
     pub(crate) fn variable(&mut self, position: u32) -> &mut Value {
         &mut self.stack.as_mut().expect("a waiting coroutine has a stack").values[position as usize]

@@ -1,4 +1,4 @@
-//! The values and the calls of a coroutine.
+//! A coroutine's value stack and call frames.
 
 use super::arena::Arena;
 use super::objects::Upvalue;
@@ -6,12 +6,12 @@ use crate::meter::{Buffer, Meter};
 use crate::value::{Function, Result, Table, Thread, Value};
 use std::rc::Rc;
 
-/// This many values exist from the base of every Lua frame on, so that no register can be out of bounds.
+/// The number of stack slots guaranteed above every Lua frame's base, so that no `u8` register can be out of bounds.
 pub(crate) const WINDOW: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caller {
-    /// An instruction of the frame below.
+    /// A Lua function, in the previous frame.
     Lua,
     /// Rust code, which waits for the results.
     Native,
@@ -30,7 +30,7 @@ pub(crate) struct Frame {
     pub end: u32,
     /// The next instruction.
     pub pc: u32,
-    /// The number of frames that tail calls have replaced by this one.
+    /// The number of frames that this one has replaced through tail calls.
     pub tail_calls: u32,
     /// The number of results that the caller takes; `None` for all.
     pub wanted: Option<u8>,
@@ -64,7 +64,7 @@ impl Stack {
         Stack { values, top: 0, frames, open, globals, thread, resumer: None }
     }
 
-    /// Makes the positions below `end` exist.
+    /// Grows the stack to at least `end` slots.
     #[inline]
     pub(crate) fn ensure(&mut self, end: usize) -> Result<()> {
         if end > self.values.len() { self.grow(end) } else { Ok(()) }
@@ -86,7 +86,7 @@ impl Stack {
         Ok(())
     }
 
-    /// Requires: a function runs.
+    /// Returns the innermost frame. Requires: a function is running.
     #[inline]
     pub(crate) fn frame(&mut self) -> &mut Frame {
         self.frames.last_mut().expect("a running function has a frame")
@@ -113,13 +113,14 @@ impl Stack {
         Ok(upvalue)
     }
 
-    /// Moves the variables from a position on into their upvalues.
+    /// Closes the upvalues at or above `from`, copying their values off the stack.
     #[inline]
     pub(crate) fn close_upvalues(&mut self, from: usize, upvalues: &mut Arena<Upvalue>) {
         close_upvalues(&mut self.open, from, upvalues, |position| self.values[position]);
     }
 
-    /// Clears the values above the top, whose objects a collection may free, and frees what a deep recursion left.
+    /// Clears stale values above the top, whose objects may be collected, and releases excess capacity after deep
+    /// recursion.
     pub(crate) fn trim(&mut self) {
         let needed = self.top + WINDOW;
         if self.values.len() > needed {

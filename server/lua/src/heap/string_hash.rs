@@ -3,7 +3,7 @@
 /// The hash function for the strings of a Lua state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum StringHash {
-    /// That of Lua 5.1, over all bytes.
+    /// The Lua 5.1 hash, applied to all bytes.
     #[default]
     Redis,
     /// MurmurHash3 with 32 bits, and the length as its seed.

@@ -1,7 +1,7 @@
-//! Holds each string once.
+//! String interning.
 //!
-//! A string has two hashes. The *seeded hash* finds it among all strings. *Lua's hash* places it in tables, so that
-//! `pairs` has the order that it has in C. Both cover all bytes.
+//! A string has two hashes, both over all its bytes. The *seeded hash* is used by the intern table. *Lua's hash* is
+//! used by Lua tables, so that `pairs` order matches the C implementation.
 
 use super::arena::Arena;
 use super::string_hash::StringHash;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 const INLINE_BYTES: usize = 22;
 
-/// Lua's hash takes too long for a longer string, which is placed by its seeded hash.
+/// Longer strings use their seeded hash in tables, because Lua's hash would take too long.
 const LUA_HASH_MAX_BYTES: usize = 256 << 10;
 
 const INDEX_MIN_LEN: usize = 1024;
@@ -77,7 +77,7 @@ impl Deref for Text {
 pub(crate) struct Entry {
     text: Text,
     seeded_hash: u32,
-    /// 0 until it is needed.
+    /// Computed lazily; 0 until then.
     lua_hash: Cell<u32>,
 }
 
@@ -166,7 +166,7 @@ impl Strings {
         self.insert(hash as u32, || Text(Storage::Built(Rc::new(buffer))))
     }
 
-    /// Returns the string with these bytes, if it exists. Requires: it is short.
+    /// Looks up an interned string. Requires: `bytes` is at most `PIECE` bytes long.
     pub(crate) fn find(&self, bytes: &[u8]) -> Option<Str> {
         self.candidates(self.hash_piece(self.seed, bytes) as u32)
             .find(|&string| **self.text(string) == *bytes)
@@ -240,12 +240,12 @@ impl Strings {
             self.meter.spend(bytes.len() / 2);
             self.string_hash.of(bytes)
         };
-        // No table is large enough to use the highest bit.
+        // Set the top bit, so that the cached hash is never 0. No table is large enough to use that bit.
         entry.lua_hash.set(hash | 1 << 31);
         hash
     }
 
-    /// Returns a hash of any key that a script cannot predict.
+    /// Hashes a key of any type, in a way that scripts cannot predict.
     pub(crate) fn seeded_hash(&self, key: Value) -> u32 {
         self.hash_piece(self.seed, &key.bits().to_le_bytes()) as u32
     }
@@ -265,7 +265,8 @@ impl Strings {
                 }
             }
         })?;
-        // An index that was needed before this collection will probably be needed again, unless it is huge.
+        // Keep the capacity that was needed before this collection, unless it is huge. It will probably be needed
+        // again.
         let expected = before.min(self.count + PIECE);
         let len = (expected * 4).next_power_of_two().max(INDEX_MIN_LEN);
         if len * 2 < self.index.len() && self.meter.reserve(len * size_of::<Bucket>()).is_ok() {
@@ -286,7 +287,7 @@ fn place(index: &mut [Bucket], bucket: Bucket) {
     index[position] = bucket;
 }
 
-/// Removes a bucket, and moves later ones into the gap if a search for them passes it.
+/// Removes a bucket with backward-shift deletion, which keeps later probe sequences intact.
 #[inline]
 fn remove(index: &mut [Bucket], bucket: Bucket) {
     let mask = index.len() - 1;

@@ -1,8 +1,8 @@
 //! Tables.
 //!
-//! A table has an array for the keys from 1 to some n, and nodes for the other keys. Keys with the same *main
-//! position* among the nodes form a chain, which begins at that position. Sizes and positions are those of Lua 5.1,
-//! because scripts see them in the order of `pairs` and in the length of a table with holes.
+//! A table has an array part for the keys 1 to n, and a hash part (the nodes) for all others. Keys that hash to the
+//! same *main position* form a chain that starts there. Sizes and positions match Lua 5.1, because scripts can observe
+//! them through `pairs` order and the length of a table with holes.
 //!
 //! Lua's hashes have no seed, so keys can be chosen to collide. A table in which a chain gets long changes to
 //! seeded hashes.
@@ -11,7 +11,7 @@ use super::strings::Strings;
 use crate::meter::{Meter, PIECE};
 use crate::value::{Error, Result, Table, Value};
 
-/// Both parts have at most 2 to this power entries.
+/// The array part and the hash part each have at most `2^SIZE_MAX_BITS` entries.
 const SIZE_MAX_BITS: usize = 26;
 
 /// The length of a chain at which a table changes to seeded hashes.
@@ -41,9 +41,9 @@ enum Obstacle {
 /// The part of a table that is a hash table.
 #[derive(Default)]
 pub(crate) struct Nodes {
-    /// None, or a power of two.
+    /// The length is zero or a power of two.
     pub slots: Box<[Node]>,
-    /// The nodes from here on have keys.
+    /// All nodes at or after this index are in use.
     last_free: u32,
     is_seeded: bool,
 }
@@ -60,7 +60,7 @@ impl Nodes {
         Ok(Nodes { last_free: slots.len() as u32, slots, is_seeded })
     }
 
-    /// Requires: there are nodes.
+    /// Returns the node at which a key's chain starts. Requires: `slots` is not empty.
     #[inline]
     fn main_position(&self, key: Value, strings: &Strings) -> usize {
         let mask = self.slots.len() as u32 - 1;
@@ -140,7 +140,7 @@ impl Nodes {
             self.slots[free] = Node { key, value, next: occupant.next };
             self.slots[main].next = free as u32;
         } else {
-            // The occupant belongs to another chain, and makes room.
+            // The occupant belongs to another chain, so move it to the free node.
             let previous = self.chain(occupants_main).find(|&node| self.slots[node].next as usize == main);
             self.slots[previous.expect("a key is in the chain of its main position")].next = free as u32;
             self.slots[free] = occupant;
@@ -162,7 +162,7 @@ pub(crate) struct TableData {
     pub is_readonly: bool,
 }
 
-/// Returns the position that a key has in an array that is long enough, or a position beyond every array.
+/// Returns a key's zero-based array index, or `usize::MAX` if the key cannot be an array index.
 #[inline]
 pub(crate) fn array_position(key: Value) -> usize {
     key.to_u32().map_or(usize::MAX, |index| (index as usize).wrapping_sub(1))
@@ -211,13 +211,13 @@ impl TableData {
         }
     }
 
-    /// Returns the value of a string whose Lua hash is known.
+    /// Looks up a string key whose Lua hash is already known.
     #[inline]
     pub(crate) fn get_field(&self, key: Value, hash: u32, strings: &Strings) -> Value {
         self.nodes.find_field(key, hash, strings).map_or(Value::NIL, |node| self.nodes.slots[node].value)
     }
 
-    /// Returns the place of a key's value, if the table has one.
+    /// Returns the slot for a key's value, if there is one.
     #[inline]
     pub(crate) fn slot(&mut self, key: Value, strings: &Strings) -> Option<&mut Value> {
         let position = array_position(key);
@@ -248,7 +248,7 @@ impl TableData {
         Ok(())
     }
 
-    /// Requires: the table has no place for the key, which is neither nil nor NaN.
+    /// Inserts a key. Requires: the key has no slot yet, and is neither nil nor NaN.
     pub(crate) fn insert(
         &mut self,
         key: Value,
@@ -275,10 +275,10 @@ impl TableData {
         }
     }
 
-    /// Returns the sizes of both parts for the entries and a new key. The array gets the largest power of two of
-    /// which more than half is used.
+    /// Returns the array and hash sizes needed for the current entries plus `new_key`. The array size is the largest
+    /// power of two that would be more than half full.
     fn best_sizes(&self, new_key: Value, meter: &Meter) -> Result<(usize, usize)> {
-        // Element n counts the integer keys that need an array of 2 to the power of n.
+        // `counts[n]` is the number of integer keys that first fit in an array of size 2^n.
         let mut counts = [0; SIZE_MAX_BITS + 1];
         let bits_for = |position: usize| (usize::BITS - position.leading_zeros()) as usize;
         let (mut total, mut position) = (0, 0);
@@ -343,7 +343,8 @@ impl TableData {
         if is_complete? { Ok(()) } else { self.resize(array_len, nodes_len, true, strings, meter) }
     }
 
-    /// Copies the entries, apart from an array that keeps its length. Returns false if a chain gets too long.
+    /// Copies the entries into `new`, skipping the array part if its length is unchanged. Returns false if a chain gets
+    /// too long.
     fn copy_into(
         &self,
         new: &mut TableData,
@@ -375,7 +376,7 @@ impl TableData {
         Ok(true)
     }
 
-    /// Returns the result of `#`: an index with a value after which nil follows.
+    /// Returns the result of `#`: an index whose value is followed by nil.
     pub(crate) fn border(&self, strings: &Strings, meter: &Meter) -> usize {
         let len = self.array.len();
         if self.array.last().is_some_and(|last| last.is_nil()) {
@@ -391,7 +392,8 @@ impl TableData {
         while !is_nil(absent) {
             (present, absent) = (absent, absent * 2);
             if absent > i32::MAX as usize - 2 {
-                // Only a contrived table gets here. Lua counts from 1, which is repeated for a short run only.
+                // Only a contrived table gets here. Lua falls back to a linear scan from 1. Do the same, but bound its
+                // length.
                 let counted = (1..=PIECE).find(|&index| is_nil(index));
                 return counted.map_or_else(|| bisect(PIECE, 1 << 53, is_nil), |absent| absent - 1);
             }
@@ -417,7 +419,7 @@ impl TableData {
         Some(self.array.len() + node + 1)
     }
 
-    /// Returns the first entry from a cursor on, and moves the cursor behind it.
+    /// Returns the first entry at or after `cursor`, and advances the cursor past it.
     #[inline]
     pub(crate) fn next(&self, cursor: &mut usize, meter: &Meter) -> Result<Option<(Value, Value)>> {
         while let Some(&value) = self.array.get(*cursor) {

@@ -80,7 +80,8 @@ fn xpcall(lua: &mut Lua) -> Result<usize> {
     give_outcome(lua, mark, outcome)
 }
 
-/// Calls an error handler while the frames of the failed call still exist. It also gets its own errors.
+/// Calls an `xpcall` handler before the failed call is unwound. If the handler fails, it is called again with its own
+/// error.
 fn handle(lua: &mut Lua, handler: Value, mut error: Error) -> Error {
     /// The frames that a handler can use after a stack overflow.
     const SPARE_FRAMES: usize = 1000;
@@ -98,7 +99,7 @@ fn handle(lua: &mut Lua, handler: Value, mut error: Error) -> Error {
     lua.string(b"error in error handling").map_or_else(|error| error, |text| Error::Raised(text.into()))
 }
 
-/// Returns true and the results of a call, which begin at the mark, or false and its error.
+/// Produces `pcall`'s results: `true` and the values starting at `mark`, or `false` and the error.
 fn give_outcome(lua: &mut Lua, mark: Mark, outcome: Result<()>) -> Result<usize> {
     if let Err(error) = outcome {
         let value = catch(lua, mark, error)?;
@@ -108,7 +109,7 @@ fn give_outcome(lua: &mut Lua, mark: Mark, outcome: Result<()>) -> Result<usize>
     Ok(lua.top() - mark.top + 1)
 }
 
-/// Removes what a failed call has left, and returns the value of its error. An interruption is not caught.
+/// Unwinds a failed call, and returns its error value. An interruption cannot be caught.
 pub(crate) fn catch(lua: &mut Lua, mark: Mark, error: Error) -> Result<Value> {
     if error == Error::Interrupted {
         return Err(error);
@@ -119,7 +120,7 @@ pub(crate) fn catch(lua: &mut Lua, mark: Mark, error: Error) -> Result<Value> {
 }
 
 fn collectgarbage(lua: &mut Lua) -> Result<usize> {
-    /// The memory whose allocation one step of the collector stands for.
+    /// Each unit of `collectgarbage("step")` counts as allocating this many bytes.
     const STEP_BYTES: usize = 16 << 10;
     let option = lua.opt_str(1)?.map(|option| lua.text(option));
     let option = option.as_deref().map_or(&b"collect"[..], until_nul);
@@ -146,12 +147,12 @@ fn collectgarbage(lua: &mut Lua) -> Result<usize> {
             lua.meter.restart_collector();
             lua.give(0.0)
         }
-        // The collector has no settings. These are the defaults of Lua.
+        // The collector has no tuning parameters, so report Lua's default value.
         _ => lua.give(200.0),
     }
 }
 
-/// Returns the function that the first argument of `getfenv` or `setfenv` stands for.
+/// Resolves the first argument of `getfenv` or `setfenv`, which is a function or a stack level.
 fn function_or_level(lua: &mut Lua, default_level: Option<i32>) -> Result<Function> {
     if let Some(function) = lua.arg(1).as_function() {
         return Ok(function);

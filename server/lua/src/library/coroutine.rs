@@ -1,4 +1,4 @@
-//! The library `coroutine`.
+//! The `coroutine` library.
 
 use super::Functions;
 use super::base::catch;
@@ -29,7 +29,7 @@ fn resume(lua: &mut Lua) -> Result<usize> {
     let (first, mark) = (lua.stack.frame().base as usize + 1, lua.mark());
     match lua.resume(thread, first) {
         Ok(count) => {
-            // The value before the results is an argument, which is not needed any more.
+            // Store the status in the slot before the results, which holds an argument that is no longer needed.
             lua.stack.values[mark.top - 1] = Value::TRUE;
             Ok(count + 1)
         }

@@ -1,4 +1,4 @@
-//! `string.format`, with the results of the GNU C library.
+//! `string.format`, matching glibc's output.
 
 use crate::Lua;
 use crate::meter::{Buffer, PIECE};
@@ -9,7 +9,7 @@ use std::io::Write;
 
 const FLAGS: &[u8] = b"-+ #0";
 
-/// What stands between `%` and the letter of a conversion.
+/// The flags, width and precision of a `%` conversion.
 struct Spec<'a> {
     flags: &'a [u8],
     width: usize,
@@ -39,7 +39,7 @@ pub(super) fn format(lua: &mut Lua) -> Result<usize> {
     lua.give_buffer(out)
 }
 
-/// Appends the argument with this number.
+/// Formats argument `number`, and appends it to `out`.
 fn convert(lua: &mut Lua, out: &mut Buffer, spec: &Spec<'_>, letter: u8, number: usize) -> Result<()> {
     match letter {
         b's' => spec.append_text(out, &lua.check_text(number)?),
@@ -47,7 +47,7 @@ fn convert(lua: &mut Lua, out: &mut Buffer, spec: &Spec<'_>, letter: u8, number:
         b'c' => {
             let byte = i32::try_from(lua.check_integer(number)?).unwrap_or(0) as u8;
             match byte {
-                // Lua takes the result up to its first NUL.
+                // Lua truncates the result at its first NUL.
                 0 => out.fill(b' ', if spec.has(b'-') { 0 } else { spec.width.saturating_sub(1) }),
                 _ => spec.pad(out, b"", 0, &[byte]),
             }
@@ -131,7 +131,7 @@ impl<'a> Spec<'a> {
         }
     }
 
-    /// Returns the zeros that the flag `0` puts into a number of this length.
+    /// Returns the number of zeros that the `0` flag adds to a number of length `len`.
     fn leading_zeros(&self, len: usize) -> usize {
         if self.has(b'0') && !self.has(b'-') { self.width.saturating_sub(len) } else { 0 }
     }
@@ -151,7 +151,7 @@ impl<'a> Spec<'a> {
     }
 
     fn append_text(&self, out: &mut Buffer, text: &[u8]) -> Result<()> {
-        /// Lua gives shorter texts to C, which ends them at a NUL.
+        /// Lua passes shorter strings to `sprintf`, which truncates them at a NUL.
         const VERBATIM_MIN_BYTES: usize = 100;
         if self.precision.is_none() && text.len() >= VERBATIM_MIN_BYTES {
             return out.extend(text);

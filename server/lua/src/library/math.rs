@@ -1,4 +1,4 @@
-//! The library `math`.
+//! The `math` library.
 
 use super::{Functions, integer, open_library};
 use crate::Lua;
@@ -54,7 +54,7 @@ fn unary(lua: &mut Lua, function: impl Fn(f64) -> f64) -> Result<usize> {
 }
 
 fn binary(lua: &mut Lua, function: impl Fn(f64, f64) -> f64) -> Result<usize> {
-    // The C compiler of Redis evaluates the second argument first, which decides the error if both are wrong.
+    // Redis' C build evaluates the second argument first, which determines the error if both are invalid.
     let (right, left) = (lua.check_number(2)?, lua.check_number(1)?);
     lua.give(function(left, right))
 }

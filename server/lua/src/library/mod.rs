@@ -1,4 +1,4 @@
-//! The standard libraries, without what reaches files or the process.
+//! The standard libraries, without file or process access.
 
 pub(crate) mod base;
 mod coroutine;

@@ -6,7 +6,7 @@ use crate::patterns::{Capture, Failure, Pattern, find_byte, find_text, is_plain}
 use crate::value::{Error, Result, Value, View};
 use std::ops::Range;
 
-/// Converts a position that counts from 1, or from the end if it is negative. Before the beginning, it is 0.
+/// Resolves a 1-based string position, which counts from the end if negative. Positions before the start become 0.
 #[inline]
 pub(super) fn position(position: i64, len: usize) -> usize {
     (if position < 0 { position + len as i64 + 1 } else { position }).max(0) as usize
@@ -38,8 +38,8 @@ fn search<'a>(
 }
 
 impl Match<'_> {
-    /// Returns the text of a capture, or else the position that it has captured. Without captures, the first one is
-    /// the whole match.
+    /// Returns a capture's text, or `Err` with its value for a position capture. If the pattern has no captures, index
+    /// 0 is the whole match.
     fn capture(&self, lua: &mut Lua, index: usize) -> Result<std::result::Result<&[u8], Value>> {
         match lua.workspace.captures().get(index) {
             Some(&Capture::Closed { start, end }) => Ok(Ok(&self.subject[start..end])),
@@ -58,7 +58,7 @@ impl Match<'_> {
         self.capture(lua, index)?.map_or_else(Ok, |text| lua.string(text).map(Value::from))
     }
 
-    /// Pushes the captures, but at least `min`, and returns their number.
+    /// Pushes the captures, and returns their count. With a `min` of 1, pushes the whole match if there are none.
     fn push_captures(&self, lua: &mut Lua, min: usize) -> Result<usize> {
         let count = lua.workspace.captures().len().max(min);
         for index in 0..count {
@@ -73,7 +73,7 @@ fn parse<'a>(lua: &mut Lua, pattern: &'a [u8], can_be_anchored: bool) -> Result<
     Pattern::new(pattern, can_be_anchored, &lua.meter).map_err(|failure| raise(lua, failure))
 }
 
-/// Returns the offset at which the third argument lets a search begin.
+/// Returns the offset at which to start searching, from the optional third argument.
 fn start(lua: &mut Lua, len: usize) -> Result<usize> {
     Ok(position(lua.opt_integer(3, 1)?, len).saturating_sub(1).min(len))
 }
@@ -132,7 +132,7 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
     };
     let pattern = parse(lua, &pattern, true)?;
     let max = max.clamp(0, if pattern.is_anchored { 1 } else { i32::MAX }) as usize;
-    // The subject before `copied` is done. After an empty match, the next search begins one byte later.
+    // `subject[..copied]` has been processed. After an empty match, the next search starts one byte later.
     let (mut out, mut copied, mut from, mut count) = (lua.buffer(), 0, 0, 0);
     while count < max
         && let Some(found) = search(lua, &subject, pattern, from)?
@@ -153,11 +153,11 @@ pub(super) fn gsub(lua: &mut Lua) -> Result<usize> {
     Ok(lua.give_buffer(out)? + lua.give(count)?)
 }
 
-/// Appends a replacement in which `%0` stands for the match, and `%1` to `%9` for its captures.
+/// Appends a replacement string, expanding `%0` to the match and `%1` to `%9` to its captures.
 fn append_template(lua: &mut Lua, out: &mut Buffer, mut template: &[u8], found: &Match<'_>) -> Result<()> {
     while let Some(percent) = find_byte(&lua.meter, b'%', template)? {
         out.extend(&template[..percent])?;
-        // Lua reads the byte after `%` even if `%` is the last one, and finds the NUL that ends every string in C.
+        // After a trailing `%`, Lua reads the C string's terminating NUL.
         let escaped = template.get(percent + 1).copied().unwrap_or(0);
         template = template.get(percent + 2..).unwrap_or_default();
         match escaped {
@@ -172,7 +172,7 @@ fn append_template(lua: &mut Lua, out: &mut Buffer, mut template: &[u8], found: 
     out.extend(template)
 }
 
-/// Appends the replacement that the third argument has for a match, as a function or as a table.
+/// Appends the replacement for a match when the third argument is a function or table.
 fn append_lookup(lua: &mut Lua, out: &mut Buffer, found: &Match<'_>) -> Result<()> {
     let source = lua.arg(3);
     let value = if source.as_function().is_some() {

@@ -1,4 +1,4 @@
-//! Faster ways for the functions that most scripts call. Each must give what its function gives.
+//! Fast paths for commonly called functions. Each must return the same result as the full function.
 
 use crate::Lua;
 use crate::code::floor;
@@ -9,7 +9,7 @@ use crate::number;
 use crate::value::{Table, Value};
 use std::cell::Cell;
 
-/// The library, the function and its shortcut.
+/// The library name, function name and fast path.
 const SHORTCUTS: [(&str, &str, Shortcut); 8] = [
     ("_G", "type", |args, _, fixed| Some(fixed.type_names[args.first()?.get().type_index()])),
     ("_G", "tonumber", tonumber),
@@ -48,7 +48,7 @@ fn two_numbers(args: &[Cell<Value>]) -> Option<(f64, f64)> {
 }
 
 fn tonumber(args: &[Cell<Value>], strings: &Strings, _: &Fixed) -> Option<Value> {
-    /// The work for a longer text must be counted.
+    /// Longer strings take the slow path, which meters the work.
     const TEXT_MAX_BYTES: usize = 24;
     let [value] = args else { return None };
     let number = match value.get().as_str() {

@@ -1,7 +1,7 @@
 //! `table.sort`.
 //!
-//! This is a quicksort with the median of three as its pivot. It compares the same pairs as Lua does, because
-//! scripts see that in the order of equal items.
+//! This is a median-of-three quicksort. It makes the same comparisons as Lua, because they determine the order of equal
+//! items.
 
 use super::table::{check_list, item, set_item};
 use crate::Lua;
@@ -17,7 +17,7 @@ pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
     let (table, len) = check_list(lua)?;
     let comparator = if lua.arg(2).is_nil() { None } else { Some(lua.check_function(2)?) };
     let mut sorter = Sorter { lua, table, comparator };
-    // The smaller part is sorted first, so few ranges wait.
+    // Sort the smaller partition first, to keep this stack shallow.
     let mut ranges = vec![(1, len)];
     while let Some((first, last)) = ranges.pop() {
         if first < last
@@ -51,7 +51,7 @@ impl Sorter<'_> {
         }
     }
 
-    /// Swaps two items if the second is less than the first, and returns whether it is.
+    /// Swaps two items if they are out of order. Returns whether it swapped them.
     fn order(&mut self, first: i64, second: i64) -> Result<bool> {
         let is_reversed = self.is_less(self.get(second), self.get(first))?;
         if is_reversed {
@@ -60,7 +60,7 @@ impl Sorter<'_> {
         Ok(is_reversed)
     }
 
-    /// Moves a pivot to its final index, and returns that. Up to three items are sorted completely instead.
+    /// Partitions a range, and returns the pivot's final index. Sorts up to three items directly, and returns `None`.
     fn partition(&mut self, first: i64, last: i64) -> Result<Option<i64>> {
         let middle = (first + last) / 2;
         self.order(first, last)?;
@@ -70,7 +70,7 @@ impl Sorter<'_> {
         if last - first <= 2 {
             return Ok(None);
         }
-        // The comparator could remove the pivot from the table.
+        // Keep the pivot alive on the stack, because the comparator could remove it from the table.
         let pivot = self.get(middle);
         self.lua.push(pivot)?;
         self.swap(middle, last - 1)?;

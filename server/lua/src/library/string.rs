@@ -1,4 +1,4 @@
-//! The library `string`, apart from searching and formatting.
+//! The `string` library, except for pattern matching and formatting.
 
 use super::search::{self, position};
 use super::{Functions, format, open_library};
@@ -33,7 +33,7 @@ pub(super) fn open(lua: &mut Lua) -> Result<()> {
     lua.set_field(lua.string_metatable(), "__index", library)
 }
 
-/// Returns the offsets of the bytes from one position to another.
+/// Converts inclusive, 1-based positions to a byte range.
 fn range(first: usize, last: usize, len: usize) -> Range<usize> {
     let end = last.min(len);
     first.saturating_sub(1).min(end)..end
@@ -68,7 +68,7 @@ fn char(lua: &mut Lua) -> Result<usize> {
     lua.give_buffer(text)
 }
 
-/// Bytecode cannot be loaded, so the result is only the header by which Lua 5.1 recognizes it.
+/// Returns only the Lua 5.1 bytecode header, because bytecode can never be loaded.
 fn dump(lua: &mut Lua) -> Result<usize> {
     let function = lua.check_function(1)?;
     if lua.environment(function).is_none() {
@@ -77,7 +77,7 @@ fn dump(lua: &mut Lua) -> Result<usize> {
     lua.give_bytes(b"\x1bLua\x51\x00\x01\x04\x08\x04\x08\x00")
 }
 
-/// Returns a text of the same length, from pieces that `change` has changed.
+/// Applies `change` to each piece, and pushes their concatenation as the result.
 fn from_pieces<'a>(
     lua: &mut Lua,
     len: usize,

@@ -1,4 +1,4 @@
-//! The library `table`. Its functions ignore metatables.
+//! The `table` library. Its functions ignore metatables.
 
 use super::{Functions, integer, sort};
 use crate::Lua;
@@ -19,7 +19,7 @@ pub(super) const FUNCTIONS: Functions = &[
 
 #[inline]
 pub(super) fn item(lua: &Lua, table: Table, index: i64) -> Value {
-    // A negative index is beyond every array, and becomes the same number again.
+    // A negative index wraps to a value that misses the array part, and is converted back for the hash lookup.
     lua.raw_get_index(table, index as usize)
 }
 
@@ -28,7 +28,7 @@ pub(super) fn set_item(lua: &mut Lua, table: Table, index: i64, value: Value) ->
     lua.raw_set_index(table, index as usize, value)
 }
 
-/// Returns what `next` returns.
+/// Returns the entry after `key`, like Lua's `next`.
 pub(super) fn entry_after(lua: &mut Lua, table: Table, key: Value) -> Result<Option<(Value, Value)>> {
     let cursor = lua.heap.tables[table.0].cursor_after(key, &lua.heap.strings);
     let mut cursor = cursor.ok_or_else(|| lua.runtime_error("invalid key to 'next'"))?;
@@ -96,7 +96,7 @@ fn maxn(lua: &mut Lua) -> Result<usize> {
     lua.give(max)
 }
 
-/// Returns the items from `first` to `last`, if they can be moved at once.
+/// Returns the items `first..=last` as a slice, if they can be shifted with one short copy.
 fn movable(lua: &mut Lua, table: Table, first: i64, last: i64) -> Option<&mut [Value]> {
     let data = &mut lua.heap.tables[table.0];
     let items = data.array.get_mut(usize::try_from(first - 1).ok()?..usize::try_from(last).ok()?)?;

@@ -1,4 +1,4 @@
-//! Begins and ends calls.
+//! Function calls and returns.
 
 use crate::Lua;
 use crate::code::Varargs;
@@ -7,19 +7,19 @@ use crate::heap::objects::{FunctionData, Native};
 use crate::heap::stack::{Caller, Frame, WINDOW};
 use crate::value::{Function, Result, Value};
 
-/// The most calls that can nest.
+/// The maximum call depth.
 pub(crate) const FRAMES_MAX: usize = 20_000;
 
-/// The most values on a stack: enough for the most frames with the most registers.
+/// The maximum stack size in values, which is enough for `FRAMES_MAX` frames of the largest size.
 const VALUES_MAX: usize = FRAMES_MAX * WINDOW;
 
-/// The most calls that can nest on the stack of Rust.
+/// The maximum number of calls nested on the Rust stack.
 pub(crate) const NATIVE_DEPTH_MAX: usize = 200;
 
-/// The most arguments and results of a native function together, if it asks.
+/// The limit that [`Lua::check_stack`] applies to a native function's arguments plus results.
 const NATIVE_VALUES_MAX: usize = 8000;
 
-/// The steps that a call counts as, apart from its arguments and results.
+/// The fixed cost of a call, excluding its arguments and results.
 const CALL_STEPS: usize = 16;
 
 /// The height of the stack before a call.
@@ -29,10 +29,10 @@ pub struct Mark {
     pub(crate) frames: usize,
 }
 
-/// The state of a call after its start.
+/// The result of starting a call.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Begun {
-    /// A Lua function has its frame, and waits to be run.
+    /// A Lua function's frame has been pushed, and is ready to run.
     Entered,
     /// A native function has returned.
     Finished,
@@ -49,7 +49,8 @@ impl Lua {
         Ok(self.stack.values[start])
     }
 
-    /// Calls the value at a position of the stack with the values above it, and replaces all by the results.
+    /// Calls the value at stack position `start`, passing the values above it. The results replace the function and
+    /// arguments.
     pub fn call_at(&mut self, start: usize, wanted: Option<u8>) -> Result<()> {
         if self.native_depth + 1 >= NATIVE_DEPTH_MAX {
             return Err(self.runtime_error("C stack overflow"));
@@ -62,7 +63,7 @@ impl Lua {
         };
         self.native_depth -= 1;
         if self.native_depth == 0 {
-            // A script cannot stop the collector for later scripts.
+            // Do not let `collectgarbage("stop")` affect later scripts.
             self.meter.restart_collector();
         }
         result
@@ -201,7 +202,7 @@ impl Lua {
         Ok(())
     }
 
-    /// Replaces the frame below the innermost one by the innermost one.
+    /// Completes a tail call, by moving the innermost frame over its caller's frame.
     pub(crate) fn replace_caller(&mut self) {
         let stack = &mut self.stack;
         let callee = *stack.frame();

@@ -1,8 +1,8 @@
 //! Switches between coroutines.
 //!
-//! `resume` exchanges the running stack for that of the coroutine, and runs the interpreter on it. `yield` returns
-//! [`Error::Yield`], which ends that run and leaves the frames as they are. So a coroutine cannot yield while Rust
-//! code waits inside it, as in Lua 5.1.
+//! `resume` swaps in the coroutine's stack, and runs the interpreter on it. `yield` returns [`Error::Yield`], which
+//! exits that interpreter loop and leaves the frames intact. As in Lua 5.1, a coroutine therefore cannot yield across a
+//! native call.
 
 use super::calls::{Begun, NATIVE_DEPTH_MAX};
 use crate::Lua;
@@ -11,7 +11,7 @@ use crate::heap::stack::{Caller, Stack};
 use crate::value::{Error, Result, Thread};
 
 impl Lua {
-    /// Returns what `coroutine.status` returns.
+    /// Returns the status name that `coroutine.status` reports.
     pub(crate) fn status_name(&self, thread: Thread) -> &'static str {
         match self.heap.threads[thread.0].status {
             Status::Suspended => "suspended",
@@ -21,7 +21,8 @@ impl Lua {
         }
     }
 
-    /// Returns the error with which the running native function yields its arguments.
+    /// Returns [`Error::Yield`] to yield the running native function's arguments, or a runtime error if yielding is not
+    /// allowed here.
     pub(crate) fn yield_error(&mut self) -> Error {
         if self.stack.resumer.is_some_and(|(_, depth)| depth == self.native_depth) {
             return Error::Yield;
@@ -56,7 +57,7 @@ impl Lua {
         self.take_results(thread, outcome)
     }
 
-    /// Makes the stack of a coroutine the running one, and puts the running one into its own coroutine.
+    /// Swaps in `thread`'s stack, and saves the current stack in the coroutine that owns it.
     fn switch_to(&mut self, thread: Thread) {
         let mut stack = self.heap.threads[thread.0].stack.take().expect("a waiting coroutine has a stack");
         std::mem::swap(&mut *stack, &mut self.stack);

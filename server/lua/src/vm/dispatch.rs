@@ -15,20 +15,20 @@ use std::cell::Cell;
 
 /// Why the loop has ended.
 pub(super) enum Exit {
-    /// This instruction needs more than the loop can do. The frame's `pc` is behind it.
+    /// The instruction needs the slow path. The frame's `pc` already points past it.
     Unusual(Instruction),
-    /// This native function has got its frame, and must be run.
+    /// A frame has been pushed for this native function, which must now be run.
     Native(Native),
     /// The host must be polled.
     PollDue,
-    /// The function that Rust code has called has returned.
+    /// A Lua function has returned to its Rust caller.
     Returned,
-    /// The one instruction that was asked for is done.
+    /// One instruction has run in single-step mode.
     Stepped,
     Failed(Error),
 }
 
-/// Returns the value of a key that an object does not have itself, if that needs no call and no error.
+/// Looks up a missing key through `__index` tables. Returns `None` if the lookup needs the slow path.
 #[inline(never)]
 fn inherited(
     mut object: Value,
@@ -55,7 +55,7 @@ fn inherited(
 }
 
 impl Lua {
-    /// Runs instructions of the innermost frame and of the frames that follow it; only one if `STEPS`.
+    /// Runs the innermost frame, following calls and returns. If `STEPS` is true, runs only one instruction.
     #[inline(never)]
     pub(super) fn dispatch<const STEPS: bool>(&mut self) -> Exit {
         let Heap { strings, tables, functions, upvalues, threads, fixed, .. } = &mut self.heap;
@@ -70,8 +70,8 @@ impl Lua {
         let (mut closure, mut base, mut pc): (&Closure, _, _) =
             (closure_of!(frame), frame.base as usize, frame.pc as usize);
 
-        // Backward jumps count their distance at once. The rest of the instructions that have run is the distance
-        // from here, which is counted whenever the frame is left.
+        // Instructions are not counted one by one. A backward jump charges its distance immediately, and the distance
+        // from `entered_at` is charged when control leaves the frame.
         let mut entered_at;
         let exit = 'frame: loop {
             entered_at = pc;
@@ -111,7 +111,7 @@ impl Lua {
                         break 'frame Exit::Unusual(*i)
                     };
                 }
-                // Unwraps an option, or leaves the instruction to the general code.
+                // Unwraps an option, or exits to the slow path.
                 macro_rules! usual {
                     ($option:expr) => {
                         match $option {
@@ -138,7 +138,7 @@ impl Lua {
                         }
                     }};
                 }
-                // Follows an instruction that can take long.
+                // Used after instructions that can take a long time.
                 macro_rules! poll_if_due {
                     () => {
                         if meter.is_poll_due() {
@@ -168,7 +168,7 @@ impl Lua {
                         if $is_taken { jump!() } else { pc += 1 }
                     };
                 }
-                // The result is NaN if an operand is no number.
+                // The result is NaN if either operand is not a number.
                 macro_rules! arithmetic {
                     ($op:ident, $left:expr, $right:expr) => {{
                         let result = Op::$op.compute($left.float(), $right.float());
@@ -187,7 +187,7 @@ impl Lua {
                         branch!((left $operator right) == (i.a != 0))
                     }};
                 }
-                // `$lookup` finds the value in `$data` itself.
+                // `$lookup` is the raw lookup in `$data`, ignoring metatables.
                 macro_rules! get {
                     ($object:expr, $key:ident, $data:ident => $lookup:expr) => {{
                         let object: Value = $object;
@@ -205,7 +205,7 @@ impl Lua {
                         }
                     }};
                 }
-                // `$lookup` finds the place of the value in `$data`.
+                // `$lookup` finds the key's slot in `$data`.
                 macro_rules! set {
                     ($key:ident, $data:ident => $lookup:expr) => {{
                         let $data = &mut tables[usual!(reg!(i.a).get().as_table()).0];

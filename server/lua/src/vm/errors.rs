@@ -5,8 +5,7 @@ use crate::compiler::until_nul;
 use crate::value::{Error, Result, Value};
 
 impl Lua {
-    /// Returns an error whose text begins with the position of the code that has called the running native
-    /// function.
+    /// Returns an error prefixed with the source position of the running native function's caller.
     pub fn error(&mut self, text: impl AsRef<[u8]>) -> Error {
         self.error_at(1, &[text.as_ref()])
     }
@@ -37,7 +36,7 @@ impl Lua {
         }
     }
 
-    /// Returns the error for an operation on a value of the wrong type, which is in `register` if that is known.
+    /// Returns the error for an operand of the wrong type. `register`, if known, is used to name the variable.
     #[cold]
     pub(crate) fn operand_error(&mut self, operation: &str, value: Value, register: Option<u8>) -> Error {
         let variable = register.and_then(|register| self.variable_in(self.stack.frames.last()?, register));
@@ -53,7 +52,7 @@ impl Lua {
     #[cold]
     pub(crate) fn order_error(&mut self, left: Value, right: Value) -> Error {
         let (left, right) = (left.type_name(), right.type_name());
-        // Lua compares only the third letters, so it takes strings and threads for the same type.
+        // Lua compares only the third letter of the type names, so it treats "string" and "thread" as the same type.
         self.runtime_error(&if left.as_bytes()[2] == right.as_bytes()[2] {
             format!("attempt to compare two {left} values")
         } else {

@@ -1,4 +1,4 @@
-//! The outer loop of the interpreter: the instructions that the inner loop leaves to it, and the line hook.
+//! The interpreter's outer loop, which runs slow-path instructions and the line hook.
 
 use super::calls::Begun;
 use super::dispatch::Exit;
@@ -8,11 +8,11 @@ use crate::heap::objects::{Closure, FunctionData};
 use crate::heap::stack::Caller;
 use crate::value::{Error, Result, Value};
 
-/// The steps that an instruction of this file counts as.
+/// The cost of a slow-path instruction.
 const UNUSUAL_STEPS: usize = 8;
 
 impl Lua {
-    /// Runs Lua code until the function returns that Rust code has called.
+    /// Runs Lua code until control returns to the Rust caller.
     pub(crate) fn execute(&mut self) -> Result<()> {
         // The number of frames, and the `pc` of the innermost one, before the last instruction.
         let mut previous = (0, 0);
@@ -48,7 +48,7 @@ impl Lua {
         }
     }
 
-    /// Protects the registers from the code that handles an error.
+    /// Moves the stack top above the registers, so that error handling does not overwrite them.
     fn fail(&mut self, error: Error) -> Error {
         self.stack.top = self.stack.frame().end as usize;
         error
@@ -82,7 +82,7 @@ impl Lua {
         let top = self.stack.top;
         self.stack.top = top.max(frame.end as usize);
         self.stack.frame().pc += 1;
-        // While the hook runs, it is not called again.
+        // The hook is uninstalled while it runs, to prevent recursion.
         self.is_hook_replaced = false;
         let result = hook(self, line);
         if !self.is_hook_replaced {
@@ -134,7 +134,7 @@ impl Lua {
             }
             return Ok(());
         }
-        // Metamethods are called above the registers.
+        // Move the stack top above the registers, so that metamethod calls do not overwrite them.
         let top = std::mem::replace(&mut self.stack.top, frame.end as usize);
         self.meter.charge(UNUSUAL_STEPS)?;
         match i.op.general() {

@@ -17,7 +17,7 @@ pub enum FrameKind {
     Tail,
 }
 
-/// What `debug.getinfo` says about a call.
+/// Information about a call frame, like the result of `debug.getinfo`.
 pub struct FrameInfo {
     pub kind: FrameKind,
     /// The name of the chunk.
@@ -31,7 +31,7 @@ pub struct FrameInfo {
     pub function: Option<Function>,
 }
 
-/// The contents of a level of the stack.
+/// What a stack level refers to: a real frame, or one that a tail call replaced.
 #[derive(Clone, Copy)]
 pub(crate) enum Level {
     /// The frame with this index.
@@ -49,7 +49,7 @@ pub(crate) struct Variable {
 }
 
 impl Frame {
-    /// Returns the instruction that runs.
+    /// Returns the position of the current instruction.
     fn current_pc(&self) -> usize {
         (self.pc as usize).saturating_sub(1)
     }
@@ -112,7 +112,8 @@ impl Lua {
         self.heap.functions[frame.function.0].closure().map(|closure| &*closure.prototype)
     }
 
-    /// Returns the prefix of a message about a level, such as `name:3: `, or nothing if no Lua code runs there.
+    /// Returns the error message prefix for a stack level, such as `name:3: `. Empty if that level is not a Lua
+    /// function.
     pub fn position(&self, level: usize) -> Vec<u8> {
         let Some(Level::Frame(index)) = self.level(level) else { return Vec::new() };
         let frame = &self.stack.frames[index];

@@ -1,7 +1,7 @@
 //! Runs compiled functions.
 //!
-//! [`dispatch`] runs the usual cases of the instructions. It leaves to [`execute`] what calls Rust code or a
-//! metamethod, collects, or fails. Calls from Lua to Lua do not use the stack of Rust.
+//! [`dispatch`] is the fast path for common cases. It exits to [`execute`] to call Rust code or a metamethod, to
+//! collect garbage, or to raise an error. Lua-to-Lua calls do not use the Rust stack.
 
 pub(crate) mod inspect;
 mod stateful;

@@ -1,6 +1,6 @@
 //! The operators, with coercions and metamethods.
 //!
-//! A parameter `register` says where the running function has an operand, so that an error can name it.
+//! `register` parameters identify the register that holds an operand, so that an error can name its variable.
 
 use crate::Lua;
 use crate::code::Op;
@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 /// The longest chain of `__index` or `__newindex` tables.
 const HANDLERS_MAX: usize = 100;
 
-/// The longest text of a number.
+/// The maximum length of a formatted number.
 const NUMBER_MAX_BYTES: usize = 24;
 
 impl Lua {
@@ -82,7 +82,7 @@ impl Lua {
         }
     }
 
-    /// Calls the metamethod of the left operand, or else that of the right one.
+    /// Calls the left operand's metamethod, falling back to the right operand's.
     fn call_binary(&mut self, event: Event, left: Value, right: Value) -> Result<Option<Value>> {
         let mut handler = self.heap.metamethod(left, event);
         if handler.is_nil() {
@@ -112,7 +112,7 @@ impl Lua {
         result.ok_or_else(|| self.operand_error("perform arithmetic on", culprit, register))
     }
 
-    /// Returns `#value` for a value that is no table and no string.
+    /// Returns `#value` for a value that is neither a table nor a string.
     pub(crate) fn length_by_handler(&mut self, value: Value, register: u8) -> Result<Value> {
         let result = self.call_binary(Event::Length, value, Value::NIL)?;
         result.ok_or_else(|| self.operand_error("get length of", value, Some(register)))
@@ -162,7 +162,7 @@ impl Lua {
         result.ok_or_else(|| self.order_error(left, right))
     }
 
-    /// Concatenates the registers from `first` to `last`, from the right, and overwrites them meanwhile.
+    /// Concatenates registers `first..=last` from right to left, overwriting them with intermediate results.
     pub(crate) fn concatenate(&mut self, base: usize, first: u8, mut last: u8) -> Result<Value> {
         let is_text = |value: &Value| value.as_str().is_some() || value.as_number().is_some();
         while last > first {

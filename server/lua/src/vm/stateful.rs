@@ -1,4 +1,4 @@
-//! Finds out whether functions can keep a value from one call to the next.
+//! Detects whether functions can keep state between calls.
 
 use crate::Lua;
 use crate::code::{Op, Origin, Prototype};
@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use std::rc::Rc;
 
 impl Lua {
-    /// Whether a call of one of these functions can change what a later call finds. This is assumed if they, or the functions
-    /// in their upvalues, assign an upvalue, have one with an object that can change, or name `setfenv`.
+    /// Whether calling one of these functions may affect a later call. This is assumed if any of them, or any function
+    /// in their upvalues, assigns to an upvalue, captures a mutable object or mentions `setfenv`.
     ///
     /// Requires: the globals are read-only.
     pub fn can_keep_state(&self, functions: impl IntoIterator<Item = Function>) -> bool {
@@ -39,7 +39,7 @@ impl Lua {
         false
     }
 
-    /// Whether code, or a function in it, names `setfenv` or assigns an upvalue for which `outlives_call` is true.
+    /// Whether `code` or a nested function mentions `setfenv`, or assigns to an upvalue marked in `outlives_call`.
     fn changes_outside(&self, code: &Prototype, outlives_call: &[bool]) -> bool {
         let in_child = |child: &Rc<Prototype>| {
             let outlives = |origin| matches!(origin, Origin::Upvalue(at) if outlives_call[usize::from(at)]);

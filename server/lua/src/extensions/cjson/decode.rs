@@ -23,7 +23,6 @@ pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     }
 }
 
-/// A token.
 #[derive(Clone, Copy)]
 enum Kind {
     ObjectBegin,
@@ -66,16 +65,16 @@ struct Decoder<'a> {
     at: usize,
     /// Where the last token begins.
     token_at: usize,
-    /// The last string with escapes.
+    /// A scratch buffer for unescaping strings.
     unescaped: Buffer,
-    /// The elements of all arrays that have begun and not ended.
+    /// A stack with the elements of all open arrays.
     elements: Buffer<Value>,
 }
 
 impl Decoder<'_> {
     #[cold]
     fn unexpected(&mut self, expected: &str, found: Kind) -> Error {
-        // An error in a string has the position where it was found.
+        // An error inside a string is reported at its exact position, not at the start of the token.
         let at = 1 + if matches!(found, Kind::Error(_)) { self.at } else { self.token_at };
         self.lua.error(format!("Expected {expected} but found {} at character {at}", found.name()))
     }
@@ -128,7 +127,7 @@ impl Decoder<'_> {
 
     fn object(&mut self, depth: usize) -> Result<Value> {
         self.check_depth(depth)?;
-        // Without a size, as in C, because it decides the order of the keys.
+        // Do not presize the table. Its size affects key order, which must match lua-cjson.
         let table = self.lua.table(0, 0)?;
         let mut token = self.token()?;
         if matches!(token, Kind::ObjectEnd) {
@@ -150,7 +149,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// Reads the next token. Colons and commas, which are every second token, need no call.
+    /// Reads the next token. Colons and commas, which make up half of all tokens, are handled inline.
     #[inline]
     fn token(&mut self) -> Result<Kind> {
         self.token_at = self.at;
@@ -264,7 +263,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// Reads a backslash and what belongs to it.
+    /// Reads a backslash escape.
     fn escape(&mut self) -> std::result::Result<char, &'static str> {
         let character = match self.text.get(self.at + 1).copied().unwrap_or(0) {
             byte @ (b'"' | b'\\' | b'/') => byte.into(),

@@ -51,9 +51,10 @@ impl Encoder<'_> {
         }
     }
 
-    /// Returns the highest key of a table whose keys are positive integers of which few are missing, otherwise 0.
+    /// Returns the array length if all keys are positive integers and not too sparse. Returns 0 to encode the table as
+    /// an object.
     fn array_len(&mut self, table: Table) -> Result<usize> {
-        // In C, the highest key is an `int`, and negative if it does not fit.
+        // lua-cjson stores the highest key in an `int`, which becomes negative on overflow.
         let fits = |keys: &Indices| keys.max <= f64::from(i32::MAX);
         let Some(Indices { max, count }) = Indices::of(self.lua, table)?.filter(fits) else { return Ok(0) };
         let (ratio, safe) = (self.settings.sparse_ratio.get(), self.settings.sparse_safe.get());
@@ -106,7 +107,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// Appends a string with its quotes. Like the original, escapes `/` and DEL, and keeps bytes above 127.
+    /// Appends a quoted string. Like lua-cjson, escapes `/` and DEL, and passes bytes above 127 through.
     fn string(&mut self, text: Str) -> Result<()> {
         self.out.push(b'"')?;
         for mut rest in self.lua.bytes(text).chunks(PIECE) {

@@ -1,4 +1,4 @@
-//! `cjson`: JSON with the behaviour, settings and errors of lua-cjson 2.1.
+//! `cjson`: JSON with the behavior, settings and errors of lua-cjson 2.1.
 
 mod decode;
 mod encode;
@@ -48,7 +48,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Takes over the values of `other`.
+    /// Copies all settings from `other`.
     pub fn assign(&self, other: &Settings) {
         self.sparse_convert.set(other.sparse_convert.get());
         self.sparse_ratio.set(other.sparse_ratio.get());
@@ -93,7 +93,7 @@ fn check_at_most(lua: &mut Lua, count: usize) -> Result<()> {
     if lua.arg_count() > count { Err(lua.arg_error(count + 1, "found too many arguments")) } else { Ok(()) }
 }
 
-/// Changes a setting to an argument, unless that is nil. Returns the setting.
+/// Updates a setting from argument `n`, unless that is nil. Returns the resulting value.
 fn set_integer(lua: &mut Lua, n: usize, setting: &Cell<i32>, range: RangeInclusive<i32>) -> Result<f64> {
     if !lua.arg(n).is_nil() {
         let value = lua.check_int(n)?;
@@ -106,8 +106,8 @@ fn set_integer(lua: &mut Lua, n: usize, setting: &Cell<i32>, range: RangeInclusi
     Ok(setting.get().into())
 }
 
-/// Changes a setting to the choice that the first argument names, unless that is nil. False and true name the first
-/// two. Returns the setting.
+/// Updates a setting to the choice named by the first argument, unless that is nil. `false` and `true` select the first
+/// and second choice. Returns the resulting value.
 fn set_choice<T: Copy>(lua: &mut Lua, setting: &Cell<T>, choices: &[(&str, T)]) -> Result<T> {
     match lua.arg(1).view() {
         View::Nil => {}
