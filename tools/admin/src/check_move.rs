@@ -55,7 +55,7 @@ pub(crate) fn run(args: &CheckMove, abilities: Abilities) -> Result<(), Error> {
     verdict(worst).map(|()| print_next_step(&kinds, args.to_cluster))
 }
 
-/// Programs read this, so fields are only added, never changed.
+/// Prints the report as JSON. The format is stable: fields may be added, but never changed.
 fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Weight, String), String)], can_move: bool) {
     let of = |wanted| {
         let found = findings.iter().filter(|((weight, _), _)| *weight == wanted);

@@ -1,4 +1,4 @@
-//! What `cluster recover` and `sentinel recover` have in common if the user says whose data wins.
+//! The `--data-from` code shared by `cluster recover` and `sentinel recover`.
 
 use client::{Address, Info};
 use common::approval::{Approval, Consent, Data, Keys, Loss, Permit, Plan};
@@ -9,10 +9,10 @@ use survey::table::{Align, Table, plural};
 /// How long the other nodes may take to copy the data.
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
 
-/// A node of the shard. It has no INFO if it does not answer.
+/// A node's address and its INFO, or `None` if it is unreachable.
 pub(crate) type Holder = (Address, Option<Info>);
 
-/// Shows what each node has and gives up, and asks the user. Returns `None` for a dry run.
+/// Shows which data each node keeps or loses, and asks for confirmation. Returns `None` for a dry run.
 pub(crate) fn approve(
     (address, info): (&Address, &Info),
     others: &[Holder],

@@ -1,5 +1,6 @@
 //! Gives `balas cli` and `balas benchmark` the options that all other tools have: `HOST:PORT`, `--dir`, `--host`, `--port` and `--uri`.
-//! They are translated here, so that the same programs stay exactly `redis-cli` and `redis-benchmark` under those names.
+//! The options are translated here, so that the programs stay fully compatible when invoked as `redis-cli` or
+//! `redis-benchmark`.
 
 use crate::locate;
 use crate::program::{self, stock, suggest};
@@ -87,12 +88,12 @@ struct Line<'a> {
     has_address: bool,
     asks_for_help: bool,
     needs_no_server: bool,
-    /// The option that is similar to the first unknown one.
+    /// A suggested correction for the first unknown option.
     similar: Option<&'a str>,
 }
 
 impl Line<'_> {
-    /// Reads up to the first word of the command for the server. The client reports what is invalid.
+    /// Parses the options that precede the server command. Invalid options are passed on for the client to report.
     fn read(command: &Command, args: Vec<OsString>) -> Line<'_> {
         let (mut line, mut rest) = (Line::default(), args.into_iter().peekable());
         // The words after --eval are keys, such as `visits:42`.
@@ -142,7 +143,7 @@ impl Line<'_> {
     }
 }
 
-/// Returns the options that stand for `word`, if it is an address.
+/// If `word` is an address, returns the equivalent connection options.
 fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
     let text = word.to_str()?;
     if text.contains("://") {
@@ -156,7 +157,7 @@ fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
     Some(options)
 }
 
-/// Returns the options with which a client reaches all keys of a local deployment.
+/// Returns the client options for connecting to the local deployment in `dir`.
 fn options_for(folder: &DeploymentFolder, command: &Command) -> Result<Vec<String>, Error> {
     let scheme = if folder.has_tls() { "rediss" } else { "redis" };
     let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(folder)?)];

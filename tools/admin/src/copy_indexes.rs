@@ -1,4 +1,5 @@
-//! `balas copy-indexes`: creates the search indexes of a running Redis or Valkey on Balas. It only adds, so it can be repeated.
+//! `balas copy-indexes`: copies search index definitions from a running Redis or Valkey server to Balas. It never
+//! deletes anything, so it is safe to rerun.
 
 use crate::args::CopyIndexes;
 use backup::index_info;
@@ -13,7 +14,7 @@ type Command = Vec<Vec<u8>>;
 struct Copier {
     source: Client,
     target: Client,
-    /// Each with its sentence in the plan.
+    /// The description and commands of each step in the plan.
     steps: Vec<(String, Vec<Command>)>,
     notes: BTreeSet<String>,
     failures: Vec<String>,
@@ -58,7 +59,7 @@ pub(crate) fn run(args: CopyIndexes) -> Result<(), Error> {
     }
 }
 
-/// The inner error is a reply.
+/// Runs a command. The outer error is a connection failure, and the inner one is an error reply.
 fn ask(client: &mut Client, command: &[impl AsRef<[u8]>]) -> Result<Result<Value, Error>, Error> {
     match client.request(command).map_err(Error::from) {
         Err(error) if !error.is_reply() => Err(error),
@@ -121,7 +122,8 @@ impl Copier {
         Ok(())
     }
 
-    /// Synonyms and dictionaries are in each plan, because adding them again does no harm. Terms may be in lower case.
+    /// Whether the target already has the terms that `command` adds, ignoring case. Needed because every plan includes
+    /// the synonym and dictionary commands, which are idempotent.
     fn has_effect_of(&mut self, command: &Command) -> Result<bool, Error> {
         let (question, terms) = match &command[0][..] {
             b"FT.SYNUPDATE" => ("FT.SYNDUMP", &command[3..]),
@@ -135,7 +137,7 @@ impl Copier {
         Ok(terms.iter().all(|term| present.contains(&lower(term))))
     }
 
-    /// Runs a command that not all sources have. Returns null without it.
+    /// Runs a command that the source may not support. If it is rejected, records `note` and returns null.
     fn read(&mut self, command: &str, name: &[u8], note: &str) -> Result<Value, Error> {
         Ok(ask(&mut self.source, &[command.as_bytes(), name])?.unwrap_or_else(|_| {
             self.notes.insert(note.into());
@@ -143,7 +145,7 @@ impl Copier {
         }))
     }
 
-    /// The inner error tells why the index cannot be copied.
+    /// Plans the copy of one index. The inner error explains why it cannot be copied.
     fn index(&mut self, name: &[u8]) -> Result<Result<(), String>, Error> {
         let info = ask(&mut self.source, &[&b"FT.INFO"[..], name])?.map_err(|error| error.to_string());
         let definition = match info

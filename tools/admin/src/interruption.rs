@@ -1,4 +1,4 @@
-//! What each command says if a signal interrupts it after its approval.
+//! The advice that each command prints if a signal interrupts it after its plan was approved.
 
 use crate::args::resize::ResizeCommand;
 use crate::args::{ClusterCommand, Command, SentinelCommand};

@@ -1,7 +1,10 @@
 //! The command line of the tools, and the commands `balas cluster …`, `sentinel …`, `change …`, `memory`, `check-move`
 //! and `copy-indexes`.
 //!
-//! The tools start nodes as processes, read their folders and send them commands, so they work with Redis nodes, too.
+//! Start at [`run`], which parses the arguments (defined in `args`) and dispatches to a command. [`run_cli`] and
+//! [`run_benchmark`] wrap the two Redis-compatible clients.
+//!
+//! The tools only start processes, read node directories and send commands, so they also work with Redis nodes.
 //! Each of these crates uses only those to its right:
 //!
 //! ```text

@@ -1,11 +1,12 @@
-//! Finds the first node of a command: in its arguments, in a folder of `up`, in the environment, or at the usual port.
+//! Finds a command's seed node: from its arguments, a directory created by `up`, the environment, or the default port.
 //!
-//! If nothing names a node, the default folders of `up` count as follows:
+//! If no node is specified, the default directories of `up` are used as follows:
 //!
 //! - The commands of `balas cluster` use `./balas-cluster`.
-//! - The others prefer a server at the usual port. Without one, those that only read use the folder whose nodes run.
-//!   Those that can write only mention it: a server that is down must not turn a FLUSHALL against another deployment.
-//!   So do `backup` and `sentinel check`, whose success must not hide that the server is down.
+//! - Other commands prefer a server on the default port. If there is none, read-only commands use the directory whose
+//!   nodes are running.
+//! - Commands that can write only suggest the directory, so that an outage cannot redirect a FLUSHALL to another
+//!   deployment. So do `backup` and `sentinel check`, whose success would hide the outage.
 
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
@@ -34,7 +35,7 @@ enum Effect {
     Writes,
 }
 
-/// Sets the address of the first node in the arguments, and the defaults of its login.
+/// Fills in the seed node's address and default credentials in the parsed arguments.
 pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
     match &mut command {
         Command::Cluster(command) => of_cluster_command(command)?,
@@ -74,7 +75,7 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
                 Place::after(&mut args.sources, args.place.clone())?
             };
             args.access.node = any_node(&place, &mut args.access.login.servers, Effect::Writes)?;
-            // An empty variable of a script must not send a restore to the usual port.
+            // An unset variable in a script must not cause a restore to the default port.
             if !is_named(&place) {
                 return Err(Error::Usage("specify the target address after the files".into()));
             }
@@ -123,7 +124,7 @@ fn is_named(place: &Place) -> bool {
     place.is_given() || environment_has_address()
 }
 
-/// For a command about one node, whose address also names its cluster.
+/// Finds the seed for a command that acts on one node. By default, that node's address is the seed.
 fn cluster_of(node: &str, seed: &mut Seed) -> Result<(), Error> {
     if let Ok(address) = node.parse()
         && !seed.place.is_given()
@@ -161,7 +162,8 @@ fn cluster_node(seed: &mut Seed, effect: Effect) -> Result<Option<DeploymentFold
     Ok(folder)
 }
 
-/// The usual address in the environment is that of a server, so only the Sentinels of `cluster run` count.
+/// Finds the seed Sentinel. The default address in the environment refers to a server, so it is ignored in favor of the
+/// Sentinels exported by `cluster run`.
 fn sentinel(seed: &mut SentinelSeed, effect: Effect) -> Result<(), Error> {
     let login = &mut seed.login.servers;
     seed.sentinel = match &seed.place.options.nodes_dir {
@@ -191,7 +193,7 @@ fn sentinel_of_run() -> Option<Address> {
     std::env::var("BALAS_SENTINELS").ok()?.split(',').next()?.parse().ok()
 }
 
-/// Returns the node of a command that works with any deployment.
+/// Finds the seed for a command that works with any kind of deployment.
 fn any_node(place: &Place, login: &mut Login, effect: Effect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
         Some(dir) => in_folder(&open_any(dir)?, login),
@@ -206,7 +208,7 @@ fn at_address(place: &Place, login: &mut Login) -> Result<Address, Error> {
     Ok(login.defaults.address())
 }
 
-/// Chooses between the usual port and the default folders.
+/// Chooses between the default port and the default directories.
 fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effect) -> Result<Address, Error> {
     let folders = running(dirs);
     let is_at_port = |node: &NodeFolder| node.port == port && process::pid_of(node).is_some();
@@ -226,7 +228,8 @@ fn by_default(dirs: &[&'static str], port: u16, login: &mut Login, effect: Effec
     Ok(Address::local(port))
 }
 
-/// For a client without an address, which can write.
+/// Suggests running local deployments to a client that was given no address. They are not used automatically, because
+/// the client can write.
 pub(crate) fn mention_default_folders() {
     if !environment_has_address() {
         mention(&running(&DEFAULT_DIRS), SERVER_PORT);
@@ -260,7 +263,7 @@ pub(crate) fn open_any(dir: &Path) -> Result<DeploymentFolder, Error> {
         .or_else(|_| DeploymentFolder::open(dir, Deployment::Cluster))
 }
 
-/// Returns the first node of a folder, and makes its login the default.
+/// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.
 fn in_folder(folder: &DeploymentFolder, login: &mut Login) -> Result<Address, Error> {
     let Auth { password, socket, wants_internal_addresses, .. } = folder.auth()?;
     login.defaults.password = password;
@@ -277,10 +280,10 @@ fn first_in(folder: &DeploymentFolder) -> &NodeFolder {
     first.expect("a deployment has a node")
 }
 
-/// Returns the node to which a client sends its commands. Under Sentinels, this is the present master.
+/// Returns the node that a client should send commands to. In a Sentinel group, this is the current master.
 pub(crate) fn server_in(folder: &DeploymentFolder) -> Result<Address, Error> {
     let first = first_in(folder);
-    // Another deployment can have the ports by now.
+    // Another deployment may have taken over the ports.
     if process::pid_of(first).is_none() {
         let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
         return Err(Error::Usage(format!("no {nodes} is running in {}", folder.path.display())));

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use survey::table::plural;
 use survey::{Error, table};
 
-/// `redis-cli --rdb -` leaves the EOF mark of a full sync behind the file.
+/// The length of the full-sync EOF marker that `redis-cli --rdb -` leaves at the end of a file.
 const EOF_MARK_BYTES: u64 = 40;
 
 pub struct Archive {
@@ -27,14 +27,14 @@ pub struct Archive {
     leases: Vec<Lease>,
 }
 
-/// The file stays open, so that the one that is restored is the one that was verified, even if a server replaces it.
+/// An RDB file. It is kept open, so that a server cannot replace it between verification and restore.
 pub struct RdbFile {
     pub path: PathBuf,
     pub bytes: u64,
     pub listed: Option<Listed>,
     /// The directory of its manifest.
     backup: Option<Location>,
-    /// A manifest tells reliably which slots the file stands for.
+    /// Whether a manifest reliably states which slots the file covers.
     has_certain_slots: bool,
     is_of_cluster: bool,
     /// The name of another file of the backup that has the keys of the same shard.
@@ -63,7 +63,7 @@ impl Archive {
         Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest), leases: Vec::new() })
     }
 
-    /// From now on, all readers get [mapped](Record::mapped) records.
+    /// Sets the database mapping, so that later reads return [mapped](Record::mapped) records.
     pub fn map(&mut self, map: Option<DatabaseMap>) {
         self.files.iter_mut().for_each(|file| file.map = map);
     }
@@ -88,7 +88,7 @@ impl Archive {
         self.files.iter().fold(SlotSet::default(), |all, file| all.or(&file.slots()))
     }
 
-    /// Returns the slots for which a manifest vouches.
+    /// Returns the slots that the files are known to cover, according to a manifest.
     pub fn certain_slots(&self) -> SlotSet {
         let certain = self.files.iter().filter(|file| file.has_certain_slots);
         certain.fold(SlotSet::default(), |all, file| all.or(&file.slots()))
@@ -127,7 +127,7 @@ impl RdbFile {
     /// Opens a file that the user has named. It belongs to a backup if a manifest beside it has its name and length.
     fn named(location: &Location) -> Result<RdbFile, Error> {
         let named = RdbFile::with_manifest(location)?;
-        // The files of a backup are not compressed, and are not read before they have a lease.
+        // Backup files are never compressed, and must not be read until they are leased.
         if named.listed.is_some() {
             return Ok(named);
         }
@@ -139,7 +139,7 @@ impl RdbFile {
         let file = RdbFile::open(location)?;
         let Some((directory, name)) = location.split() else { return Ok(file) };
         let text = match if_found(manifest::text_in(&directory)) {
-            // After a passing error of a store, the file of one shard must not count for all slots.
+            // A transient S3 error must not make one shard's file appear to cover all slots.
             Err(error) if !directory.is_local() => return Err(directory.error("read the manifest in", error)),
             text => text.ok().flatten(),
         };
@@ -186,8 +186,8 @@ impl RdbFile {
         self.listed.as_ref().map_or_else(SlotSet::all, |listed| SlotSet::of(listed.ranges()))
     }
 
-    /// Fails if the file is the snapshot of another shard than the manifest says, and one of its slots is `wanted`. The
-    /// counts are those of its keys inside and outside its slots.
+    /// Fails if the file has `wanted` slots but comes from a different shard than the manifest says. `keys` and
+    /// `other_keys` count its keys inside and outside its slots.
     pub fn check_shard(&self, wanted: &SlotSet, keys: u64, other_keys: u64) -> Result<(), Error> {
         let Some(listed) = self.listed.as_ref().filter(|_| self.slots().count_common(wanted) > 0) else {
             return Ok(());
@@ -251,7 +251,7 @@ impl RdbFile {
         self.scan(input, Pass::Checking, visit)
     }
 
-    /// Like [`RdbFile::read`], but does not fetch the large values that it has found.
+    /// Like [`RdbFile::read`], but skips the `large` values found by an earlier pass.
     pub fn read_without(
         &self,
         large: &[Large],

@@ -108,7 +108,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Takes the subcommand and the directory from the arguments that are no options. Returns the place of the server.
+    /// Extracts the subcommand and directory from the positional arguments. Returns the server's location.
     pub fn read_words(&mut self) -> Result<Place, Error> {
         let usage = || {
             Error::Usage(
@@ -145,7 +145,8 @@ impl Backup {
         self.check(&place).map(|()| place)
     }
 
-    /// Refuses a directory that is probably meant as something else. The name of a subcommand only gets a note.
+    /// Rejects a destination that was probably not meant as a directory. One that matches a subcommand only triggers a
+    /// note.
     fn check_destination(&self, place: &Place) -> Result<(), Error> {
         let name = self.directory.to_string_lossy();
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);

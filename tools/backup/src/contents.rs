@@ -1,4 +1,4 @@
-//! Verifies the files of an archive, and finds what a target needs for their keys.
+//! Verifies an archive's files, and collects the requirements for restoring them.
 
 use crate::archive::{Archive, RdbFile};
 use crate::manifest::hex;
@@ -20,7 +20,7 @@ use std::io::{self, Read};
 use survey::Error;
 use survey::table::plural;
 
-/// The number of a file in its archive, and the offset of a value in it.
+/// A file's index in the archive, and a value's offset in that file.
 pub(crate) type Position = (usize, u64);
 
 #[derive(Clone, Copy, Default)]
@@ -28,28 +28,28 @@ pub(crate) struct SlotUse {
     pub keys: u64,
     pub expiring_keys: u64,
     pub memory: Footprint,
-    /// What the allocator adds to the strings.
+    /// The overhead from the allocator rounding up string sizes.
     pub rounding_bytes: u64,
-    /// The size of the largest value that has no parts, and that of the largest stream. Small ones do not count.
+    /// The sizes of the largest value that cannot be split and of the largest stream. Small values are ignored.
     pub whole_bytes: u64,
     pub stream_bytes: u64,
     /// The number of the last file with keys of this slot.
     pub file: usize,
 }
 
-/// Unless a field says otherwise, it is about the selected keys that have not expired.
+/// A summary of an archive. Unless noted otherwise, fields cover only selected, unexpired keys.
 #[derive(Default)]
 pub(crate) struct Contents {
     pub keys: u64,
-    /// The other selected keys.
+    /// The number of selected keys that have expired.
     pub expired_keys: u64,
-    /// The keys that only their database or slot keeps from being selected.
+    /// The number of keys excluded only by their database or slot.
     pub other_keys: u64,
     /// The slots with any key, selected or not.
     pub used_slots: SlotSet,
     pub slots: Vec<SlotUse>,
     pub last_db: u64,
-    /// Each form of value, with its first key.
+    /// Each value encoding found, with the first key that uses it.
     pub forms: Vec<(RawForm, Vec<u8>)>,
     /// The length of the longest payload for RESTORE, and its key.
     pub longest_payload: (u64, Vec<u8>),
@@ -57,7 +57,7 @@ pub(crate) struct Contents {
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The search indexes of all files.
     pub indexes: Catalog,
-    /// A file can have indexes of Redis or Valkey, whose definitions cannot be read.
+    /// Whether a file may contain Redis or Valkey indexes, whose definitions cannot be read.
     pub has_stock_indexes: bool,
     /// The large values of each file, selected or not.
     pub large: Vec<Vec<Large>>,
@@ -81,7 +81,7 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Whether a key of the file with this number is restored.
+    /// Whether `key`, from the file at index `number`, will be restored.
     pub(crate) fn has(&self, number: usize, key: &Key<'_>, selection: &Selection) -> bool {
         selection.matches(key)
             && !selection.has_expired(key)
@@ -209,7 +209,8 @@ pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
     library::name(code).iter().copied().filter(|byte| !matches!(byte, b'"' | b'\'')).collect()
 }
 
-/// Decodes a value if Balas has its type, and if it needs little memory for that. Returns `None` if it is empty.
+/// Validates a value by decoding it, if its type is supported and decoding needs little memory. Returns `None` if it is
+/// empty.
 pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<Footprint>, ReadError> {
     raw.check(|error| {
         let (key, offset) = (printable(&raw.key), raw.range.start);

@@ -1,4 +1,4 @@
-//! Finds the shards behind an address: of a server, of a Sentinel, or of a node of a cluster.
+//! Discovers the shards of a deployment from the address of a server, Sentinel or cluster node.
 
 use crate::args::Access;
 use client::topology::{SlotRange, View};
@@ -20,7 +20,7 @@ pub(crate) enum Kind {
 }
 
 pub(crate) struct Deployment {
-    /// The given address, or for a load balancer in front of a cluster, that of one node.
+    /// The address that the user passed, or one node's address if that was a cluster's load balancer.
     pub seed: Address,
     pub kind: Kind,
     logins: Logins,
@@ -38,9 +38,9 @@ pub(crate) struct Shard {
 }
 
 pub(crate) struct Layout {
-    /// The masters that have slots, in the order of these.
+    /// The masters that own slots, sorted by their first slot.
     pub shards: Vec<Shard>,
-    /// The CLUSTER NODES from which they come.
+    /// The CLUSTER NODES output that `shards` was derived from.
     pub view: Option<View>,
 }
 
@@ -49,7 +49,7 @@ impl Layout {
         Layout { shards: vec![Shard { master, slots: vec![ALL_SLOTS] }], view: None }
     }
 
-    /// From now on, each address of the cluster must lead to the node that has it in this layout.
+    /// Reads a cluster's layout. Later connections verify that each address still leads to the same node.
     fn of_cluster(client: &mut Client, auth: &Auth) -> Result<Layout, Error> {
         let mut view = view_of(client)?;
         // A node may not be reachable at the address that it announces.
@@ -121,7 +121,7 @@ impl Deployment {
     }
 
     /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed. Returns the slots that
-    /// the former seed stands for.
+    /// the original seed covers.
     pub(crate) fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
         if self.kind == Kind::Sentinel
             && let Layout { mut shards, view: Some(_) } = self.monitored_layout()?
@@ -133,8 +133,8 @@ impl Deployment {
         Ok(vec![ALL_SLOTS])
     }
 
-    /// The server can have restarted, and a proxy can follow a failover. Any other server is refused, because the plan was
-    /// not made for it.
+    /// Returns the layout of a standalone server. Tolerates a restart, or a failover behind a proxy, but rejects an
+    /// unrelated server, because the plan was not made for it.
     fn server_layout(&mut self) -> Result<Layout, Error> {
         let info = Client::discover_master(&self.seed, self.auth())?.info()?;
         if let Some((last, age)) = &self.server {
@@ -154,7 +154,7 @@ impl Deployment {
         Ok(Layout::of_server(self.seed.clone()))
     }
 
-    /// A Sentinel can monitor one shard of a cluster.
+    /// Returns the layout of a Sentinel-monitored master, which may be one shard of a cluster.
     fn monitored_layout(&self) -> Result<Layout, Error> {
         let master = address_of(&self.monitored_master()?);
         let mut client = discover(&master, self.auth())?;
@@ -217,7 +217,7 @@ fn discover(address: &Address, auth: &Auth) -> Result<Client, Error> {
     Ok(Client::discover(address, auth).map_err(|error| error.at(address))?)
 }
 
-/// Returns the login for a node that a backup can do without, if it does not answer within a second.
+/// Returns `auth` with one-second timeouts, for nodes that the backup does not depend on.
 pub(crate) fn impatient(auth: &Auth) -> Auth {
     let mut auth = auth.clone();
     let timeouts = &mut auth.socket.timeouts;

@@ -1,6 +1,6 @@
-//! Unpacks an RDB file that is compressed with gzip, as the exports of managed services can be.
+//! Decompresses gzipped RDB files, which some managed services export.
 //!
-//! Its readers make several passes and jump to large values, so it goes to a temporary file.
+//! The output goes to a temporary file, because readers make several passes and seek to large values.
 
 use crate::storage::{Location, OpenFile};
 use common::progress;
@@ -13,7 +13,7 @@ const PIECE_BYTES: u64 = 256 << 10;
 /// Unpacking leaves this much space for other programs, or a twentieth of a small file system.
 const RESERVE_BYTES: u128 = 64 << 20;
 
-/// Returns any other file as it is.
+/// Decompresses `file` if it is gzipped, and otherwise returns it unchanged.
 pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, Error> {
     let mut piece = Vec::new();
     let head = file.section(0..file.bytes.min(MAGIC.len() as u64)).read_to_end(&mut piece);

@@ -5,13 +5,13 @@ use protocol::{Decoder, Limits};
 use search::{Definition, Stats};
 use std::collections::BTreeMap;
 
-/// Whether a Balas node gives this reply for an index with this definition.
+/// Whether `info` matches the FT.INFO reply that Balas would return for `definition`.
 pub fn describes(info: &Value, definition: &Definition) -> bool {
     let found = PARTS.map(|name| field(info, name).cloned());
     description(definition).is_some_and(|expected| expected == found)
 }
 
-/// Returns a text that is equal for two definitions if FT.INFO of Balas shows no difference.
+/// Returns a fingerprint that is equal for two definitions if Balas reports them identically in FT.INFO.
 pub(crate) fn fingerprint(definition: &Definition) -> Vec<u8> {
     description(definition)
         .map_or_else(|| definition.arguments().join(&0), |parts| format!("{parts:?}").into())

@@ -1,4 +1,4 @@
-//! Keeps pruning away from the source of a restore, with an empty file `in-use-TARGET-UNTIL` beside the manifest.
+//! Protects a backup from pruning during a restore, with an empty `in-use-TARGET-UNTIL` file next to the manifest.
 
 use crate::manifest::{self, hex};
 use crate::patience::unix_ms;
@@ -11,30 +11,30 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use survey::Error;
 
-/// After a restore was killed or has failed, a person has this long to finish it.
+/// The lease duration, which is how long the user has to resume a failed or killed restore.
 const TERM_MS: i64 = 24 * 3_600_000;
 const RENEWAL: Duration = Duration::from_secs(60);
 
-/// Returns the end of the lease that a file with this name stands for.
+/// Parses the expiration time from a lease file's name.
 pub(crate) fn end_ms(name: &str) -> Option<i64> {
     name.strip_prefix("in-use-")?.split_once('-')?.1.parse().ok()
 }
 
-/// How far a restore has come, which decides what its lease leaves behind.
+/// The progress of a restore, which determines the lease files that remain when it exits.
 #[derive(Clone, Copy)]
 pub enum Stage {
-    /// The target has not changed, so only the lease of an earlier run stays.
+    /// The target is unchanged. This run's lease is removed, but leases from earlier runs are kept.
     Planning,
-    /// The restore must be run again if it ends here, so the lease stays.
+    /// The restore must be rerun if it stops here, so the lease is kept.
     Writing,
-    /// No lease for this target stays.
+    /// The restore is over, so all leases for this target are removed.
     Ended,
 }
 
 pub(crate) struct Lease(Option<(Sender<Stage>, JoinHandle<()>)>);
 
 impl Lease {
-    /// Only warns if the backup is read-only.
+    /// Takes a lease on `backup`. If the backup is read-only, prints a warning instead.
     pub(crate) fn take(backup: Location, target: &Address) -> Lease {
         let holder = Sha256::digest(format!("{target} {}", manifest::machine_of(target).unwrap_or_default()));
         let prefix = format!("in-use-{}-", hex(&holder[..8]));
@@ -74,7 +74,7 @@ fn write(backup: &Location, prefix: &str) -> Result<String, Error> {
 
 /// Renews the file `own` until the lease is dropped.
 fn keep(backup: &Location, prefix: &str, mut own: String, stages: &Receiver<Stage>) {
-    // A file that stays expires.
+    // Ignore errors, because a leftover lease eventually expires.
     let remove = |name: String| drop(backup.join(&name).remove());
     let mut stage = Stage::Planning;
     loop {

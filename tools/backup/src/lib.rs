@@ -1,4 +1,8 @@
-//! `balas backup`, `balas restore` and `balas diff`. `docs/internals/backup.md` has the reasons, and the format of the manifest.
+//! `balas backup`, `balas restore` and `balas diff`. See `docs/internals/backup.md` for the design and the manifest
+//! format.
+//!
+//! Start at [`run`], `restore::run` or `diff::run`. A `Manifest` describes a backup, an `Archive` reads one, and a
+//! [`Location`] says where it is stored.
 //!
 //! ```text
 //!  nodes ──▶ save ──▶ RDB files, manifest ──▶ archive ──▶ contents ──▶ restore ──▶ nodes
@@ -7,7 +11,8 @@
 //!    ╰────────────────────────── deployment: finds the shards ───────────────────────╯
 //! ```
 //!
-//! `storage` has the files, on a disk or in S3. `series` and `prune` work on a directory of backups, as `policy` decides.
+//! `storage` accesses files on disk or in S3. `series` and `prune` manage a directory of backups, using the rules in
+//! `policy`.
 //! `scanning` reads nodes key by key, for `save` and for `diff`, which compares them with each other or with an archive.
 
 #![forbid(unsafe_code)]
@@ -66,7 +71,7 @@ pub fn run(args: &Backup) -> Result<(), Error> {
     } else if args.saves() {
         save::run(args, &directory)?;
     }
-    // The schedule of one deployment leaves the series of others alone.
+    // A scheduled backup must not prune the series of other deployments.
     let read = || -> Result<_, Error> {
         let mut all = series::read(&directory, name)?;
         all.retain(|series| !args.dated || series.0.iter().any(|entry| entry.location.path == own.path));

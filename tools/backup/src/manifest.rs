@@ -1,7 +1,7 @@
 //! The manifest of a backup: which files belong to it, with their slots and checksums.
 //!
-//! **Invariant:** every release reads the formats of all earlier ones. A new field that a reader may ignore keeps the number of
-//! the format; any other change increases it.
+//! **Invariant:** every release reads all earlier formats. Adding a field that readers may ignore keeps the format
+//! version; any other change increments it.
 
 use crate::storage::Location;
 use client::topology::SlotRange;
@@ -14,7 +14,7 @@ use time::OffsetDateTime;
 
 pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const FORMAT: u64 = 1;
-/// More than a manifest with a file for each slot has.
+/// The size limit for a manifest. It is enough even for one file per slot.
 pub(crate) const BYTES_MAX: u64 = 16 << 20;
 /// Describes a backup with [`Listed::scanned`].
 pub(crate) const SCANNED: &str = "was read with SCAN and DUMP, so it is not point-in-time";
@@ -22,21 +22,22 @@ pub(crate) const SCANNED: &str = "was read with SCAN and DUMP, so it is not poin
 #[derive(Serialize, Deserialize, Debug, Default)]
 pub struct Manifest {
     pub format: u64,
-    /// When the backup began, by the clock of the tool.
+    /// When the backup started, according to the tool's clock.
     pub created_unix_ms: i64,
     /// The address that the tool was given.
     pub source: String,
-    /// The host name of the tool's machine, if `source` is a loopback address. Earlier releases do not say.
+    /// The hostname of the tool's machine, if `source` is a loopback address. Absent in older manifests.
     pub machine: Option<String>,
     /// The value of `--master`.
     pub master: Option<String>,
     /// The value of `--series`.
     pub series: Option<String>,
-    /// No write is included without those that were acknowledged before it began.
+    /// Whether the backup is point-in-time: if it has a write, it also has all writes acknowledged before that write
+    /// began.
     pub one_moment: bool,
-    /// Whether the files are of a cluster. Earlier releases do not say.
+    /// Whether the source was a cluster. Absent in older manifests.
     pub cluster: Option<bool>,
-    /// The source has function libraries or search indexes that the backup lacks, or may have.
+    /// Whether the source may have function libraries (or, below, search indexes) that the backup omits.
     #[serde(default)]
     pub lacks_functions: bool,
     #[serde(default)]
@@ -56,7 +57,8 @@ pub struct Listed {
     pub slots: Vec<[u16; 2]>,
     /// The keys in these slots. `None` if the tool could not read the version of the file.
     pub keys: Option<u64>,
-    /// The keys in other slots. Earlier releases do not say, and have not verified which node has sent the file.
+    /// The number of keys in other slots. Absent in manifests from older releases, which did not verify which node sent
+    /// the file.
     pub other_keys: Option<u64>,
     /// A restore into the source was unfinished, so the backup can lack keys.
     #[serde(default)]
@@ -76,7 +78,7 @@ impl Listed {
     }
 }
 
-/// Returns [`Manifest::machine`].
+/// Computes [`Manifest::machine`] for a source address.
 pub(crate) fn machine_of(client::Address { host, .. }: &client::Address) -> Option<String> {
     let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let system = nix::sys::utsname::uname().ok().filter(|_| is_local)?;
@@ -96,7 +98,7 @@ impl Manifest {
         self.files.iter().any(|file| file.scanned)
     }
 
-    /// Returns the predicate of a sentence about a backup that was made with `--scan`.
+    /// Describes the limitations of a `--scan` backup, as text to append to its name.
     pub fn scan_remark(&self) -> Option<String> {
         let lacking = match (self.lacks_functions, self.lacks_indexes) {
             (true, true) => ". It does not include the source's functions and search indexes",
@@ -107,13 +109,13 @@ impl Manifest {
         self.is_scanned().then(|| format!("{SCANNED}{lacking}"))
     }
 
-    /// Whether the backup is meant to have a whole cluster, and lacks slots.
+    /// Whether this is a backup of a whole cluster with some slots missing.
     pub fn lacks_slots(&self) -> bool {
         self.files.len() > 1 && self.slot_count < SLOT_COUNT
     }
 
-    /// Returns the other file whose shard has also sent this one. Of two such files, the one with fewer keys in its slots is
-    /// wrong. Earlier releases wrote such backups through a load balancer.
+    /// If `file` duplicates another file's shard, returns that other file. The duplicate is the one with fewer keys in
+    /// its own slots. Older releases could write such backups through a load balancer.
     pub fn original_of(&self, file: &Listed) -> Option<&Listed> {
         let is_of_same_shard =
             |other: &Listed| !file.replication_id.is_empty() && other.replication_id == file.replication_id;
@@ -156,7 +158,8 @@ impl Manifest {
         self.cluster.unwrap_or(self.files.len() > 1 || self.slot_count < SLOT_COUNT)
     }
 
-    /// Earlier releases claim all slots for one shard of a cluster that they have found through a Sentinel.
+    /// Whether the listed slots are reliable. Older releases listed all slots for a single cluster shard found through
+    /// a Sentinel.
     pub fn has_certain_slots(&self) -> bool {
         self.cluster.is_some()
             || self.is_of_cluster()
@@ -199,7 +202,7 @@ pub(crate) fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
     directory.join(NAME).read(BYTES_MAX)
 }
 
-/// Whether a backup gives such a name to the file of a shard.
+/// Whether `name` looks like the name of a shard's RDB file in a backup.
 pub(crate) fn is_of_shard(name: &str) -> bool {
     name.starts_with("shard-") && name.ends_with(".rdb")
 }

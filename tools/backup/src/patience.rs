@@ -1,4 +1,4 @@
-//! How long the commands wait for the end of a temporary error, and how a signal ends a backup.
+//! Retry deadlines for transient errors, and signal handling for backups.
 
 use common::print_line;
 use indicatif::ProgressBar;
@@ -7,9 +7,9 @@ use std::time::UNIX_EPOCH;
 use survey::clock::{self, POLL_MS, Stopwatch};
 use survey::{Error, Interrupt};
 
-/// The user hears of a problem that lasts this long. It is also the longest time between two attempts.
+/// How long a problem must last before it is printed. Also the maximum delay between retries.
 const NOTICE_MS: u64 = 1000;
-/// The time in which a backup cleans up after a signal.
+/// The grace period for cleanup after a signal.
 const CLEANUP_MS: u64 = 5000;
 
 static SIGNALS: OnceLock<Interrupt> = OnceLock::new();
@@ -42,11 +42,11 @@ pub(crate) fn sleep(ms: u64) {
 #[derive(Clone)]
 pub(crate) struct Patience {
     limit_ms: u64,
-    /// The time since the first of the present problems.
+    /// The time since the first of the current run of errors.
     waited: Option<Stopwatch>,
     /// The problem that was printed last.
     shown: String,
-    /// It is hidden while a line is printed.
+    /// The progress bar, which is suspended while a message is printed.
     pub bar: ProgressBar,
 }
 
@@ -56,12 +56,12 @@ impl Patience {
         Patience { limit_ms, waited: None, shown: String::new(), bar }
     }
 
-    /// Notes progress: the next problem gets the whole time.
+    /// Resets the deadline after progress has been made.
     pub(crate) fn renew(&mut self) {
         self.waited = None;
     }
 
-    /// Returns the error if it cannot pass, or if the time is over. Otherwise, waits until the next attempt is due.
+    /// Sleeps until the next retry. Returns the error instead if it is permanent or the deadline has passed.
     pub(crate) fn wait(&mut self, error: Error) -> Result<(), Error> {
         let waited_ms = self.waited.get_or_insert_with(Stopwatch::start).elapsed_ms();
         if !error.is_temporary() || waited_ms >= self.limit_ms {
@@ -74,7 +74,7 @@ impl Patience {
         Ok(())
     }
 
-    /// Waits until the next attempt is due, after a problem that does not count for the limit.
+    /// Sleeps until the next retry, for an error that does not count toward the deadline.
     pub(crate) fn wait_without_limit(&mut self, error: &Error) {
         self.show(error);
         self.renew();

@@ -1,4 +1,8 @@
-//! Decides without IO which backups form a series, which of them stay, and which one `--latest` means.
+//! The retention policy, without IO: groups backups into series, and decides which to keep and which one `--latest`
+//! selects.
+//!
+//! A *collapse* is a large drop in data between two backups. The last backup before one is *held*: it is exempt from
+//! pruning.
 //!
 //! **Invariant:** a backup is deleted only if a newer, complete one of its series has all of its slots.
 
@@ -9,22 +13,22 @@ use crate::storage::Location;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Marks a backup from before a collapse, so that it stays held when the backups that show the collapse are gone.
+/// The marker file of a held backup. It preserves the hold after the backups that revealed the collapse are pruned.
 pub(crate) const HELD: &str = "held";
-/// Marks the backup up to which a person has accepted all collapses.
+/// The marker file of the backup up to which the user has acknowledged all collapses.
 pub(crate) const ACCEPTED: &str = "accepted";
 const HELD_MAX: usize = 3;
-/// A backup is compared with so many earlier ones, which limits the time for a long series.
+/// The maximum number of earlier backups that each one is compared with, to bound the time for a long series.
 const COMPARED_MAX: usize = 100;
-/// A smaller loss is no collapse, unless no key is left at all.
+/// The smallest loss that counts as a collapse, unless no keys are left at all.
 const LOST_KEYS_MIN: u128 = 10;
 const LOST_BYTES_MIN: u128 = 64 << 10;
-/// `--latest` goes back by itself only if the keys have shrunk by this factor, and at most this far. A smaller or older loss
-/// can be normal, and then the newer data is wanted.
+/// `--latest` automatically picks an older backup only if the key count has shrunk by this factor within
+/// `GOES_BACK_MS_MAX`. A smaller or older loss may be normal, in which case the user wants the newer data.
 const EMPTIED_FACTOR: u64 = 10;
 const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 
-/// A directory with a manifest.
+/// One backup in a series: a directory with a manifest.
 #[derive(Default)]
 pub(crate) struct Entry {
     pub name: String,
@@ -32,7 +36,7 @@ pub(crate) struct Entry {
     pub manifest: Manifest,
     /// The length of each file in the directory.
     pub files: BTreeMap<String, u64>,
-    /// It is the last backup from before a collapse. [`group`] sets this.
+    /// Whether this is the last backup before a collapse. Set by [`group`].
     pub is_held: bool,
 }
 
@@ -50,7 +54,8 @@ impl Entry {
         self.manifest.created_unix_ms
     }
 
-    /// A backup from a clock that was ahead must not displace those that are made after it.
+    /// Whether this backup counts toward retention. One dated in the future does not, or it would displace later
+    /// backups.
     pub(crate) fn counts(&self, now_ms: i64) -> bool {
         self.is_complete() && self.time() <= now_ms
     }
@@ -72,7 +77,8 @@ impl Entry {
             && self.time().saturating_sub(old.time()) <= GOES_BACK_MS_MAX
     }
 
-    /// Compares each shard with all that have any of its slots, so a migration is no collapse.
+    /// Whether the data has collapsed since `old`. Each old shard is compared with all shards that now have any of its
+    /// slots, so that a migration is not mistaken for a collapse.
     fn has_collapsed_since(&self, old: &Entry) -> bool {
         let has_lost = |shard: &Listed| {
             let overlaps =
@@ -87,7 +93,7 @@ impl Entry {
     }
 }
 
-/// The keys, if they are known, and the bytes.
+/// The key count, if known, and the size in bytes.
 type Size = (Option<u128>, u128);
 
 fn size<'f>(files: impl IntoIterator<Item = &'f Listed>) -> Size {
@@ -152,14 +158,15 @@ impl Series {
         self.0.last().expect("a series has a backup")
     }
 
-    /// Returns the value of `--series` that chooses it.
+    /// Returns the name that selects this series with `--series`.
     pub(crate) fn name(&self) -> String {
         let Manifest { series, machine, source, master, .. } = &self.newest().manifest;
         let parts = [machine.as_deref(), Some(source.as_str()), master.as_deref()];
         series.clone().unwrap_or_else(|| Vec::from_iter(parts.into_iter().flatten()).join("/"))
     }
 
-    /// Whether this series can be the sequel of one whose manifests lack the name or the machine, as before an upgrade.
+    /// Whether this series may continue an `earlier` one whose manifests lack the series name or machine, as after an
+    /// upgrade.
     fn continues(&self, earlier: &Series) -> bool {
         let old = &earlier.newest().manifest;
         let follows = |new: &Entry| may_be_related(old, &new.manifest);
@@ -182,7 +189,8 @@ impl Series {
             held.extend(all[at].files.contains_key(HELD).then_some(at));
             recent.push(at);
         }
-        // The first and the last stay, so that neither later collapses nor forgotten ones displace the one that matters.
+        // Always hold the first and last, so that neither later collapses nor old, unacknowledged ones displace the one
+        // that matters.
         let (ends, mut held) = ([held.first().copied(), held.last().copied()], Vec::from_iter(held));
         held.sort_by_key(|&at| Reverse((ends.contains(&Some(at)), size(&all[at].manifest.files), at)));
         held.into_iter().take(HELD_MAX).for_each(|at| self.0[at].is_held = true);
@@ -199,7 +207,7 @@ impl Series {
             && heirs.nth(retention.keep.unwrap_or(1) as usize - 1).is_some()
     }
 
-    /// Returns the backups that `--latest` can mean. With more than one, a person must choose.
+    /// Returns the candidates for `--latest`. If there are several, the user must choose.
     pub(crate) fn candidates(&self) -> Vec<&Entry> {
         let complete = || self.0.iter().filter(|entry| entry.is_complete());
         let hides_later = |held: &&Entry| {

@@ -51,7 +51,8 @@ pub(crate) fn run(all: &[Series], retention: Retention, consent: Consent) -> Res
     last.map_or(Ok(()), Err)
 }
 
-/// Returns false if a restore has begun meanwhile. The manifest is the last, so that the next run finishes an interrupted one.
+/// Deletes a backup, or returns false if a restore from it has started. The manifest is deleted last, so that the next
+/// run can finish an interrupted deletion.
 fn delete(Entry { name, location, manifest, .. }: &Entry) -> Result<bool, Error> {
     let list = || {
         Ok::<_, Error>(

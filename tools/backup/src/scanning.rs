@@ -1,7 +1,7 @@
 //! A node that is read key by key, for `balas diff` and `balas backup --scan`.
 //!
-//! A scan has each key that exists from its beginning to its end, if the same process answers throughout. In a cluster, the
-//! caller must also verify that no slot has moved.
+//! A scan returns every key that exists for its whole duration, provided that the same process answers throughout. In a
+//! cluster, the caller must also verify that no slot has moved.
 
 use crate::deployment::{Layout, Shard};
 use client::{Address, Auth, Client, Info, MasterLink, Value};
@@ -15,9 +15,9 @@ use survey::Error;
 use survey::clock::Stopwatch;
 use survey::table::plural;
 
-/// The most nodes or files that are read at once.
+/// The maximum number of nodes or files read concurrently.
 const THREADS_MAX: usize = 8;
-/// A node that has waited longer for its turn may have closed the idle connection.
+/// A connection that has been idle for longer is reopened before the scan, because the node may have closed it.
 const IDLE_MS_MAX: u64 = 500;
 
 pub(crate) struct Node {
@@ -97,8 +97,8 @@ impl Node {
         all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{} {text}.", self.address()))
     }
 
-    /// Returns a database that has not been read, also one that has got keys meanwhile. Fails if another process answers, as
-    /// behind a proxy after a failover.
+    /// Returns the next unread database, including any that gained keys during the scan. Fails if a different process
+    /// answers, for example behind a proxy after a failover.
     pub(crate) fn next_database(&mut self, only: Option<u64>) -> Result<Option<u64>, Error> {
         if self.begun.is_empty() && self.age.elapsed_ms() > IDLE_MS_MAX {
             self.reconnect()?;
@@ -107,7 +107,7 @@ impl Node {
         if info.text("run_id") != self.info.text("run_id") || info.is_loading() {
             return Err(Error::not_ready(self.address(), "was replaced or is loading different data"));
         }
-        // A proxy may not list its keys.
+        // Always include database 0, because a proxy may not report its keys in INFO.
         let mut all = [0].into_iter().chain(info.databases().map(|(db, _)| db));
         Ok(all.find(|&db| only.is_none_or(|only| only == db) && self.begun.insert(db)))
     }
@@ -158,7 +158,7 @@ impl Node {
     }
 }
 
-/// Ends the other threads of a job when one has failed.
+/// A flag that cancels a job's other threads when one fails.
 #[derive(Default)]
 pub(crate) struct Abort(AtomicBool);
 
@@ -172,7 +172,7 @@ impl Abort {
     }
 }
 
-/// Calls `work` for each item, in a few threads. Each has its own state, which is returned.
+/// Calls `work` for each item on a small thread pool. Returns each thread's state.
 pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
     items: Vec<T>,
     abort: &Abort,

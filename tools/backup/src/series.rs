@@ -13,7 +13,7 @@ use std::io;
 use survey::Error;
 use survey::table::{self, Align, Table};
 
-/// So many directories are read at once.
+/// Number of directories read concurrently.
 const READERS: usize = 16;
 
 /// Returns the name for a new backup, such as `2026-12-30T03-00-00.000Z`.
@@ -35,7 +35,7 @@ pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
     Ok(read_all(directory, name)?.0)
 }
 
-/// Like [`read`], but fails if a passing error may hide the latest backup.
+/// Like [`read`], but fails if a transient error may be hiding the latest backup.
 fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
     let (all, unreadable) = read_all(directory, name)?;
     let newest = all.iter().filter_map(|series| series.0.iter().rfind(|entry| entry.is_complete()));
@@ -79,7 +79,7 @@ fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Ve
             }
         }
     }
-    // Then the cause is the store or the credentials. On a disk, it can be lost+found.
+    // If nothing in S3 is readable, the store or the credentials are at fault. On disk, it may just be lost+found.
     if entries.is_empty() && !directory.is_local() && !unreadable.is_empty() {
         return Err(unreadable.swap_remove(0).error);
     }
@@ -122,7 +122,7 @@ fn read_entry(name: &str, location: &Location, Listing { files, .. }: &Listing) 
     Ok(Some(entry))
 }
 
-/// Returns sentences about a backup that is not like the others.
+/// Describes anything unusual about a backup.
 pub(crate) fn remark(entry: &Entry) -> Option<String> {
     let text = if entry.is_held {
         "is the last backup taken before data loss. It is kept until you run 'balas backup release'"
@@ -165,7 +165,7 @@ fn describe(entries: &[(&Series, &Entry)]) -> String {
     remarks.fold(rows.to_string().trim_end().to_owned(), |text, remark| text + "\n" + &remark)
 }
 
-/// Returns some backups of each series, from the oldest to the newest.
+/// Returns the backups that `of` selects from each series, oldest first.
 fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&Entry>) -> Vec<(&Series, &Entry)> {
     let mut entries = Vec::from_iter(all.iter().flat_map(|series| std::iter::repeat(series).zip(of(series))));
     entries.sort_by_key(|(_, entry)| entry.manifest.created_unix_ms);
@@ -184,7 +184,7 @@ pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<
     Ok(vec![latest(directory, &all)?])
 }
 
-/// Names a chosen backup on stderr, and returns its directory.
+/// Prints the chosen backup to stderr, and returns its directory.
 fn announce(entry: &Entry) -> Location {
     let which = if entry.is_held { "latest good" } else { "latest" };
     print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
@@ -206,7 +206,7 @@ fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
     }
 }
 
-/// Opens the sources, or else the latest backup in the only one.
+/// Opens `sources` or, if `takes_latest`, the latest backup in the single source directory.
 pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Result<Archive, Error> {
     match sources {
         _ if !takes_latest && name.is_some() => Err(Error::Usage("--series requires --latest".into())),

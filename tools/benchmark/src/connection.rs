@@ -43,7 +43,7 @@ pub(crate) enum Progress {
 /// The result of a batch.
 pub(crate) struct Answer {
     pub batch: Batch,
-    /// From the first byte of the batch to the first byte of its replies, so the time to read them does not count.
+    /// The time from sending the batch to the first reply byte. It excludes the time spent reading replies.
     pub latency_us: u64,
     pub refusal: Option<Refusal>,
 }
@@ -53,9 +53,9 @@ pub(crate) struct Connection<'a> {
     node: Arc<Node>,
     stream: Stream,
     state: State,
-    /// Is copied when its placeholders are filled for the first time.
+    /// The encoded batch. Shared until its placeholders are first filled.
     batch_bytes: Cow<'a, [u8]>,
-    /// A part of the setup or of the batch, depending on the state.
+    /// The range of the setup commands or batch, depending on `state`, that remains to be sent.
     unsent: Range<usize>,
     replies: Replies,
 }
@@ -97,7 +97,7 @@ impl<'a> Connection<'a> {
         self.state = State::Retired;
     }
 
-    /// Continues after an event of the socket. `buffer` is used for reading.
+    /// Handles a socket event, using `buffer` for reads.
     pub(crate) fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<Progress>, Error> {
         if matches!(self.state, State::Retired) {
             return Ok(None);

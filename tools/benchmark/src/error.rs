@@ -1,4 +1,4 @@
-//! The errors of a benchmark. Each is one line, with the words of `redis-benchmark` where it has some.
+//! Benchmark errors. Each is one line, worded like its `redis-benchmark` equivalent if there is one.
 
 use client::{ClientError, Endpoint, InvalidVariable, TlsFlagsError, UriError, printable};
 use protocol::InvalidReply;
@@ -24,7 +24,7 @@ pub(crate) enum Error {
     Input(io::Error),
     #[error("Error writing to the standard output: {}", reason(.0))]
     Output(io::Error),
-    /// The operating system has refused a thread or a poll.
+    /// Spawning a thread or polling has failed.
     #[error("Error: {}", reason(.0))]
     System(io::Error),
     #[error("Could not connect to Redis at {}: {}", name(.0), cause(.1))]
@@ -64,7 +64,7 @@ fn cause(error: &ClientError) -> String {
     }
 }
 
-/// Returns the text of the C library, without what Rust adds to it.
+/// Returns the C library's error message, without Rust's additions.
 fn reason(error: &io::Error) -> String {
     let text = client::describe(error);
     let text = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);

@@ -2,9 +2,9 @@
 
 use hdrhistogram::Histogram;
 
-/// The histogram does not tell apart values that differ by less than about this.
+/// The approximate resolution of the histogram.
 const RESOLUTION_US: u64 = 10;
-/// Longer latencies count as this one.
+/// Longer latencies are clamped to this value.
 const MAX_US: u64 = 3_000_000;
 /// The maximum number of significant digits.
 pub(crate) const MAX_PRECISION: u8 = 4;

@@ -7,8 +7,8 @@
 //!                                  ╰─▶ Measurement ─▶ Report
 //! ```
 //!
-//! Each test has new threads and connections. A client takes a batch of `-P` requests, sends it, and takes the next
-//! one when all replies have arrived.
+//! Start at [`run`]. Each test gets new threads and connections. A client sends a batch of `-P` requests, and waits for
+//! all replies before it sends the next batch.
 //!
 //! In a cluster, each client belongs to one master, and aims each batch at one of its slots. Requests that a node
 //! refuses because of a migration or a failover are sent again, and count only when they succeed.
@@ -41,13 +41,13 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-/// The help of `redis-benchmark`. The help, the man page and the completions of `balas benchmark` are made from its options.
+/// The `redis-benchmark` help text. The help, man page and completions of `balas benchmark` are generated from it.
 pub const USAGE: &str = include_str!("help.txt");
 
 /// Scripts read the version of Redis from this line.
 const VERSION: &str = concat!("redis-benchmark 8.2.3 (balas ", env!("CARGO_PKG_VERSION"), ")\n");
 
-/// The exit code that a shell reports for a program that SIGPIPE has ended.
+/// The exit code that a shell reports for a program killed by SIGPIPE.
 const CLOSED_OUTPUT: u8 = 141;
 
 /// Runs the benchmark. `args` do not contain the name of the program. The process must end after this call.
@@ -59,7 +59,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader, such as `head`, has what it wants.
+        // The reader, such as `head`, closed the pipe on purpose.
         Err(Error::Output(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::from(CLOSED_OUTPUT),
         Err(error) => {
             output::complain(error);

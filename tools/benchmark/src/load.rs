@@ -1,4 +1,4 @@
-//! What the threads of a test share: the requests to send, and the counts of those that are sent and finished.
+//! State shared by a test's threads: the requests to send, and counters of sent and completed requests.
 
 use crate::error::Error;
 use crate::options::Options;
@@ -10,16 +10,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The limit for the batches of all clients together.
+/// The memory limit for all clients' batches combined.
 const MAX_BATCHES_GIB: usize = 16;
 
-/// The numbers of the requests that a client sends at once.
+/// The sequence numbers of the requests in one pipeline.
 pub(crate) type Batch = Range<u64>;
 
 pub(crate) struct Load {
     pub options: Arc<Options>,
     pub template: Template,
-    /// As many copies of the request as the pipeline is long.
+    /// One copy of the request for each position in the pipeline.
     pub batch_bytes: Vec<u8>,
     pub setup: Setup,
     pub pace: Option<Pace>,
@@ -59,7 +59,7 @@ impl Load {
         })
     }
 
-    /// Takes the next batch. The last one is complete, too, even if that exceeds the number of requests.
+    /// Claims the next batch. The last batch is also full-sized, even if that exceeds the requested total.
     pub(crate) fn take_batch(&self) -> Option<Batch> {
         let len = self.options.pipeline as u64;
         let first = self.issued.fetch_add(len, Relaxed);
@@ -70,7 +70,7 @@ impl Load {
         self.issued.load(Relaxed) < self.options.requests
     }
 
-    /// Lets the test end with the batches that are taken.
+    /// Stops handing out batches, so that the test ends when those in flight complete.
     pub(crate) fn stop(&self) {
         self.issued.fetch_max(self.options.requests, Relaxed);
     }

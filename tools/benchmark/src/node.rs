@@ -1,4 +1,4 @@
-//! A server under test, and the questions that it is asked outside the tests.
+//! A server under test, and the setup and health checks that run outside the measurement.
 
 use crate::error::Error;
 use client::{Auth, ClientError, Connection, Endpoint, Value, printable};
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 pub(crate) struct Node {
     pub endpoint: Endpoint,
-    /// The address of the host name that has accepted a connection. `None` for a Unix socket.
+    /// The resolved IP address that accepted a connection. `None` for a Unix socket.
     pub ip: Option<IpAddr>,
     /// `None` if the server does not allow CONFIG.
     pub persistence: Option<Persistence>,
@@ -48,7 +48,7 @@ impl Node {
 }
 
 impl Persistence {
-    /// An error reply is an `Err` only if every other command would get it, too.
+    /// Reads the persistence settings. An error reply is an `Err` only if it would affect every other command too.
     fn ask(connection: &mut Connection) -> Result<Option<Persistence>, ClientError> {
         let mut directive = |name| {
             let reply = connection.call(&["CONFIG", "GET", name])?;
@@ -64,19 +64,19 @@ impl Persistence {
     }
 }
 
-/// Every reply, also an error, shows that the server works.
+/// Sends PING on a new connection. Any reply, even an error, shows that the server is alive.
 fn ping(endpoint: &Endpoint, auth: &Auth) -> Result<Value, ClientError> {
     Connection::open(endpoint, &auth.socket)?.call(&["PING"])
 }
 
-/// Whether the server refuses the password of the default user because that has none.
+/// Whether the server rejects AUTH because its default user has no password.
 pub(crate) fn needs_no_password(endpoint: &Endpoint, auth: &Auth) -> bool {
     auth.user.is_none()
         && auth.password.is_some()
         && matches!(log_in(endpoint, auth), Err(Error::Refused(_, text)) if text.starts_with("ERR "))
 }
 
-/// Opens a connection that waits for its replies, and authenticates it.
+/// Opens and authenticates a blocking connection.
 pub(crate) fn log_in(endpoint: &Endpoint, auth: &Auth) -> Result<Connection, Error> {
     let failed = |error| Error::Connect(endpoint.clone(), error);
     let mut connection = Connection::open(endpoint, &auth.socket).map_err(failed)?;

@@ -14,10 +14,10 @@ use std::time::Duration;
 const MAX_THREADS: usize = 500;
 pub(crate) const MAX_VALUE_BYTES: usize = 1 << 30;
 const DEFAULT_PRECISION: u8 = 3;
-/// A number of requests that no test reaches, and to which batches can still be added.
+/// An effectively infinite request count, with headroom so that adding batches cannot overflow.
 const ENDLESS: u64 = u64::MAX / 2;
 
-/// The limits for everything but the requests of a test.
+/// The timeouts for everything except the measured requests.
 const TIMEOUTS: Timeouts =
     Timeouts { connect: Some(Duration::from_secs(5)), io: Some(Duration::from_secs(15)) };
 
@@ -38,7 +38,7 @@ pub(crate) enum Format {
 pub(crate) struct Options {
     pub endpoint: Endpoint,
     pub auth: Auth,
-    /// The password is not from the environment.
+    /// Whether the password came from the command line rather than the environment.
     pub is_password_given: bool,
     pub database: i64,
     pub resp3: bool,
@@ -57,14 +57,14 @@ pub(crate) struct Options {
     pub value_bytes: usize,
     /// The number of values of `__rand_int__`.
     pub keyspace: Option<u64>,
-    /// `__rand_int__` counts up.
+    /// Whether `__rand_int__` takes sequential rather than random values.
     pub is_sequential: bool,
     pub seed: Option<u64>,
     /// If false, each batch gets a new connection.
     pub keep_alive: bool,
     /// 0 if the option is not given.
     pub threads: usize,
-    /// The names of the built-in tests to run. `None` stands for all.
+    /// The built-in tests to run, or `None` for all.
     pub tests: Option<Vec<String>>,
     /// The command to send instead of the built-in tests.
     pub command: Vec<Vec<u8>>,
@@ -76,7 +76,7 @@ pub(crate) struct Options {
 
     pub format: Format,
     pub precision: u8,
-    /// Remarks about options that have not the expected effect.
+    /// Warnings about options that will not have the expected effect.
     pub warnings: Vec<String>,
 }
 
@@ -194,7 +194,7 @@ impl Options {
     }
 }
 
-/// The options that say how to reach the server. A later one replaces an earlier one, also a part of a URI.
+/// The connection options. Later options override earlier ones, including parts of a URI.
 #[derive(Default)]
 struct ServerOptions {
     access: Access,
@@ -244,7 +244,7 @@ impl ServerOptions {
     }
 }
 
-/// Reads the value of the current option.
+/// A cursor over the command line, with methods that parse the current option's value.
 struct Arguments {
     rest: std::vec::IntoIter<OsString>,
     option: String,
@@ -271,7 +271,7 @@ impl Arguments {
         }
     }
 
-    /// Returns `None` for 0.
+    /// Parses a limit, where 0 means unlimited (`None`).
     fn limit(&mut self) -> Result<Option<u64>, Error> {
         match self.number()? {
             0 => Ok(None),

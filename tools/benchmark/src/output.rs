@@ -19,7 +19,7 @@ pub(crate) fn warn(text: impl Display) {
     complain(format_args!("WARNING: {text}"));
 }
 
-/// A line that is overwritten again and again.
+/// A status line that is updated in place.
 #[derive(Default)]
 pub(crate) struct ProgressLine {
     len: usize,

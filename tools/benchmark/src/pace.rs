@@ -1,17 +1,17 @@
-//! `--rps`: gives the batches of all threads their turns, at equal distances.
+//! `--rps`: a rate limiter that spaces the batches of all threads evenly in time.
 
 use crate::clock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Turns that were missed for longer are dropped, so that no burst follows a pause of the server. A thread cannot
-/// sleep for less than a millisecond, so it must be able to make up for some.
+/// How far senders may fall behind schedule and still catch up. The limit prevents a burst after a server stall, but
+/// some catching up is needed because threads cannot sleep for less than a millisecond.
 const CATCH_UP_NS: u64 = 10_000_000;
 
 pub(crate) struct Pace {
     began: Instant,
     batch_ns: u64,
-    /// The time of the next turn.
+    /// When the next batch may be sent, relative to `began`.
     next_ns: AtomicU64,
 }
 
@@ -22,7 +22,7 @@ impl Pace {
         Pace { began: clock::now(), batch_ns, next_ns: AtomicU64::new(0) }
     }
 
-    /// Takes the next turn, or returns the time until then.
+    /// Reserves the next send time if it is due, or returns how long to wait.
     pub(crate) fn take_turn(&self) -> Result<(), Duration> {
         self.take_turn_at((clock::now() - self.began).as_nanos() as u64)
     }

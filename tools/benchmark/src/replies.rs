@@ -1,4 +1,4 @@
-//! Counts the replies of a connection. Of their content, only errors matter.
+//! Counts a connection's replies, ignoring their contents except for errors.
 
 use protocol::{InvalidReply, Skipped, Skipper};
 
@@ -57,7 +57,7 @@ impl Replies {
         Ok(())
     }
 
-    /// Returns the number of bytes that it has used.
+    /// Counts the replies in `bytes`, and returns the number of bytes consumed.
     fn count(&mut self, bytes: &[u8]) -> Result<usize, Failure> {
         let mut rest = bytes;
         while let Some(reply) = self.skipper.skip(&mut rest).map_err(Failure::Protocol)? {

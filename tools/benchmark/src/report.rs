@@ -1,4 +1,4 @@
-//! The texts of results, in the formats of `redis-benchmark`.
+//! Formats results like `redis-benchmark`.
 
 use crate::latency::{Latencies, Step};
 use crate::load::Tally;

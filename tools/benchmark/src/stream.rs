@@ -1,4 +1,4 @@
-//! A socket that never waits, not even to connect: with `-k 0`, many connections are opened at the same time.
+//! A non-blocking socket. Connecting is also non-blocking, because `-k 0` opens many connections concurrently.
 
 use crate::node::Node;
 use client::{Endpoint, Tls};
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use transport::{Received, TlsSession};
 
-/// After this time without a packet, the kernel asks whether the other machine still knows the connection.
+/// The idle time before the kernel sends TCP keepalive probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
 trait Socket: Read + Write + Source {
@@ -53,7 +53,7 @@ impl Stream {
                 (Box::new(tcp), &address.host)
             }
             Endpoint::Unix(path) => {
-                // This waits only if the server's backlog is full. Otherwise, the connection would fail then.
+                // This blocks only if the server's backlog is full, in which case a non-blocking connect would fail.
                 let unix = std::os::unix::net::UnixStream::connect(path)?;
                 unix.set_nonblocking(true)?;
                 (Box::new(UnixStream::from_std(unix)), "localhost")

@@ -31,15 +31,15 @@ pub(crate) struct BuiltIn {
 }
 
 enum Request {
-    /// These bytes.
+    /// A literal inline request.
     Inline(&'static str),
-    /// A command, and arguments that are repeated so many times. `:{tag}` is left out outside a cluster.
+    /// A command, its arguments, and how many times to repeat them. `:{tag}` is omitted outside a cluster.
     Command(&'static str, &'static str, usize),
 }
 
-/// Stands for a value of `-d` bytes.
+/// A placeholder for a value of `-d` bytes.
 const VALUE: &str = "<value>";
-/// Stands for a random score with `-r`, otherwise for 0.
+/// A placeholder for a score: random with `-r`, and otherwise 0.
 const SCORE: &str = "<score>";
 
 const fn test(
@@ -114,8 +114,8 @@ impl BuiltIn {
     }
 }
 
-/// The endless text from which values are taken. It is that of `redis-benchmark`, so that values compress equally
-/// well: six bits per byte from the `rand` of the C standard, seeded with 1234.
+/// Returns the infinite byte sequence that values are taken from. It matches `redis-benchmark`, so that values compress
+/// equally well: six bits per byte from the C standard's `rand`, seeded with 1234.
 pub(crate) fn value_bytes() -> impl Iterator<Item = u8> {
     let next = |state: &u32| Some(state.wrapping_mul(1_103_515_245).wrapping_add(12_345));
     std::iter::successors(Some(1234), next).skip(1).map(|state| b'0' + (state >> 16) as u8 % 64)

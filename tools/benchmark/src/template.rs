@@ -1,20 +1,20 @@
-//! The bytes of a batch of requests, and the places in them that change from batch to batch.
+//! An encoded request with placeholders that are filled in for each batch.
 
 use fastrand::Rng;
 use memchr::memmem;
 use protocol::tags::Tag;
 
-/// Is replaced with a random number of as many digits.
+/// A placeholder for a random number of the same width.
 const RANDOM: &[u8] = b"__rand_int__";
-/// Its letters are replaced with the tag of a slot.
+/// A placeholder whose letters are replaced with a slot's hash tag.
 const TAG: &[u8] = b"{tag}";
-/// The number of different values of twelve digits.
+/// The number of distinct 12-digit values.
 pub(crate) const MAX_KEYSPACE: u64 = 1_000_000_000_000;
 
 /// The values of `__rand_int__` in a batch.
 pub(crate) enum Numbers {
     Random(Rng),
-    /// The next one, before it is reduced to the keyspace.
+    /// The next number, before it is reduced modulo the keyspace size.
     Sequential(u64),
 }
 

@@ -13,14 +13,14 @@ pub(crate) struct Master {
     /// Empty outside a cluster.
     pub id: String,
     pub node: Arc<Node>,
-    /// Empty outside a cluster, and never in one.
+    /// The master's slots. Empty if and only if it is not in a cluster.
     pub slots: Vec<Slot>,
 }
 
 /// Requires: there is at least one master.
 pub(crate) type Masters = Arc<Vec<Master>>;
 
-/// The masters as all threads know them.
+/// The list of masters, shared by all threads.
 pub(crate) struct Topology {
     masters: ArcSwap<Vec<Master>>,
     /// Lets one thread at a time ask for new masters.
@@ -57,7 +57,7 @@ impl Topology {
         }
         let mut listed = list_masters(&node.endpoint, auth)?;
         listed.retain(|master| !master.is_empty());
-        // Each node lists the masters in another order. With the old order, most connections keep their master.
+        // Nodes list the masters in different orders. Keep the old order, so that most connections keep their master.
         listed.sort_by_key(|new| known.iter().position(|old| old.id == new.id).unwrap_or(usize::MAX));
         let masters = visit(listed, known, auth)?;
         let is_same =
@@ -70,7 +70,7 @@ impl Topology {
     }
 }
 
-/// Visits the listed masters that are not `known`.
+/// Builds the list of masters, connecting to those that are not already `known`.
 fn visit(listed: Vec<Listed>, known: &[Master], auth: &Auth) -> Result<Vec<Master>, Error> {
     if listed.is_empty() {
         return Err(Error::NoMasters);

@@ -1,7 +1,7 @@
 //! One thread of a test, with its share of the clients.
 //!
-//! Each turn of its loop first reads all replies that have arrived, and then sends the next batches. So the time for
-//! sending is not part of the latency of other clients.
+//! Each loop iteration reads all available replies before it sends new batches, so that sending does not inflate other
+//! clients' latency.
 
 use crate::clock;
 use crate::connection::{Answer, Connection, Progress};
@@ -22,12 +22,12 @@ const READ_BYTES: usize = 64 << 10;
 const EVENTS_PER_TURN: usize = 1024;
 /// The number of connections that a thread opens at a time. More could overflow the server's backlog.
 const OPENED_AT_ONCE: usize = 64;
-/// The time for a cluster that is down to recover.
+/// The delay before retrying while the cluster is down.
 const CLUSTER_DOWN_PAUSE: Duration = Duration::from_secs(1);
-/// The time for a migration to continue, if all requests of a thread are refused.
+/// The delay that lets a migration progress when all of a thread's requests are refused.
 const MIGRATION_PAUSE: Duration = Duration::from_millis(10);
 
-/// After this time, a thread that waits for its turn looks whether the test has ended.
+/// How often a rate-limited thread checks whether the test has ended.
 const DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// The clients of a thread: those with the numbers `first`, `first + step` and so on.
@@ -40,13 +40,13 @@ pub(crate) struct Share {
 pub(crate) struct Worker<'a> {
     load: &'a Load,
     topology: &'a Topology,
-    /// The masters as they were at the beginning of this turn.
+    /// The masters as of the start of this loop iteration.
     masters: Masters,
     share: Share,
     poll: Poll,
     events: Events,
     read_buffer: Vec<u8>,
-    /// A token is an index of this list.
+    /// The connections, indexed by poll token.
     connections: Vec<Connection<'a>>,
     /// The connections that can send a batch.
     ready: Vec<usize>,
@@ -56,7 +56,7 @@ pub(crate) struct Worker<'a> {
     in_flight: usize,
     /// Requests that a cluster has refused, and that are sent again.
     retries: Vec<Batch>,
-    /// A refusal of this turn, and the node that has sent it.
+    /// A retryable error from this loop iteration, and the node that sent it.
     refusal: Option<(Arc<Node>, Vec<u8>)>,
     /// The time of the first refusal after the last success.
     refused_since: Option<Instant>,
@@ -107,7 +107,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Sends batches until the test has no more, and all of this thread are answered.
+    /// Sends batches until none are left and this thread has received all its replies.
     pub(crate) fn run(&mut self) -> Result<(), Error> {
         loop {
             self.follow_cluster()?;
@@ -135,7 +135,7 @@ impl<'a> Worker<'a> {
         Connection::open(self.load, self.master_of(index).node.clone(), self.poll.registry(), Token(index))
     }
 
-    /// Gives a batch to each connection that is ready. One that belongs to another master by now is replaced.
+    /// Sends a batch on each ready connection. Reopens any connection whose master has changed.
     fn send(&mut self) -> Result<(), Error> {
         let mut ready = std::mem::take(&mut self.ready);
         let mut served = 0;
@@ -160,7 +160,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Returns the time until the next batch may be sent, or takes its turn.
+    /// Applies the rate limit. Returns how long to wait, or `None` if a batch may be sent now.
     fn wait_for_turn(&self) -> Option<Duration> {
         let pace = self.load.pace.as_ref().filter(|_| self.retries.is_empty() && self.load.has_batches())?;
         pace.take_turn().err().map(|delay| delay.min(DELAY_MAX))

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// The time between two progress lines.
 const TICK: Duration = Duration::from_millis(250);
 
-/// What a thread tells the main thread.
+/// A message from a worker to the main thread.
 enum Message {
     Connected { clients: usize },
     Finished { latencies: Latencies, at: Instant },
@@ -141,7 +141,7 @@ impl Workers {
     }
 }
 
-/// The life of a thread. Returns its last message, after it has closed its connections.
+/// The body of a worker thread. Closes its connections, and returns its final message.
 fn work(
     mut worker: Worker<'_>,
     is_idle: bool,

@@ -12,11 +12,11 @@ use syntax::{Argument, Kind};
 
 pub(crate) use help::{check_hints, print_overview};
 
-/// What the CLI knows about the server that it is built with.
+/// Information and callbacks supplied by the binary that embeds the CLI.
 #[derive(Clone, Copy)]
 pub struct Builtin {
     pub redis_version: &'static str,
-    /// Returns the reply to COMMAND DOCS. It is used if no server gives one.
+    /// Returns a built-in COMMAND DOCS reply, used if the server does not provide one.
     pub command_docs: fn() -> Vec<u8>,
     /// Reads the file of `--eval`.
     pub read_script: fn(&std::path::Path) -> std::io::Result<Vec<u8>>,
@@ -46,7 +46,8 @@ struct Command {
 }
 
 impl Docs {
-    /// Asks the server if there is a connection. Closes the connection if that fails.
+    /// Loads the documentation from the server if possible, or else the built-in copy. Closes the connection on an IO
+    /// error.
     pub(crate) fn load(link: &mut Link, builtin: Builtin) -> Docs {
         let can_ask = link.state.transaction.is_none() && !link.state.is_subscribed();
         let reply =
@@ -66,7 +67,7 @@ impl Docs {
         docs
     }
 
-    /// Adds the commands in a map of names and descriptions. Ignores what has another form.
+    /// Adds the commands from a map of names to descriptions, ignoring malformed entries.
     fn add(&mut self, map: &Value) {
         for pair in map.items().chunks_exact(2) {
             let (Some(name), description) = (pair[0].bytes(), &pair[1]) else { continue };

@@ -1,4 +1,4 @@
-//! The reasons why the CLI gives up. The texts are those of redis-cli, where it has one.
+//! The CLI's errors. Messages match redis-cli where it has an equivalent.
 
 use client::{ClientError, TlsFlagsError};
 use protocol::InvalidReply;
@@ -70,13 +70,13 @@ fn describe(error: &ClientError) -> String {
             format!("Protocol error, got \"{}\" as reply type byte", byte.escape_ascii())
         }
         ClientError::Protocol(invalid) => format!("Protocol error, got {invalid}"),
-        // The CLI sets no timeout for replies, so the keepalive of TCP has failed.
+        // The CLI sets no reply timeout, so this must be a TCP keepalive failure.
         ClientError::NoAnswer { .. } => reason(&io::ErrorKind::TimedOut.into()),
         other => other.to_string(),
     }
 }
 
-/// Returns the text of the C library for an error, without what Rust adds to it.
+/// Returns the C library's error message, without Rust's additions.
 fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => return "Server closed the connection".to_owned(),

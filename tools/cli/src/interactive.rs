@@ -35,7 +35,7 @@ pub(crate) struct Repl<'a, 'b> {
     can_restart: bool,
     /// The message about the last failure to reach the server.
     last_failure: Option<String>,
-    /// A command from a pipe or a file has got no reply.
+    /// Whether a command from a pipe or file went unanswered.
     has_lost_command: bool,
 }
 
@@ -116,7 +116,7 @@ impl<'a, 'b> Repl<'a, 'b> {
         }
     }
 
-    /// Runs a command, which can start with the number of its repetitions.
+    /// Runs a command, which may be prefixed with a repeat count.
     fn run_command(&mut self, words: &[Vec<u8>]) -> Result {
         let count = String::from_utf8_lossy(&words[0]).parse::<i64>();
         let (times, command) = match count.as_ref().map_err(ParseIntError::kind) {
@@ -171,7 +171,7 @@ impl<'a, 'b> Repl<'a, 'b> {
         Ok(())
     }
 
-    /// Runs a line such as `:set hints`. A complaint starts with `source`.
+    /// Runs a line such as `:set hints`. Error messages are prefixed with `source`.
     fn set_preference(&mut self, words: &[Vec<u8>], source: &str) -> Result {
         let (kind, word) = match words {
             [] => return Ok(()),

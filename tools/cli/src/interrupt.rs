@@ -1,4 +1,4 @@
-//! What Ctrl-C does, where it does not simply end the program.
+//! Ctrl-C handling for modes in which it does not simply exit.
 
 use crate::error::{Error, Result};
 use signal_hook::consts::SIGINT;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const CONTEXT: &str = "Can't handle Ctrl-C";
 
-/// For a loop that ends with a summary. The first Ctrl-C asks it to stop, and the second one ends the program.
+/// A stop flag for loops that end with a summary. The first Ctrl-C sets it, and the second exits the program.
 pub(crate) struct StopRequest(Arc<AtomicBool>);
 
 impl StopRequest {
@@ -27,7 +27,7 @@ impl StopRequest {
     }
 }
 
-/// For the interactive mode. Ctrl-C ends the program with exit code 1, unless a [`Caught`] exists.
+/// The Ctrl-C handler for interactive mode. It exits with code 1 unless a [`Caught`] exists.
 pub(crate) struct Interrupt {
     ends_program: Arc<AtomicBool>,
     /// Receives a byte for each Ctrl-C.

@@ -1,4 +1,6 @@
-//! `balas cli`: a client for the command line, with the options and the output of `redis-cli`.
+//! `balas cli`: a command-line client with the same options and output as `redis-cli`.
+//!
+//! Start at [`run()`], which parses the `Options` and picks a mode. A `Session` runs the user's commands over a `Link`.
 //!
 //! ```text
 //!  options ──▶ run ──┬──▶ interactive ──▶ session ──▶ link ──▶ client::Connection
@@ -7,7 +9,8 @@
 //!                    └──▶ operations::manager: --cluster
 //! ```
 //!
-//! **Invariant:** all output passes `output::Console`, which keeps a server's control sequences from a terminal.
+//! **Invariant:** all output goes through `output::Console`, which stops a server's control sequences from reaching a
+//! terminal.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.

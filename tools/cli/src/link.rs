@@ -21,7 +21,7 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub(crate) struct Link {
     pub endpoint: Endpoint,
     auth: Auth,
-    /// An AUTH command that the user has run with success. It replaces the login of the command line.
+    /// The last successful AUTH command that the user typed. It overrides the command-line credentials.
     pub typed_login: Option<Vec<Vec<u8>>>,
     client_name: Option<Vec<u8>>,
     pub wanted_database: i64,
@@ -30,7 +30,7 @@ pub(crate) struct Link {
     pub state: State,
 }
 
-/// What the server remembers about the current connection.
+/// The server-side state of the current connection.
 #[derive(Default)]
 pub(crate) struct State {
     pub database: i64,
@@ -91,7 +91,7 @@ impl Link {
         self.state = State::default();
     }
 
-    /// Replaces the connection with a new one. If the server refuses a step of the start, the connection stays open.
+    /// Opens a new connection, replacing any existing one. It stays open even if the server rejects a setup command.
     ///
     /// A wrong password is an error. Other refusals are only printed, because the user can still type AUTH.
     pub(crate) fn connect(&mut self, console: &mut Console) -> Result {
@@ -188,7 +188,8 @@ impl Link {
         }
     }
 
-    /// Waits until bytes have arrived, or one of `others` is readable. Returns the index of the first such one.
+    /// Waits until data arrives or one of `others` is readable. Returns the index of the first readable entry in
+    /// `others`, if any.
     pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> Result<Option<usize>> {
         let connection = self.connection()?;
         loop {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub(crate) use parse::{Parsed, parse};
 
-/// The help of `redis-cli`. The help, the man page and the completions of `balas cli` are made from its options.
+/// The `redis-cli` help text. The help, man page and completions of `balas cli` are generated from it.
 pub const USAGE: &str = include_str!("options/usage.txt");
 
 pub(crate) struct Options {
@@ -40,11 +40,11 @@ pub(crate) struct Options {
     pub cluster: Option<ClusterCommand>,
     /// Each `--cluster-*` option, with its values.
     pub cluster_options: Vec<(String, Vec<String>)>,
-    /// Lines for standard error about options that are accepted all the same.
+    /// Warnings about questionable but accepted options, to be printed to standard error.
     pub warnings: Vec<String>,
 }
 
-/// Where to connect, and how a connection begins.
+/// The server address and connection setup options.
 pub(crate) struct ServerOptions {
     pub address: Address,
     pub socket: Option<PathBuf>,
@@ -99,7 +99,7 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// Whether the mode fails at once if the server is out of reach.
+    /// Whether the mode fails immediately if the server is unreachable.
     pub(crate) fn needs_server(&self) -> bool {
         !matches!(self, Mode::IntrinsicLatency(_) | Mode::Hint(_) | Mode::HintFile(_) | Mode::Commands)
     }
@@ -107,7 +107,7 @@ impl Mode {
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum StdinArgument {
-    /// `-x`
+    /// `-x`: standard input becomes the last argument.
     Last,
     /// `-X`: the argument that equals this tag.
     Tagged(Vec<u8>),
@@ -124,7 +124,7 @@ pub(crate) enum Debugging {
 pub(crate) struct ScanOptions {
     pub pattern: Option<Vec<u8>>,
     pub count: i64,
-    /// Where the walk begins.
+    /// The initial SCAN cursor.
     pub cursor: u64,
     /// The SAMPLES of MEMORY USAGE.
     pub memory_samples: Option<i64>,

@@ -16,7 +16,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// What a shell reports for a program that SIGPIPE has ended.
+/// The exit code that a shell reports for a program killed by SIGPIPE.
 const CLOSED_OUTPUT: u8 = 141;
 
 const DEBUGGER_INTRODUCTION: &str = "\

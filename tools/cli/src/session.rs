@@ -18,7 +18,7 @@ use protocol::Value;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Commands whose reply is a text for people. It is printed as it is in every format.
+/// Commands with human-readable replies, which are printed verbatim in every format.
 #[rustfmt::skip]
 const TEXT_COMMANDS: &[&str] = &[
     "client info", "client list", "cluster info", "cluster nodes", "debug client-eviction", "debug htstats",
@@ -26,7 +26,8 @@ const TEXT_COMMANDS: &[&str] = &[
     "proxy info",
 ];
 
-/// Nodes can disagree about a slot for a moment. After this many redirects, each further one waits for them.
+/// The number of redirects followed without delay. Later ones pause first, because nodes can briefly disagree about a
+/// slot.
 const QUICK_REDIRECTS: u32 = 5;
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 const REDIRECTS_MAX: u32 = 50;

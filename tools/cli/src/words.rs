@@ -13,12 +13,12 @@ pub(crate) fn unquote(text: &[u8]) -> Option<Vec<u8>> {
     Some(word)
 }
 
-/// Returns whether `word` is one of `names`, in any case.
+/// Whether `word` is one of `names`, ignoring case.
 pub(crate) fn is_any(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Returns whether the first words of `command` are those of `name`, such as "client list", in any case.
+/// Whether `command` starts with the words in `name`, such as "client list", ignoring case.
 pub(crate) fn starts_with(command: &[Vec<u8>], name: &str) -> bool {
     let mut words = command.iter();
     name.split(' ').all(|part| words.next().is_some_and(|word| is_any(word, &[part])))

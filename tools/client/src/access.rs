@@ -1,4 +1,4 @@
-//! How all tools learn the address of a server, the login and TLS: from options, a URI, and then the environment.
+//! Resolves a server's address, credentials and TLS settings from options, a URI and then the environment.
 
 use crate::address::Address;
 use crate::tls::TlsFlags;
@@ -6,7 +6,7 @@ use crate::uri::Uri;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
-/// What the user has said about a server.
+/// The connection settings that the user has specified for a server.
 #[derive(Clone, Default, Debug)]
 pub struct Access {
     pub host: Option<String>,
@@ -28,7 +28,7 @@ pub struct InvalidVariable {
 }
 
 impl Access {
-    /// The parts of the URI replace earlier options. Its scheme does not undo `--tls`.
+    /// Applies a URI, overriding earlier options. A non-TLS scheme does not cancel `--tls`.
     pub fn add_uri(&mut self, uri: Uri) {
         self.has_tls = Some(uri.has_tls || self.has_tls == Some(true));
         self.host = uri.host.or(self.host.take());
@@ -39,7 +39,7 @@ impl Access {
         self.database = uri.database.or(self.database);
     }
 
-    /// Takes what is missing from the environment. A variable that is empty counts as unset.
+    /// Fills in missing settings from the environment. Empty variables count as unset.
     pub fn add_environment(&mut self) -> Result<(), InvalidVariable> {
         self.add_variables(|name| std::env::var_os(name))
     }

@@ -64,7 +64,7 @@ impl Connection {
         self.queued.extend_from_slice(commands);
     }
 
-    /// Sends the queued commands. Reads nothing meanwhile, so the server must be able to keep their replies.
+    /// Sends the queued commands. Nothing is read in the meantime, so the server must be able to buffer the replies.
     pub fn flush(&mut self) -> Result<(), ClientError> {
         let sent = self.socket.write_all(&self.queued).and_then(|()| self.socket.flush());
         self.queued.clear();
@@ -84,7 +84,7 @@ impl Connection {
         }
     }
 
-    /// Pushes count for the limit of the reply that follows them.
+    /// Reads a reply within `limit`. Any preceding pushes count toward the limit.
     fn limited_reply(&mut self, limit: ReplyLimit) -> Result<Value, ClientError> {
         let (deadline, mut bytes) = (clock::now() + limit.time, 0);
         loop {

@@ -1,4 +1,4 @@
-//! The errors of connections, with texts of one line for the user.
+//! Connection errors, with one-line messages for the user.
 
 use crate::address::Address;
 use crate::text::printable;
@@ -11,7 +11,7 @@ use std::io;
 #[derive(Debug)]
 pub enum ClientError {
     Unreachable(io::Error),
-    /// The node has not answered the beginning of a TLS connection. Without TLS, Redis waits for the end of a line.
+    /// The TLS handshake timed out. This happens on a plaintext Redis port, where the server waits for a newline.
     NoHandshake {
         waited_s: u64,
     },
@@ -25,7 +25,7 @@ pub enum ClientError {
     Protocol(InvalidReply),
     /// The nodes redirect the commands for this slot to each other.
     RedirectLoop(Slot),
-    /// The address leads to another node than the one that it is bound to.
+    /// The address now leads to a different node than on earlier connections.
     OtherNode,
     /// The text of an error reply.
     Reply(String),
@@ -60,7 +60,7 @@ impl ClientError {
     }
 }
 
-/// A copy of an [`io::Error`] has its kind and its text.
+/// A cloned [`io::Error`] keeps only its kind and message.
 impl Clone for ClientError {
     fn clone(&self) -> ClientError {
         let copy = |error: &io::Error| io::Error::new(error.kind(), tls::describe(error));

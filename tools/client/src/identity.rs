@@ -1,7 +1,7 @@
-//! Which node stands behind an address.
+//! Identifies the node behind an address.
 //!
-//! An address can lead to another node with each connection: that of a load balancer always, and any other one after nodes
-//! have moved. So the first connection binds the address to a node, and [`Client`](crate::Client) verifies all later ones.
+//! Connections to one address can reach different nodes, through a load balancer or after nodes have moved. The first
+//! connection therefore binds the address to a node, and [`Client`](crate::Client) verifies all later ones.
 
 use crate::address::Address;
 use crate::connection::Connection;
@@ -12,7 +12,7 @@ use protocol::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a node says about itself. A field is `None` if the node lacks it, or the user may not ask.
+/// The IDs that a node reports. A field is `None` if the node does not have it or access is denied.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Identity {
     /// The ID of the process, which outlasts CLUSTER RESET HARD.
@@ -24,7 +24,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Asks the node. One INFO is enough if it is still the process of `bound`.
+    /// Queries a node's identity. If INFO shows that it is still the same process as `bound`, no further command is
+    /// sent.
     pub(crate) fn read(
         connection: &mut Connection,
         bound: Option<&Identity>,
@@ -110,7 +111,7 @@ impl KnownNodes {
         self.table().insert(address.clone(), found);
     }
 
-    /// Returns the other addresses at which a node has answered, or says that it does.
+    /// Returns the other addresses that a node announces or has answered on.
     pub(crate) fn other_addresses(&self, node: &Identity, except: &Address) -> Vec<Address> {
         let table = self.table();
         let seen = table.iter().filter(|(_, other)| other.is(node)).map(|(address, _)| address);

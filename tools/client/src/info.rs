@@ -55,7 +55,7 @@ impl Info {
     }
 }
 
-/// Returns a value of an array of names and values.
+/// Looks up `name` in an array of alternating names and values.
 pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
     pairs.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
 }
@@ -70,7 +70,7 @@ pub fn libraries(reply: &Value) -> BTreeMap<Vec<u8>, Vec<u8>> {
         .collect()
 }
 
-/// Returns a value of a text such as `calls=1,usec=2`.
+/// Looks up `name` in a string such as `calls=1,usec=2`.
 pub fn attribute<'a>(text: &'a str, separator: char, name: &str) -> Option<&'a str> {
     text.split(separator).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }

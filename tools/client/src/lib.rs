@@ -1,4 +1,6 @@
-//! The client of all tools. It works with every server that speaks RESP.
+//! The blocking RESP client that all tools use. It works with any Redis-compatible server.
+//!
+//! Start at [`Client`], which connects to an [`Address`] using an [`Auth`]. [`Info`] parses INFO replies.
 //!
 //! ```text
 //!  Router ──▶ Client ──▶ Connection ──▶ Socket
@@ -6,7 +8,7 @@
 //!              AUTH, its ID  pushes           TLS, timeouts
 //! ```
 //!
-//! A tool uses the highest layer that fits. All layers wait for their socket, unless it is made non-blocking.
+//! Use the highest layer that fits. All layers block, unless the socket is set to non-blocking.
 
 #![forbid(unsafe_code)]
 

@@ -11,21 +11,22 @@ use crate::tls::Tls;
 use protocol::Value;
 use std::time::Duration;
 
-/// How often a load balancer gets the chance to choose a certain node. With six nodes, it fails once in 100,000 times.
+/// The maximum number of connections used to reach a specific node through a load balancer. With six nodes, all of them
+/// miss once in 100,000 times.
 const ATTEMPTS_MAX: usize = 64;
-/// The number of connections that tell whether an address leads to several nodes.
+/// The number of connections opened to detect a load balancer.
 const SAMPLES: usize = 12;
-/// A node may announce an address that is valid only in its own network.
+/// The connect timeout for a node's alternative addresses, which may be unreachable from our network.
 const DETOUR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to connect and log in to the nodes of a deployment.
 #[derive(Clone, Default, Debug)]
 pub struct Auth {
-    /// The ACL user. `None` stands for the default user.
+    /// The ACL user, or `None` for the default user.
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
     pub socket: SocketOptions,
-    /// With this, each connection verifies which node it has reached.
+    /// If set, every connection verifies which node it has reached.
     pub known_nodes: Option<KnownNodes>,
     /// Asks Balas for the addresses that the nodes use among themselves. Those for clients are unreachable from inside a
     /// container with mapped ports.
@@ -46,12 +47,12 @@ impl Auth {
         Auth { password: password.map(String::into_bytes), ..self }
     }
 
-    /// Lets all connections with this login and its clones verify their node.
+    /// Enables node verification for all connections made with this `Auth` or its clones.
     pub fn verifying(self) -> Auth {
         Auth { known_nodes: Some(KnownNodes::default()), ..self }
     }
 
-    /// Returns the command with which a connection begins, if one is necessary.
+    /// Returns the AUTH command to send, if any.
     pub fn command(&self) -> Option<Vec<&[u8]>> {
         match (&self.user, &self.password) {
             (Some(user), password) => Some(vec![b"AUTH", user, password.as_deref().unwrap_or_default()]),
@@ -104,7 +105,7 @@ impl Client {
         Ok(Err(Box::new((client, found))))
     }
 
-    /// Returns a connection to another address, if that leads to the node.
+    /// Connects to an alternative address, and returns the connection if it leads to `node`.
     fn detour(address: &Address, auth: &Auth, node: &Identity) -> Option<Client> {
         let mut auth = auth.clone();
         auth.socket.timeouts.connect = Some(DETOUR_TIMEOUT);
@@ -136,12 +137,12 @@ impl Client {
         Ok(false)
     }
 
-    /// Returns the address at which a command enters a cluster. For a load balancer, that is the own address of one of its
-    /// nodes, so that plans and reports name that node. Any other address stays, because it may be a port forward.
+    /// Returns the seed address to use for a cluster. A load balancer is replaced by the address of one of its nodes,
+    /// so that plans and reports name that node. Any other address is kept, because it may be a port forward.
     pub fn entrance(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
         let node = match Client::identified(address, auth, None) {
             Ok((_, node)) => node,
-            // The caller may have another login, or wait for the node.
+            // Not fatal: the caller may try other credentials, or wait for the node.
             Err(ClientError::Reply(_)) => Identity::default(),
             Err(error) => return Err(error.at(address)),
         };
@@ -175,8 +176,8 @@ impl Client {
         Ok(first)
     }
 
-    /// If the node has no password, ignores the one in `auth`, so that `REDISCLI_AUTH` can stay set. If a named user cannot
-    /// log in, fails, so that no command runs as another user.
+    /// Connects and authenticates. The password is ignored if the node requires none, so that `REDISCLI_AUTH` can stay
+    /// set. A failed login as a named user is always an error, so that no command runs as a different user.
     fn log_in(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
         let connection = Connection::open(&Endpoint::Tcp(address.clone()), &auth.socket)?;
         let mut client = Client { address: address.clone(), connection };
@@ -188,7 +189,7 @@ impl Client {
             }
         }
         if auth.wants_internal_addresses {
-            // A node that rejects this keeps naming the addresses for clients.
+            // A node that rejects this continues to report its client-facing addresses.
             client.connection.call(&["CLIENT", "CAPA", "balas-internal-addresses"])?;
         }
         Ok(client)
@@ -219,7 +220,7 @@ impl Client {
         reply.error().map_or(Ok(reply), |text| Err(ClientError::Reply(text)))
     }
 
-    /// Sends `count` commands in RESP at once and returns their replies. Error replies are [`Value::Error`].
+    /// Pipelines `count` RESP-encoded commands and returns their replies. Error replies are [`Value::Error`].
     ///
     /// Requires: the replies are short. They are read only after all commands are sent.
     pub fn pipeline(&mut self, commands: &[u8], count: usize) -> Result<Vec<Value>, ClientError> {

@@ -74,7 +74,7 @@ impl Router {
     }
 }
 
-/// The content of an error MOVED or ASK.
+/// A parsed MOVED or ASK error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Redirect {
     pub ask: bool,

@@ -1,13 +1,13 @@
 //! Keeps the passwords in URLs out of error messages.
 //!
-//! An error can quote any argument, and a URL can be malformed or stand in the wrong place. So the program notes the
-//! secret parts of all its arguments once, and each tool passes what it writes to stderr through [`hide`].
+//! An error can quote any argument, and a URL can be malformed or misplaced. The program therefore records the secret
+//! parts of all arguments once, and each tool filters its stderr output through [`hide`].
 
 use crate::text::printable;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// Parts of the arguments, each with what is shown in its place.
+/// The secret substrings of the arguments, each with its replacement.
 static SECRETS: OnceLock<Vec<(String, &str)>> = OnceLock::new();
 
 pub fn note(args: impl IntoIterator<Item = String>) {
@@ -27,7 +27,8 @@ fn hide_in(text: String, secrets: &[(String, &str)]) -> String {
     })
 }
 
-/// Each part includes its delimiters, so that a short password hides no other word.
+/// Returns the secrets in `arg` and their replacements. Each includes its delimiters, so that a short password does not
+/// redact unrelated text.
 fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
     let Some(start) = [arg.find(':'), arg.find("//")].into_iter().flatten().min() else { return Vec::new() };
     let (rest, mut secrets) = (&arg[start..], Vec::new());
@@ -40,7 +41,7 @@ fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
         Some(end) if !has_only_ports => {
             secrets.push((rest[..=end].to_owned(), if is_url { "://***@" } else { ":***@" }))
         }
-        // Without its `@`, the login cannot be told from the host.
+        // Without an `@`, the credentials cannot be distinguished from the host.
         None if is_url && has_colon_without_port(&rest[3..query.unwrap_or(rest.len())]) => {
             return vec![(rest.to_owned(), "://***")];
         }
@@ -50,7 +51,7 @@ fn secrets_of(arg: &str) -> Vec<(String, &'static str)> {
     secrets
 }
 
-/// Whether `HOST:PORT/DATABASE` has something else after its host.
+/// Whether the text after the host's colon is something other than `PORT` or `PORT/DATABASE`.
 fn has_colon_without_port(place: &str) -> bool {
     let after_ipv6 =
         place.strip_prefix('[').and_then(|rest| rest.split_once(']')).map_or(place, |(_, rest)| rest);

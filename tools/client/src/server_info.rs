@@ -1,4 +1,5 @@
-//! What the fields of INFO say about a server. A missing field, as in a reply without its section, is `None`.
+//! Typed accessors for INFO fields. They return `None` for a missing field, for example if its section was not
+//! requested.
 
 use crate::address::Address;
 use crate::info::{Info, attribute};
@@ -17,7 +18,7 @@ pub enum MasterLink {
     Down,
 }
 
-/// How far a restore into a server is.
+/// The state of a restore on a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestoreState {
     Running,
@@ -30,9 +31,9 @@ pub enum RestoreState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConnectedReplica {
     pub address: Address,
-    /// It has finished its sync.
+    /// Whether the replica has finished its sync.
     pub is_online: bool,
-    /// The offset that it has confirmed.
+    /// The offset that the replica has acknowledged.
     pub offset: Option<u64>,
 }
 
@@ -80,7 +81,7 @@ impl Info {
         self.number("slave_repl_offset")
     }
 
-    /// Leaves out tools such as `redis-cli --rdb`, which have no valid port.
+    /// Returns the connected replicas, excluding tools such as `redis-cli --rdb`, which have no valid port.
     pub fn replicas(&self) -> impl Iterator<Item = ConnectedReplica> {
         self.numbered("slave").filter_map(|(_, line)| {
             let value = |name| attribute(line, ',', name);
@@ -96,7 +97,7 @@ impl Info {
         !self.text("balas_version").is_empty()
     }
 
-    /// Returns a text such as `Valkey 9.1.0`.
+    /// Returns the server's name and version, such as `Valkey 9.1.0`.
     pub fn program(&self) -> Option<String> {
         let fields = [("Balas", "balas_version"), ("Valkey", "valkey_version"), ("Redis", "redis_version")];
         let (name, field) = fields.into_iter().find(|(_, field)| !self.text(field).is_empty())?;

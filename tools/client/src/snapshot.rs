@@ -27,7 +27,7 @@ pub fn read_line<E>(
 #[derive(Clone, Copy)]
 pub enum Payload {
     Sized(u64),
-    /// These bytes follow the snapshot. The server sends nothing after them until it gets an ACK.
+    /// The snapshot ends with this EOF marker. The server sends nothing after it until it gets an ACK.
     Marked([u8; MARK_LEN]),
 }
 

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 use transport::TlsSession;
 
-/// `None` means no limit.
+/// Socket timeouts. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timeouts {
     /// For each address of the host, and for each step of the TLS handshake.
@@ -30,11 +30,11 @@ impl Default for Timeouts {
     }
 }
 
-/// Protects a tool from a peer that sends without end, or a few bytes at a time.
+/// Limits on a single reply, which protect against a peer that sends endless data or trickles it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplyLimit {
     pub bytes: usize,
-    /// It is checked between two reads.
+    /// The time limit, checked between reads.
     pub time: Duration,
 }
 
@@ -42,9 +42,9 @@ pub struct ReplyLimit {
 pub struct SocketOptions {
     pub tls: Option<Tls>,
     pub timeouts: Timeouts,
-    /// The addresses of a host name that are tried first.
+    /// The address family to try first when resolving a hostname.
     pub preferred_family: Option<IpFamily>,
-    /// After a reply that exceeds it, the connection is useless.
+    /// The limits for each reply. Exceeding them makes the connection unusable.
     pub reply_limit: Option<ReplyLimit>,
 }
 
@@ -100,8 +100,8 @@ impl Socket {
         self.timeout
     }
 
-    /// For callers that poll the socket. With TLS, they must read until `WouldBlock`, because decrypted data does not
-    /// make the socket readable, and they must flush after they have written.
+    /// Sets non-blocking mode. With TLS, callers must read until `WouldBlock`, because buffered plaintext does not make
+    /// the socket readable, and must flush after writing.
     pub fn set_nonblocking(&self, is_nonblocking: bool) -> io::Result<()> {
         match &self.plain {
             Plain::Tcp(tcp) => tcp.set_nonblocking(is_nonblocking),

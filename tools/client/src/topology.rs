@@ -26,7 +26,7 @@ impl SlotRange {
         self.first..=self.last
     }
 
-    /// Joins ascending slots to ranges.
+    /// Merges ascending slots into ranges.
     pub fn join(slots: impl IntoIterator<Item = u16>) -> Vec<SlotRange> {
         let mut ranges: Vec<SlotRange> = Vec::new();
         for slot in slots {
@@ -109,16 +109,16 @@ pub struct Node {
     pub id: String,
     pub address: Address,
     pub bus_port: Option<u16>,
-    /// The name of `cluster-announce-hostname`.
+    /// The value of `cluster-announce-hostname`.
     pub hostname: Option<String>,
     pub flags: Vec<String>,
     /// The ID of this node's master, if the node is a replica.
     pub master: Option<String>,
     pub config_epoch: u64,
-    /// Whether the node that was asked has a link of the cluster bus to this one.
+    /// Whether the queried node has a cluster bus link to this node.
     pub is_connected: bool,
     pub slots: Vec<SlotRange>,
-    /// A node reports only its own.
+    /// The migrating and importing slots. A node reports these only for itself.
     pub open_slots: Vec<OpenSlot>,
     /// The number of the line in the reply.
     pub position: usize,
@@ -217,8 +217,8 @@ impl View {
 
     /// Returns a node to which the link of the cluster bus is still being set up.
     ///
-    /// Gossip can be faster than CLUSTER MEET, so a member can be listed a second time, as a handshake. Only the MEET of
-    /// an unknown node starts one, so none follows once a node knows all members.
+    /// Gossip can arrive before CLUSTER MEET, so a member may be listed a second time as a handshake. Only a MEET from
+    /// an unknown node starts a handshake, so no new ones appear once a node knows all members.
     pub fn connecting(&self) -> Option<&Node> {
         let is_connecting = |node: &&Node| node.is("handshake") || !node.is_connected;
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("myself")).find(is_connecting)

@@ -14,7 +14,7 @@ pub struct Uri {
     pub database: Option<i64>,
 }
 
-/// The texts do not quote the URI, because it can contain a password.
+/// An invalid URI. The messages never quote it, because it may contain a password.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UriError {
     #[error("Invalid URI scheme")]

@@ -1,12 +1,13 @@
 //! The one place that decides whether a command may change a deployment.
 //!
 //! ```text
-//!  Plan      what the command does, and what it deletes or overwrites  ─┐
-//!  Permit    what its source covers and its options allow               ├─▶ approve ─▶ Approval
-//!  Consent   --dry-run and --yes                                       ─┘
+//!  Plan             what the command does, and what it deletes or overwrites  ─┐
+//!  LossPermit       what its source covers and its options allow               ├─▶ approve ─▶ Approval
+//!  ConfirmOptions   --dry-run and --yes                                       ─┘
 //! ```
 //!
-//! A function that destroys data takes an [`Approval`]. Only a [`Plan`] gives one that allows a loss.
+//! Every function that destroys data takes an [`Approval`]. An approval that allows data loss can come only from a
+//! [`Plan`].
 
 use clap::Args;
 use client::topology::SlotRange;
@@ -48,9 +49,9 @@ pub enum Data {
     Keys(Keys),
     /// The writes of a master that its successor has not received.
     LastWrites(Keys),
-    /// The dataset of a replica, whose keys a master has, too.
+    /// A replica's dataset, whose keys also exist on a master.
     Copy,
-    /// Keys that the owner of their slot has, too. Clients see only those of the owner.
+    /// Keys that also exist on their slot's owner. Clients see only the owner's copy.
     Duplicates,
     /// The keys that a node evicts to get below its `maxmemory`.
     Evicted,
@@ -65,7 +66,7 @@ pub enum Data {
 }
 
 impl Data {
-    /// Whether clients lose nothing with it. Such a loss needs neither a permit nor a confirmation.
+    /// Whether this is only an extra copy. Losing one needs neither a permit nor confirmation.
     fn is_redundant(&self) -> bool {
         matches!(self, Data::Copy | Data::Duplicates)
     }
@@ -86,7 +87,7 @@ impl Data {
     }
 }
 
-/// The permission to delete includes that to overwrite.
+/// How data is destroyed. Permission to delete implies permission to overwrite.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Effect {
     Overwrite,
@@ -99,7 +100,7 @@ pub struct Loss {
     pub node: Address,
     pub effect: Effect,
     pub data: Data,
-    /// The greatest number of keys that this concerns, if it is known.
+    /// An upper bound on the number of affected keys, if known.
     pub keys: Option<u64>,
 }
 
@@ -147,7 +148,7 @@ impl fmt::Display for Keys {
     }
 }
 
-/// The losses that the source of a command covers and its options allow. The default allows none.
+/// The data losses that a command may cause, given its source data and options. The default allows none.
 #[derive(Default)]
 pub struct Permit {
     pub allowed: Vec<(Effect, Data)>,
@@ -206,7 +207,8 @@ impl Plan {
         Plan { steps: steps.into_iter().collect(), losses: Vec::new() }
     }
 
-    /// Refuses a plan that goes beyond `permit`, and prints any other. Asks a user at a terminal before data is lost.
+    /// Rejects the plan if it exceeds `permit`, and otherwise prints it. If data would be lost, asks an interactive
+    /// user to confirm.
     /// Returns `None` for a dry run.
     pub fn approve(self, permit: &Permit, consent: Consent) -> Result<Option<Approval>, Error> {
         let question = self.question();
@@ -242,7 +244,8 @@ impl Plan {
         self.approve(permit, consent)
     }
 
-    /// Only refuses. This is for the commands that have the output and the questions of `redis-cli`.
+    /// Checks the plan against `permit` without printing or prompting, for commands that must match `redis-cli`'s
+    /// output.
     pub fn approve_silently(self, permit: &Permit) -> Result<Approval, Error> {
         permit.check(&self.losses)?;
         Ok(Approval { losses: self.losses })

@@ -55,7 +55,8 @@ impl Place {
         Ok(Place { seed_address: address, ..place })
     }
 
-    /// For a command with a list of paths, which may end with an address. Takes that address from the list.
+    /// Builds the seed location for a list of paths that may end with an address, and removes that address from the
+    /// list.
     pub fn after(paths: &mut Vec<PathBuf>, options: PlaceOptions) -> Result<Place, Error> {
         let address = paths.last().filter(|_| paths.len() > 1).and_then(|last| Place::address_in(last));
         if address.is_some() {
@@ -64,7 +65,7 @@ impl Place {
         Place::new(address, options)
     }
 
-    /// For a command that takes either paths or an address. Returns `None` for paths.
+    /// Builds the seed location for a command that takes either paths or an address. Returns `None` for paths.
     pub fn instead_of(paths: &[PathBuf], options: PlaceOptions) -> Result<Option<Place>, Error> {
         let place = Place { seed_address: None, options };
         match paths {
@@ -77,13 +78,13 @@ impl Place {
         }
     }
 
-    /// Returns the address that stands in the place of a path. A file that exists is none.
+    /// Parses a path argument as an address, unless a file with that name exists.
     pub fn address_in(path: &Path) -> Option<Access> {
         let text = path.to_str().filter(|text| text.contains("://") || !text.contains('/'))?;
         address_or_uri(text).ok().filter(|_| !path.exists())
     }
 
-    /// Returns the address as far as it is given, and the other parts of a URI.
+    /// Returns the connection settings given in the address, URI and options.
     pub fn access(&self) -> Access {
         let mut access = self.seed_address.clone().unwrap_or_default();
         let PlaceOptions { host, port, uri, .. } = &self.options;
@@ -111,7 +112,7 @@ pub fn environment_has_address() -> bool {
 
 /// Parses an address on the command line of any tool: `HOST:PORT`, a port of 127.0.0.1, `localhost`, an IP address or a URI.
 ///
-/// Other host names need a port, because they cannot be told from a file, a command or a misplaced password.
+/// Other hostnames need a port, because they cannot be distinguished from a file, a command or a misplaced password.
 pub fn address_or_uri(text: &str) -> Result<Access, String> {
     let mut access = Access::default();
     let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

@@ -1,4 +1,4 @@
-//! Spells this program so that the commands in hints work as typed, even if it is not on the PATH.
+//! Determines how to invoke this program, so that suggested commands work even if it is not on the PATH.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ fn path_to_type() -> Option<PathBuf> {
 /// Puts [`program`] into the hints of a message, which are written as `'balas cluster fix'` or `run: balas cluster fix`.
 /// This happens on output, because the dashboard and JSON reports show the same messages on other machines.
 pub fn in_hints(message: String) -> String {
-    // Messages also quote the names of keys.
+    // Match only known subcommands, because messages can also quote key names.
     const COMMANDS: [&str; 9] =
         ["backup", "change ", "check-", "cli ", "cluster ", "copy-indexes", "restore", "sentinel ", "--help"];
     let mut text = message.clone();

@@ -1,4 +1,7 @@
-//! What all commands of the tools share: the options for connections, the approval of plans, and the output.
+//! Code shared by the tools: connection options, plan approval and output.
+//!
+//! Start at [`approval::Plan`], which a command uses to declare and confirm its changes. [`connection`] defines the
+//! command-line options for reaching nodes.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
-//! Talking to several nodes at once.
+//! Runs work on several nodes concurrently.
 
 use survey::Error;
 
-/// Calls `work` for all items at once, each in a thread. Of the errors, prefers one that is not [`Error::Interrupted`].
+/// Calls `work` for each item in its own thread. If several fail, prefers an error other than [`Error::Interrupted`].
 pub fn in_parallel<T: Send, U: Send>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> Result<U, Error> + Sync,

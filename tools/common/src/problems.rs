@@ -1,8 +1,8 @@
-//! Problems of a cluster or of Sentinels, as texts for the user.
+//! Reports the problems found in a cluster or Sentinel group.
 
 use survey::Error;
 
-/// Prints the problems. Returns an error if there are any. `subject` is what has them, such as "the cluster".
+/// Prints the problems, and returns an error if there are any. `subject` names the deployment, such as "the cluster".
 pub fn report(subject: &str, problems: &[String]) -> Result<(), Error> {
     for problem in problems {
         print_line!("  PROBLEM: {}", client::printable(problem));

@@ -1,8 +1,8 @@
-//! Turns the options and the settings of the user into the files of new nodes.
+//! Generates the files for new nodes from the user's options and settings.
 //!
-//! No setting disappears silently. One that the nodes cannot use is an error if an option has given it. If it is in a
-//! file, which was written for another machine, it gets a note. So do the `settings` of the test packages, because
-//! test suites that have such a setting pass with release 0.2.0.
+//! No setting is dropped silently. An unusable setting is an error if it comes from an option. It only produces a note
+//! if it comes from a file, which was written for another machine, or from the test packages' `settings`, because
+//! release 0.2.0 accepted those.
 //!
 //! The files do not contain the path of the deployment, so its folder can be renamed and copied.
 
@@ -26,16 +26,16 @@ pub struct Blueprint<'a> {
     servers: Directives,
     /// The `sentinel` lines of the user.
     for_sentinels: Vec<Directive>,
-    /// Each server has its own copy of the ACL file, so that ACL SAVE does not change that of the user.
+    /// The contents of the ACL file. Each server gets a copy, so that ACL SAVE does not modify the user's file.
     users: Option<Vec<u8>>,
     /// Nodes and tools connect to `tls-port`.
     uses_tls: bool,
-    /// The file of a server is no consent to opening the Sentinels, too.
+    /// Whether the Sentinels use the servers' `bind`. A `bind` in a server's config file is not enough to expose them.
     sentinels_share_bind: bool,
-    /// `None` stands for free ports.
+    /// The first node's port, or `None` to pick free ports.
     first_port: Option<u16>,
     pub record: Record,
-    /// What the user must know about the settings.
+    /// Notes about the settings, to be shown to the user.
     pub notes: Vec<String>,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Blueprint<'a> {
         Ok(())
     }
 
-    /// Looks for files where a server would that is started in this directory.
+    /// Resolves input files as a server started in the current directory would.
     fn find_input_files(&mut self) -> Result<(), Error> {
         if let Some(name) = self.servers.value("aclfile") {
             let path = path_of(&self.servers.in_dir(&name));
@@ -130,7 +130,8 @@ impl<'a> Blueprint<'a> {
         Ok(())
     }
 
-    /// Keeps the nodes away from each other's files, and from those of a real server with the same settings.
+    /// Sets output paths so that nodes cannot overwrite each other's files, or those of a real server with the same
+    /// settings.
     fn place_output_files(&mut self) -> Result<(), Error> {
         const IS_MANAGED: &str = "this command starts and stops the processes";
         if Path::new(self.servers.dir()) != Path::new(".") {
@@ -233,11 +234,12 @@ impl<'a> Blueprint<'a> {
         passwords.max_by_key(|&password| Some(password) == usual.as_deref()).map(str::to_owned)
     }
 
-    /// Nodes and tools reach each other at 127.0.0.1, whatever else the nodes listen on.
+    /// Sets the listen addresses. Nodes and tools always connect through 127.0.0.1, whatever else is bound.
     fn choose_addresses(&mut self) -> Result<(), Error> {
-        // The image has another default. This also guards a user `default` whose rules override the password.
+        // The container image has a different default. This also protects a `default` user whose rules override the
+        // password.
         self.servers.set_default("protected-mode", "yes");
-        // A test may be about protected mode itself.
+        // A test may be exercising protected mode itself.
         let is_setting_of_test = self.options.starter == Starter::Control
             && self.options.bind.is_none()
             && self.is_from_option("bind");
@@ -309,7 +311,7 @@ impl<'a> Blueprint<'a> {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
         }
         let usual = (starter == Starter::Up).then_some(if shape == Shape::Cluster { 7000 } else { 6379 });
-        // Nearly every file has a port. Scripts rely on the usual ports, and parallel runs on free ones.
+        // Almost every config file sets a port, but scripts rely on the default ports and parallel runs on free ones.
         let takes_port_of_file = (starter, shape) == (Starter::Up, Shape::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
         if differs && !takes_port_of_file && !self.is_from_option(name) {

@@ -51,8 +51,8 @@ replica-priority 100
 const SENTINEL_OPTIONS: [(&str, &str); 3] =
     [("down-after-milliseconds", "5000"), ("failover-timeout", "30000"), ("parallel-syncs", "1")];
 
-/// The default settings of `control`. A node keeps its keys when it is killed, and neither a write nor FLUSHALL waits for
-/// the disk. The nodes learn from pings that a replaced master has become a replica.
+/// The default settings for `control`. A killed node keeps its keys, but neither writes nor FLUSHALL wait for the disk.
+/// Pings are frequent, because nodes learn from them that a replaced master has become a replica.
 const CONTROLLED: &str = "\
 appendonly yes
 appendfsync no
@@ -72,7 +72,7 @@ pub(crate) fn of_servers(options: &Options, counts: Counts) -> Directives {
         _ => MONITORED,
     });
     if counts.servers <= 2 {
-        // After a failover, the only replica is a master without one, and must accept writes.
+        // After a failover, the promoted replica has no replica of its own, but must still accept writes.
         directives.remove("min-replicas-to-write");
     }
     directives

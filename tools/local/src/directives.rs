@@ -1,4 +1,4 @@
-//! A configuration as a list of directives. The server's reader fills it, so it contains those of included files.
+//! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
 use config::reader::{Fault, Location, Origin, Reader};
 use config::text_file::Pitfall;
@@ -11,7 +11,7 @@ pub(crate) struct Directive {
     /// In lower case, and never an alias.
     pub name: String,
     pub args: Vec<String>,
-    /// `None` if it is not from the user.
+    /// Where the user specified the directive, or `None` if the tool added it.
     pub source: Option<(Location, Origin)>,
 }
 
@@ -55,7 +55,7 @@ impl Reader for Directives {
 }
 
 impl Directives {
-    /// Reads the file of a node that runs in `dir`, up to its first error. The node reports that one.
+    /// Reads the config file of a node that runs in `dir`. Stops at the first error, which the node itself will report.
     pub(crate) fn of_node(file: &Path, dir: &Path) -> Directives {
         let mut directives =
             Directives { list: Vec::new(), dir: text_of(dir.as_os_str().as_encoded_bytes()) };
@@ -104,7 +104,7 @@ impl Directives {
         self.value(name).is_some_and(|value| value.eq_ignore_ascii_case(word))
     }
 
-    /// Returns `None` also for port 0.
+    /// Returns the value of a port directive, or `None` if it is unset or 0.
     pub(crate) fn port(&self, name: &str) -> Option<u16> {
         self.value(name)?.parse().ok().filter(|&port| port != 0)
     }
@@ -129,8 +129,8 @@ impl Directives {
         }
     }
 
-    /// Returns a configuration file. Where there is room, a line has the number that it has in the user's file, for the
-    /// errors of the server.
+    /// Renders a config file. Lines keep their numbers from the user's file where possible, so that the server's error
+    /// messages point to the right place.
     pub(crate) fn text(&self) -> String {
         let mut lines = Vec::new();
         for directive in &self.list {
@@ -161,7 +161,7 @@ pub(crate) fn describe(place: &Location) -> String {
     }
 }
 
-/// The line is not shown, because it may contain a password.
+/// Converts a config error. The offending line is omitted, because it may contain a password.
 fn explain(Fault { place, reason }: Fault) -> Error {
     let pitfall = if let Location::Line { line, .. } = &place { Pitfall::of(line) } else { None };
     let hint = pitfall.map(|pitfall| format!(". {pitfall}")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `down`: stops the nodes of a folder, also after that folder has been deleted.
+//! `down`: stops the nodes of a local deployment, even if its directory has been deleted.
 
 use crate::folder::{Deployment, DeploymentFolder, OUTPUT_FILE, Role};
 use crate::process;
@@ -62,7 +62,7 @@ pub fn run(
     Ok(())
 }
 
-/// Returns the loss of its `keys` if a master stops that has neither an AOF nor save points.
+/// Returns the loss of `keys` if this is a master that would stop without persisting them.
 pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
     let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
     let mut setting =
@@ -74,7 +74,7 @@ pub fn loss_at_stop(client: &mut Client, keys: Keys) -> Option<Loss> {
         .then(|| Loss::deletion(client.address(), Data::Keys(keys), Some(info.keys())))
 }
 
-/// A node that cannot be asked is stopped like the others.
+/// Plans the shutdown of all running nodes, including those that cannot be queried.
 fn plan_stop(folder: &DeploymentFolder) -> Plan {
     let (auth, mut plan) = (folder.auth().unwrap_or_default(), Plan::default());
     for node in folder.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
@@ -89,15 +89,15 @@ fn plan_stop(folder: &DeploymentFolder) -> Plan {
     plan
 }
 
-/// Returns an absolute path without symbolic links, even if its end does not exist.
+/// Returns an absolute path with symbolic links resolved, even if its last components do not exist.
 fn resolved(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let from = |start: &Path| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?));
     path.ancestors().find_map(from).as_ref().unwrap_or(&path).components().collect()
 }
 
-/// Returns the port and the process of each node whose folder in `dir` has been deleted. Unlike a shell in such a folder, a
-/// node also has its output there.
+/// Returns the port and PID of each node whose directory under `dir` has been deleted. A node's output file
+/// distinguishes it from a shell running in that directory.
 pub(crate) fn orphans(dir: &Path) -> Vec<(u16, Pid)> {
     let found = in_deleted_directories(&resolved(dir), OUTPUT_FILE);
     found.into_iter().filter_map(|(name, pid)| Some((name.parse().ok()?, pid))).collect()

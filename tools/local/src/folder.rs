@@ -41,26 +41,26 @@ pub enum Deployment {
     Sentinel,
 }
 
-/// The words with which messages name a deployment.
+/// The phrases that messages use to refer to a deployment.
 pub struct Words {
     /// The subcommand of `balas`.
     pub tool: &'static str,
     pub noun: &'static str,
     pub nodes: &'static str,
-    /// One of them.
+    /// The singular of `nodes`.
     pub node: &'static str,
     pub no_node: &'static str,
     pub subject: &'static str,
     pub object: &'static str,
     pub pronoun: &'static str,
     pub it_keeps: &'static str,
-    /// What a folder holds.
+    /// The phrase for a directory's contents.
     pub content: &'static str,
     pub has_its: &'static str,
 }
 
 impl Words {
-    /// Such as `1 node` or `5 servers and Sentinels`.
+    /// Formats a node count, such as `1 node` or `5 servers and Sentinels`.
     pub(crate) fn count(&self, nodes: usize) -> String {
         counted(nodes as u64, self.node, self.nodes)
     }
@@ -84,7 +84,7 @@ impl Deployment {
     }
 }
 
-/// What a node is. In a deployment, servers come before Sentinels.
+/// The role of a local node. Servers sort before Sentinels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     ClusterNode,
@@ -103,7 +103,7 @@ impl Role {
         }
     }
 
-    /// Returns all ports on which a node listens whose port for clients is `port`.
+    /// Returns all ports that a node listens on, given its client `port`.
     pub fn ports(self, port: u16) -> Vec<u16> {
         if self == Role::ClusterNode { vec![port, port + BUS_PORT_OFFSET] } else { vec![port] }
     }
@@ -147,7 +147,7 @@ impl NodeFolder {
         Directives::of_node(&self.conf_path(), &self.path)
     }
 
-    /// Returns the port for clients, and that of the bus.
+    /// Returns the client port and, for a cluster node, the bus port.
     pub fn ports(&self) -> Vec<u16> {
         let bus = self.directives().port("cluster-port").filter(|_| self.role == Role::ClusterNode);
         bus.map_or_else(|| self.role.ports(self.port), |bus| vec![self.port, bus])
@@ -168,7 +168,7 @@ impl NodeFolder {
         files
     }
 
-    /// Returns the files with which clients can connect to this node: its own ones.
+    /// Returns the TLS files for connecting to this node. Clients reuse the node's own certificate.
     fn client_files(&self) -> TlsOptions {
         let file = |name: &str| {
             self.setting(name).map_or(String::new(), |value| {
@@ -198,7 +198,8 @@ pub struct NewNode {
     pub users: Option<Vec<u8>>,
 }
 
-/// What a deployment was created with, so that the same command can resume it. The file has the number in its first line.
+/// The settings that a deployment was created with, so that the same command can resume it. The file's first line is
+/// `masters`.
 pub struct Record {
     pub masters: u16,
     /// The directives of the user.
@@ -295,14 +296,14 @@ impl DeploymentFolder {
         }
         self.path = self.path.canonicalize().map_err(|error| Error::file("open", &self.path, error))?;
         let certificates = Certificates::of(&self.path);
-        // The folder exists if the user has removed those of the nodes. Then clients still trust its certificates.
+        // If the user removed only the node directories, keep the existing certificates, which clients still trust.
         if has_tls && !certificates.path().exists() {
             self.created.push(certificates.path().to_owned());
             certificates.create()?;
         }
         for &NewNode { role, port, ref conf, ref users } in nodes {
             let node = NodeFolder { role, port, path: self.path.join(port.to_string()) };
-            // This fails if the folder exists, because it may contain data.
+            // Deliberately fails if the directory exists, because it may contain data.
             fs::create_dir(&node.path).map_err(|error| Error::file("create", &node.path, error))?;
             self.created.push(node.path.clone());
             write_private(&node.conf_path(), conf.as_bytes())?;
@@ -367,7 +368,7 @@ impl DeploymentFolder {
         self.nodes.iter().map(NodeFolder::address).collect()
     }
 
-    /// Whether the ports that name the nodes are for TLS.
+    /// Whether the nodes' main ports use TLS.
     pub fn has_tls(&self) -> bool {
         self.nodes[0].directives().port("tls-port") == Some(self.nodes[0].port)
     }
@@ -424,7 +425,7 @@ impl DeploymentFolder {
     }
 
     pub fn password(&self) -> Option<String> {
-        // After a rotation, the file of a Sentinel still has its first `requirepass`.
+        // Skip Sentinels: their files keep the original `requirepass` after a password rotation.
         let mut servers = self.nodes.iter().filter(|node| node.role != Role::Sentinel);
         servers.find_map(|node| node.setting("requirepass"))
     }

@@ -1,4 +1,7 @@
-//! Local nodes: their redis.conf, folders and processes.
+//! Creates, starts and stops deployments on the local machine.
+//!
+//! Start at [`up::LocalDeployment`]. A [`blueprint::Blueprint`] turns the user's [`options::Options`] into config
+//! files, a `DeploymentFolder` holds them on disk, and [`process`] runs the nodes.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! What the user can choose for a local deployment, and whether an existing one matches it.
+//! The options for a local deployment, and the check that an existing deployment matches them.
 
 use crate::directives::{Directive, Directives};
 use crate::folder::{Deployment, DeploymentFolder, Role, Words};
@@ -54,7 +54,7 @@ pub enum Starter {
     Control,
 }
 
-/// The fields have the names of the options on the command line.
+/// The options for a local deployment. Fields are named after the command-line options.
 #[derive(Default)]
 pub struct Options {
     pub starter: Starter,
@@ -87,7 +87,7 @@ pub struct Counts {
 }
 
 impl Options {
-    /// Returns the numbers of nodes. Those that are not given follow from the others.
+    /// Returns the node counts, deriving any unspecified ones from the rest.
     pub fn counts(&self) -> Result<Counts, Error> {
         match self.shape {
             Shape::Server => Ok(Counts { servers: 1, masters: 1, sentinels: 0 }),
@@ -96,7 +96,7 @@ impl Options {
         }
     }
 
-    /// Returns the numbers for a cluster with so many nodes.
+    /// Returns the node counts for a cluster, given its total size if known.
     pub fn cluster_counts(&self, nodes: Option<u16>) -> Result<Counts, Error> {
         let per_shard = match (self.replicas, nodes, self.shards) {
             (Some(replicas), ..) => replicas.saturating_add(1),
@@ -149,7 +149,7 @@ impl Options {
         Directives::of_user(self.config.as_deref(), &lines)
     }
 
-    /// Returns an error if the options contradict an existing deployment. The options that have made it do not.
+    /// Fails if the options conflict with an existing deployment. The options that created it always match.
     pub(crate) fn require_match(&self, folder: &DeploymentFolder) -> Result<(), Error> {
         let Words { content, has_its, pronoun, .. } = folder.words();
         let (first, given) = (folder.nodes[0].directives(), self.directives()?);
@@ -177,7 +177,7 @@ impl Options {
         )))
     }
 
-    /// Describes the nodes of a folder, if the options ask for others.
+    /// Describes the existing nodes if they differ from what the options request.
     fn other_nodes(&self, folder: &DeploymentFolder) -> Option<String> {
         let differs = |wanted: Option<u16>, have: u16| wanted.is_some_and(|wanted| wanted != have);
         let ports = |role| {

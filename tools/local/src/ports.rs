@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use survey::Error;
 use survey::table::plural;
 
-/// These ports and their bus ports do not overlap, and lie below those that Linux gives to outgoing connections.
+/// The ports to choose from. They do not overlap with their bus ports, and both are below Linux's ephemeral range.
 const CANDIDATES: Range<u16> = 10_000..20_000;
 
 /// Free ports that no other `balas cluster run` chooses while this value exists.

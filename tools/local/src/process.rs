@@ -49,7 +49,7 @@ pub struct Started {
 }
 
 impl Launcher {
-    /// Returns the command for nodes with this role. `program` is the other binary.
+    /// Creates a launcher for nodes with this role. If `program` is set, it runs instead of this binary.
     pub fn new(role: Role, program: Option<&Path>) -> Result<Launcher, Error> {
         let Some(path) = program else {
             let word = if role == Role::Sentinel { "sentinel" } else { "server" };
@@ -71,7 +71,7 @@ impl Launcher {
         })
     }
 
-    /// Lets the kernel kill each node when the thread that has started it ends, however that happens. Linux only.
+    /// Makes the kernel kill each node when the thread that spawned it exits for any reason. Linux only.
     pub fn tied_to_this_thread(self) -> Result<Launcher, Error> {
         Ok(Launcher { tie: Some(this_program()?), ..self })
     }
@@ -196,7 +196,7 @@ pub fn read_from(path: &Path, offset: u64) -> String {
 /// directory of the process is the node's folder.
 pub fn pid_of(node: &NodeFolder) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(node.pid_path()).ok()?.trim().parse().ok()?;
-    // 0 and negative numbers stand for groups of processes.
+    // Zero and negative PIDs would refer to process groups.
     let pid = Some(pid).filter(|&pid| pid > 0).map(Pid::from_raw)?;
     runs_in(pid, &node.path).then_some(pid)
 }
@@ -273,7 +273,8 @@ impl StoppingNode<'_> {
         }
     }
 
-    /// A server removes its PID file before it exits, and has its ports until its last thread has ended.
+    /// Whether the process has exited. The PID file is not enough: a server removes it early, but holds its ports until
+    /// its last thread exits.
     fn has_stopped(&self) -> bool {
         let Some(is_zombie) = is_zombie(self.pid) else {
             return pid_of(self.folder) != Some(self.pid);

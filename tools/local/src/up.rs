@@ -80,7 +80,7 @@ impl<'a> LocalDeployment<'a> {
         Ok(Some(local))
     }
 
-    /// Renews certificates that expire soon.
+    /// Wraps a deployment directory, renewing any certificates that expire soon.
     pub fn new(
         mut folder: DeploymentFolder,
         ports: ReservedPorts,
@@ -109,7 +109,7 @@ impl<'a> LocalDeployment<'a> {
                 if let Err(error) = process::stop_all(&nodes, self.interrupt) {
                     print_error!("balas: {error}");
                 }
-                // That misses a node whose PID file is empty, because it is just writing it.
+                // Stopping by PID file misses a node that is in the middle of writing that file.
                 self.started.iter_mut().for_each(Started::kill);
             } else {
                 let subject = self.words.subject;
@@ -120,7 +120,7 @@ impl<'a> LocalDeployment<'a> {
         })
     }
 
-    /// Kills and removes new nodes after an error. Returns its cause.
+    /// Kills and removes new nodes after an error. Returns the error to report.
     fn discard(&mut self, mut error: Error) -> Error {
         let has_logs = !self.started.is_empty();
         self.kill(|_| true);
@@ -139,7 +139,7 @@ impl<'a> LocalDeployment<'a> {
         error
     }
 
-    /// Logs in as a replica does, which would repeat a refused login forever.
+    /// Tests the replication credentials, because a replica would retry a rejected login forever.
     pub fn check_replica_login(&self) -> Result<(), Error> {
         let node = &self.folder.nodes[0];
         let setting = |name| node.setting(name).map(|value| bytes_of(&value).into_owned());
@@ -174,7 +174,7 @@ impl<'a> LocalDeployment<'a> {
         let program = process::this_program()?;
         let mut restore = Command::new(&program);
         restore.args(["restore", "--replace", "--yes", "--dir"]).arg(&self.folder.path).arg("--").args(files);
-        // These are meant for other nodes.
+        // These credentials are meant for a different deployment.
         restore.env_remove("BALASCLI_USER").env_remove("BALASCLI_SENTINEL_AUTH");
         let output = restore.output().map_err(|error| Error::file("start", program, error))?;
         self.interrupt.check()?;
@@ -223,8 +223,8 @@ impl<'a> LocalDeployment<'a> {
         }
     }
 
-    /// Unless `detaches`, prints the state until the user interrupts the command, and then stops all nodes. `state` gets
-    /// connections to the nodes that answer. On a terminal, one line is updated. Otherwise, each change is a line.
+    /// Unless `detaches` is set, prints the state until interrupted, then stops all nodes. `state` receives connections
+    /// to the reachable nodes. A terminal shows one updating line; otherwise each change gets a new line.
     pub fn keep_running(
         &mut self,
         detaches: bool,

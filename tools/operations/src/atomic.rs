@@ -1,4 +1,4 @@
-//! Moves slots with CLUSTER MIGRATESLOTS: one migration for each pair of nodes, and several at once.
+//! Moves slots with CLUSTER MIGRATESLOTS: one migration per pair of nodes, with several running concurrently.
 //!
 //! The nodes do the work, and leave nothing to repair if it fails. This module starts the migrations, and finds out how
 //! each has ended:
@@ -20,19 +20,19 @@ use survey::clock::{Stopwatch, pause, wait_until_solved};
 use survey::migration::{Entry, Progress};
 use survey::{Error, Interrupt};
 
-/// The most migrations in which a node takes part at once.
+/// The maximum number of concurrent migrations per node.
 const PER_NODE_MAX: usize = 4;
-/// The pause between two polls is this part of the time since a migration has begun, within [`PAUSE_MS`].
+/// The poll interval is the migration's elapsed time divided by this, clamped to [`PAUSE_MS`].
 const PAUSE_DIVISOR: u64 = 25;
 const PAUSE_MS: (u64, u64) = (2, 100);
-/// The time between two looks at the progress.
+/// The interval between progress checks.
 const PROGRESS_MS: u64 = 250;
 /// The time for a target to notice that its source has ended a migration.
 const TARGET_TIMEOUT_MS: u64 = 5000;
 const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not forward to the target. It does not redirect MSETEX either, so \
     clients must refresh their slot maps themselves";
 
-/// Whether both nodes have atomic migration, it is safe, and the user may watch it.
+/// Whether both nodes support atomic migration, it is safe to use, and our user is allowed to monitor it.
 pub(crate) fn is_available(
     cluster: &mut Cluster,
     step: &Move,
@@ -60,13 +60,14 @@ pub(crate) fn is_available(
     Ok(true)
 }
 
-/// Whether a source is Valkey, and has run MSETEX. Valkey 9.1.0 takes that for a command without a slot.
+/// Whether the source is a Valkey server that has run MSETEX, which Valkey 9.1.0 treats as having no slot.
 fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
     let info = Info::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
     Ok(!info.is_balas() && !info.text("cmdstat_msetex").is_empty())
 }
 
-/// With several databases, an atomic migration makes Valkey 9.1 and its replicas lose writes, also to slots that stay.
+/// Detects a Valkey 9.1 bug: with several databases, an atomic migration makes it and its replicas lose writes, even to
+/// slots that are not moving.
 fn has_valkey_and_databases(cluster: &mut Cluster, step: &Move) -> Result<bool, Error> {
     let (mut has_valkey, mut has_databases) = (false, false);
     for member in cluster.pair(step.source, step.target) {
@@ -130,8 +131,8 @@ pub(crate) fn run(
     errors.first.map_or(Ok(refused), Err)
 }
 
-/// A target raises its config epoch. If it is a source at the same time, it claims the slots that it is giving away with
-/// that epoch. So a node is never both.
+/// Whether `step` can start now. A node must never be both a source and a target: a target bumps its config epoch, and
+/// would then use it to claim the slots that it is giving away.
 fn may_begin(step: &Move, running: &[Migration]) -> bool {
     let exports = |member| running.iter().filter(|other| other.step.source == member).count();
     let imports = |member| running.iter().filter(|other| other.step.target == member).count();
@@ -164,7 +165,7 @@ impl Errors {
 /// A migration that the source has accepted.
 struct Accepted {
     name: String,
-    /// The [`denials`] of the target before it.
+    /// The target's [`denials`] count before the migration.
     denials: u64,
 }
 
@@ -189,7 +190,7 @@ fn begin(cluster: &mut Cluster, step: &Move, mover: &Mover<'_>) -> Result<Result
     let is_new = |entry: &Entry| {
         entry.is_export && entry.slots == ranges && earlier.iter().all(|old| old.name != entry.name)
     };
-    // If the source does not list it, it has ended already, and the target knows the outcome.
+    // If the source does not list the migration, it has already ended, and the target knows the outcome.
     let name = migrations_of_source(source)?.into_iter().find(is_new).map(|entry| entry.name);
     Ok(Ok(Accepted { name: name.unwrap_or_default(), denials }))
 }
@@ -244,7 +245,7 @@ fn denials(member: &mut Member) -> Result<u64, Error> {
     Ok(counters.into_iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add))
 }
 
-/// A source that has given away its last slot can become a replica. It then loads a dataset, and forgets its migrations.
+/// Lists the source's migrations. A source that gave away its last slot may be loading as a replica, and then has none.
 fn migrations_of_source(source: &mut Member) -> Result<Vec<Entry>, Error> {
     match source.migrations() {
         Err(Error::Node(error)) if matches!(error.cause.code(), "LOADING" | "MASTERDOWN") => Ok(Vec::new()),
@@ -263,7 +264,7 @@ struct Migration {
     step: Move,
     accepted: Accepted,
     watch: Stopwatch,
-    /// The keys that the observer has heard of.
+    /// The number of keys already reported to the observer.
     reported_keys: u64,
     progress_due_ms: u64,
     hand_over_began_ms: Option<u64>,
@@ -283,8 +284,8 @@ impl Migration {
         }
     }
 
-    /// Returns `None` after an error, also one that another migration has had with the same node. The migration is then
-    /// cancelled, if that is possible.
+    /// Polls the migration. On an error, including one that another migration hit on the same node, tries to cancel it
+    /// and returns `None`.
     fn poll_unless_lost(
         &mut self,
         cluster: &mut Cluster,
@@ -328,7 +329,7 @@ impl Migration {
         if now_ms >= self.progress_due_ms {
             match self.sent_keys(source, target) {
                 Ok(keys) => self.report_keys(keys, mover.observer),
-                // The next poll tells whether this matters.
+                // The next poll will show whether this error matters.
                 Err(error) if error.is_reply() => {}
                 Err(error) => return Err(error),
             }
@@ -348,17 +349,18 @@ impl Migration {
         if !entries.iter().any(Entry::is_handing_over)
             && self.own(entries).is_some_and(|own| own.is_running())
         {
-            // An error reply means that it has just ended, or that the user may only wait for its end.
+            // Ignore an error reply: either the migration has just ended, or our user may not cancel it.
             source.pipeline([["CLUSTER", "CANCELSLOTMIGRATIONS"]])?;
         }
         Ok(())
     }
 
-    /// Returns the progress. Fails if the cluster has given up the target, for which the source could wait a minute.
+    /// Returns the number of keys sent. Fails if the cluster considers the target lost, because the source could wait a
+    /// minute for it.
     fn sent_keys(&self, source: &mut Member, target: &mut Member) -> Result<u64, Error> {
         source.refresh()?;
         require_master(source, target)?;
-        // The source also counts the keys that are still on their way.
+        // Prefer the target's count, because the source also counts keys in transit.
         for member in [&mut *target, &mut *source] {
             let info = Info::parse(&member.request(&["INFO", "migration"])?.text());
             if info.number("slot_migrations_running").is_some() {
@@ -377,7 +379,7 @@ impl Migration {
         self.reported_keys = keys;
     }
 
-    /// Finds out how the migration has ended. `export` is what the source says about it.
+    /// Determines the migration's outcome. `export` is the source's entry for it.
     fn conclude(
         &mut self,
         source: &mut Member,
@@ -448,7 +450,8 @@ impl Migration {
                 (from.clone(), "it was canceled by CLUSTER CANCELSLOTMIGRATIONS".to_owned())
             }
             None => return Ok(Outcome::Refused(export.message)),
-            // Other clients can have been denied meanwhile, and MIGRATE would make a full target evict its keys.
+            // Never fall back after OOM: the denials may be from other clients, and MIGRATE would make a full target
+            // evict keys.
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
                 return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
             }

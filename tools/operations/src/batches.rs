@@ -18,13 +18,15 @@ use survey::clock::{Stopwatch, pause};
 use survey::{Error, Interrupt};
 
 const BATCH_SLOTS_MAX: usize = 128;
-/// Commands with several keys can fail while their slot is open, so a batch must end soon. A larger slot is a batch.
+/// The key limit per batch. Batches must be short, because multi-key commands can fail while their slot is open. A slot
+/// with more keys gets its own batch.
 const BATCH_KEYS_MAX: u64 = 5000;
-/// A replica that needs longer to hear of new slots is not waited for again.
+/// How long to wait for a replica to learn of new slots. A replica that times out is not waited for again.
 const REPLICA_TIMEOUT_MS: u64 = 1000;
 
 impl Mover<'_> {
-    /// The first signal stops it after the batch, and the second one after the round of keys.
+    /// Moves the slots in batches. The first signal stops after the current batch, and the second after the current
+    /// round of keys.
     pub fn move_key_by_key(
         &mut self,
         cluster: &mut Cluster,
@@ -94,7 +96,7 @@ impl Mover<'_> {
         }
         for other in cluster.masters().into_iter().filter(|&other| other != source && other != target) {
             let member = &mut cluster.members[other];
-            // This only saves clients a redirect: gossip tells the node, too.
+            // Optional: this only saves clients a redirect, because the node also learns through gossip.
             match member.refresh() {
                 Ok(()) if member.node.is_master() => {
                     let owners = member.view.owners();
@@ -125,8 +127,8 @@ fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
         .max(1))
 }
 
-/// Counts the keys in each slot, and then checks that the source still migrates the slots. If it has become a replica,
-/// its keys say nothing about those of its master.
+/// Counts the keys in each slot, then checks that the source is still migrating the slots. If it has become a replica,
+/// its counts may not match its master's.
 fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
     let counts = keys::count(source, slots)?;
     source.refresh()?;

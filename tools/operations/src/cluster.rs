@@ -1,4 +1,4 @@
-//! A running cluster: a connection to each node, and what each node says.
+//! A running cluster: a connection to each node, and each node's view of the cluster.
 
 use client::topology::{Node, View};
 use client::{Address, Auth, Client, ClientError, Info, Value};
@@ -9,16 +9,17 @@ use survey::{Error, InSync, InSyncStatus, ReplicationMode, Scope, Survey};
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;
 
-/// The number of additional connections to a node of Valkey.
+/// The number of extra connections used for SETSLOT on a Valkey node.
 const LANES: usize = 32;
 
-/// A node that answers.
+/// A reachable cluster node.
 pub struct Member {
     /// The node's own line in CLUSTER NODES, with the address at which it answers.
     pub node: Node,
     pub view: View,
     pub client: Client,
-    /// The directives that a plan will set on this new, empty master. Until then, they count in place of its own.
+    /// The directives that the plan will set on this new, empty master. Until then, they override its actual values
+    /// during planning.
     pub planned: BTreeMap<String, String>,
     /// Further connections, among which [`Member::set_slots`] divides its commands.
     lanes: Vec<Client>,
@@ -76,7 +77,7 @@ impl Member {
         }
     }
 
-    /// Returns the state of synchronous replication. A node that does not tell it counts as asynchronous.
+    /// Returns the synchronous replication state. A node that does not report one is treated as asynchronous.
     pub fn in_sync(&mut self) -> InSync {
         let reply = self.client.call(&["INFO", "replication"]);
         reply.map(|reply| InSync::of(&Info::parse(&reply.text()))).unwrap_or_default()
@@ -182,8 +183,8 @@ impl Member {
         refusal.map_or(Ok(()), |text| Err(self.refusal(text)))
     }
 
-    /// Prepares for many SETSLOT commands. Valkey blocks the connection of each until its replicas have confirmed it, so
-    /// only several connections make them overlap.
+    /// Opens extra connections for bulk SETSLOT. Valkey blocks each SETSLOT until its replicas acknowledge it, so the
+    /// commands can overlap only on separate connections.
     pub fn open_lanes(&mut self, auth: &Auth) {
         let waits = |info: client::Info| {
             !info.text("valkey_version").is_empty()
@@ -194,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Converts the text of an error reply.
+    /// Converts an error reply into an error with this node's address.
     pub fn refusal(&self, text: String) -> Error {
         ClientError::Reply(text).at(&self.node.address).into()
     }
@@ -208,7 +209,7 @@ impl Member {
     }
 }
 
-/// Fails if an address that must name one node leads to several. One that does not answer passes.
+/// Fails if an address leads to several nodes, like a load balancer. An unreachable address passes.
 pub fn require_one_node(address: &Address, auth: &Auth) -> Result<(), Error> {
     if Client::is_load_balancer(address, auth).unwrap_or(false) {
         return Err(Error::refused(
@@ -233,7 +234,7 @@ fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
 
 /// A node of the cluster that cannot be used.
 pub struct Absent {
-    /// The node's line in the CLUSTER NODES of a member, with the greatest config epoch.
+    /// The node's CLUSTER NODES entry, from whichever member reports the highest config epoch for it.
     pub node: Node,
     pub error: Error,
 }
@@ -249,20 +250,20 @@ pub struct Cluster {
     pub members: Vec<Member>,
     pub absent: Vec<Absent>,
     pub auth: Auth,
-    /// It belongs to a test, which may move the slots of a master that could lack keys.
+    /// Whether this is a test cluster, where slots may move even if their master could be missing keys.
     pub is_disposable: bool,
     /// The IDs of each master and its replicas, as they were when the cluster was first loaded.
     first_shards: Vec<Vec<String>>,
 }
 
 impl Cluster {
-    /// Like [`Cluster::load`], for an address of the user, which can be that of a load balancer.
+    /// Like [`Cluster::load`], but for a user-supplied address, which may be a load balancer.
     pub fn enter(address: &Address, auth: &Auth) -> Result<Cluster, Error> {
         Cluster::load(&Client::entrance(address, auth)?, auth)
     }
 
-    /// Takes over the connections of a survey to all nodes that `seed` knows. Its view can be old, so the nodes and
-    /// addresses that only the others know are added.
+    /// Surveys the nodes that `seed` knows, and takes over the connections. The seed's view may be stale, so nodes and
+    /// addresses known only to other members are added.
     pub fn load(seed: &Address, auth: &Auth) -> Result<Cluster, Error> {
         let mut survey = Survey::of_cluster(seed, auth, Scope::Slots)?;
         let mut member_at = |address: &Address| match survey.take_connection(address)? {
@@ -311,7 +312,7 @@ impl Cluster {
         self.nodes().any(|node| node.id != member.node.id && member.view.by_id(&node.id).is_some())
     }
 
-    /// Gives each absent node its newest line, with the address that was tried.
+    /// Updates each absent node to its newest CLUSTER NODES entry, keeping the address that was tried.
     fn update_absent(&mut self) {
         for Absent { node, .. } in &mut self.absent {
             for member in &self.members {
@@ -324,12 +325,12 @@ impl Cluster {
         }
     }
 
-    /// Returns what each member says about a node.
+    /// Returns each member's CLUSTER NODES entry for node `id`.
     pub fn lines_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Node> {
         self.members.iter().filter_map(move |member| member.view.by_id(id))
     }
 
-    /// Returns nodes that are about to become a cluster.
+    /// Builds a `Cluster` from connected nodes, which need not know each other yet.
     pub fn of_strangers(members: Vec<Member>, auth: &Auth) -> Cluster {
         Cluster {
             members,
@@ -394,7 +395,7 @@ impl Cluster {
         self.masters().into_iter().find(|&master| shard.contains(&self.node(master).id))
     }
 
-    /// Returns for each slot a master that says that it owns it.
+    /// Returns, for each slot, a master that claims it.
     pub fn claims(&self) -> Vec<Option<usize>> {
         let mut claims = vec![None; protocol::SLOT_COUNT];
         for master in self.masters() {

@@ -19,7 +19,7 @@ pub fn not_empty(member: &Member, what: &str) -> Error {
     Error::refused(&member.node.address, format!("is not empty: it already {what}"))
 }
 
-/// Adds a node to those of a new cluster, unless it is among them with another address.
+/// Adds a node to a new cluster's members. Fails if it is already listed under another address.
 pub fn enlist(members: &mut Vec<Member>, member: Member) -> Result<(), Error> {
     if let Some(other) = members.iter().find(|other| other.node.id == member.node.id) {
         return Err(Error::refused(

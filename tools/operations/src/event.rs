@@ -1,11 +1,11 @@
-//! What operations tell their front end while they run.
+//! The progress events that operations report to their front end.
 
 use client::Address;
 use survey::Error;
 
 pub enum Event<'a> {
-    /// `keys` keys are about to move in one way, and `later_keys` afterwards in another. Keys that have been sent for
-    /// slots which have not moved are among them.
+    /// A phase begins that moves `keys` keys, to be followed by `later_keys` using another method. The counts include
+    /// keys already sent for slots that have not moved.
     Begins {
         keys: u64,
         later_keys: u64,
@@ -18,14 +18,14 @@ pub enum Event<'a> {
         target: &'a Address,
     },
     KeysMoved(usize),
-    /// A sentence for the user, about something that does not stop the operation.
+    /// A non-fatal message for the user.
     Notice(String),
     /// Keys exist on both sides of a migration. If `compares`, their values are compared next.
     KeysExist {
         compares: bool,
     },
     Replacing,
-    /// The value of a key that clients do not see is given up.
+    /// A duplicate of a key, invisible to clients, has been discarded.
     Discarded {
         key: &'a [u8],
         node: &'a Address,

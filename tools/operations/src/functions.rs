@@ -1,4 +1,4 @@
-//! Gives the target of slots the function libraries of their source, which the clients of these slots may call.
+//! Copies function libraries from a migration's source to its target, because clients of the moved slots may call them.
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
@@ -6,7 +6,8 @@ use client::printable;
 use std::collections::BTreeMap;
 use survey::Error;
 
-/// Loads the libraries that the target lacks, and names those for which it has other code. A refusal is only reported.
+/// Loads the libraries that the target lacks, and reports any whose code differs. Error replies are reported but not
+/// fatal.
 pub(crate) fn copy_missing(
     cluster: &mut Cluster,
     source: usize,
@@ -44,7 +45,7 @@ pub(crate) fn copy_missing(
 /// Returns the code of each library by its name.
 pub(crate) fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
     match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
-        // The node has no functions at all.
+        // The node does not support functions.
         Err(error) if error.cause.code() == "ERR" => Ok(BTreeMap::new()),
         reply => Ok(client::libraries(&reply?)),
     }

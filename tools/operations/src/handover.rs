@@ -1,4 +1,4 @@
-//! Replaces a running master by one of its replicas. The master pauses writes until that has all of them.
+//! Replaces a running master with one of its replicas. The master pauses writes until the replica has caught up.
 
 use crate::cluster::{Cluster, Member};
 use crate::{replicas, steady};
@@ -6,7 +6,7 @@ use client::Info;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::{Error, InSync, InSyncStatus, Interrupt};
 
-/// A manual failover ends after 5 s.
+/// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;
 
 /// Returns the reason why a handover could fail, or why the cluster could not do without one of its nodes.
@@ -41,7 +41,7 @@ pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<
     outsider(cluster, &infos)
 }
 
-/// Returns the INFO of a node that serves, and has all its links.
+/// Returns a node's INFO, or an error unless the node is available and fully connected.
 fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
     let info = member.client.info()?;
     let unreached = member.view.members().find(|node| node.is_suspected() || !node.is_connected);
@@ -61,8 +61,8 @@ fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
     Err(Error::not_ready(&member.node.address, reason))
 }
 
-/// Describes a replica of a synchronous master that can join the in-sync set, and has not. `infos` are those of the
-/// members, and empty for one that does not count.
+/// Describes a replica that is eligible for its master's in-sync set but has not joined it. `infos` has each member's
+/// INFO, or an empty one for a member to ignore.
 fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
     if !cluster.masters().into_iter().all(|master| InSync::is_supported(&infos[master])) {
         return None;
@@ -92,12 +92,12 @@ pub fn promote(
     let master = node.master.as_ref().and_then(|id| cluster.find_master(id));
     let master =
         master.ok_or_else(|| Error::not_ready(&node.address, "is not a replica of a reachable master"))?;
-    // Writes are paused for as long as the replica lags.
+    // Let the replica catch up first, because the failover pauses writes for as long as it lags.
     let (client, address) = (&mut cluster.members[master].client, std::slice::from_ref(&node.address));
     replicas::wait_caught_up(client, address, &cluster.auth, timeout_ms, interrupt)?;
     let member = &mut cluster.members[replica];
     member.request(&["CLUSTER", "FAILOVER"])?;
-    // Not interrupted, so that the caller knows the roles afterwards.
+    // Ignore signals here, so that the caller always knows the resulting roles.
     let promoted = wait_until_solved("the failover", FAILOVER_MS, POLL_MS, &Interrupt::default(), || {
         member.refresh().map_err(|error| error.to_string())?;
         if member.node.is_master() { Ok(()) } else { Err(String::new()) }

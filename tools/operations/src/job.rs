@@ -1,4 +1,4 @@
-//! Runs transfers and repairs to their end, although nodes restart or fail over.
+//! Runs slot transfers and repairs to completion, even if nodes restart or fail over.
 
 use crate::cluster::Cluster;
 use crate::event::Event;
@@ -12,10 +12,10 @@ use survey::clock::pause;
 
 /// The number of attempts in a row that may fail. After a restart, a master refuses keys for up to 5 s.
 const ATTEMPTS_MAX: u64 = 8;
-/// The pause before an attempt, times the number of failures.
+/// The delay before a retry, multiplied by the number of failures.
 const BACKOFF_MS: u64 = 250;
 
-/// Slots, and the ID of the master that gets them. Their source is whoever owns them.
+/// Slots to move, and the ID of the target master. The source is whichever master currently owns them.
 pub struct Goal {
     pub target: String,
     pub slots: Vec<u16>,
@@ -40,7 +40,7 @@ pub fn persist(
         let error = match attempt(cluster, mover, &mut failures) {
             Err(error) if !error.is_permanent() && failures + 1 < ATTEMPTS_MAX => error,
             Err(error) if error.is_reply() => {
-                // The first error is the one that the user must correct.
+                // Ignore cleanup errors, because the original error is the one that the user must fix.
                 drop(repairer::close_unused(cluster));
                 return Err(error);
             }

@@ -1,7 +1,7 @@
 //! Moves the keys of open slots with MIGRATE.
 //!
-//! A node serves no client during MIGRATE, and keeps the keys of one command in a buffer. So the keys move in rounds,
-//! whose size follows their duration, and a round has a limit in bytes.
+//! MIGRATE blocks a node and buffers all of its keys. Keys therefore move in rounds, which have a byte limit and are
+//! resized according to how long they take.
 
 use crate::cluster::{Cluster, Member};
 use crate::event::{Event, Observer};
@@ -12,7 +12,7 @@ use survey::{Error, Interrupt};
 
 const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;
-/// A larger key moves in a round of its own.
+/// The byte limit per round. A larger key gets its own round.
 const ROUND_BYTES_MAX: u64 = 8 << 20;
 /// A round that takes longer halves the size of the next one.
 const ROUND_MS: u64 = 20;
@@ -130,7 +130,7 @@ pub fn count_in_databases(member: &mut Member, databases: &[u32], slots: &[u16])
 pub struct KeyMover {
     source: usize,
     target: usize,
-    /// The address of the target for the source.
+    /// The address that the source uses to reach the target.
     address: Address,
     login: Auth,
     options: KeyOptions,
@@ -191,7 +191,7 @@ impl KeyMover {
         Ok(())
     }
 
-    /// Chooses the keys of a round. Returns none if the slots are empty.
+    /// Chooses the keys for the next round. Returns an empty list if the slots are empty.
     fn next_round(&self, source: &mut Member, slots: &[u16]) -> Result<Vec<Group>, Error> {
         let mut room = self.round_keys as u64;
         let mut wanted = Vec::new();
@@ -236,7 +236,7 @@ impl KeyMover {
         self.round_keys = size.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX);
         for (keys, error) in groups.into_iter().zip(errors) {
             match error {
-                // The source puts its own code before the error of the target.
+                // The source prefixes the target's error with its own error code.
                 Some(text) if text.contains("BUSYKEY") => self.resolve(sides, keys, observer)?,
                 Some(text) => return Err(sides.source.refusal(text)),
                 None => {}
@@ -266,7 +266,7 @@ impl KeyMover {
         Ok(replies.iter().map(Value::error).collect())
     }
 
-    /// Handles a MIGRATE of `keys` that has left on the source those keys that the target has, too.
+    /// Resolves a BUSYKEY conflict, in which MIGRATE left keys on the source because they also exist on the target.
     fn resolve(&self, sides: &mut Sides<'_>, keys: &[Vec<u8>], observer: Observer<'_>) -> Result<(), Error> {
         let policy = self.options.on_conflict;
         observer(Event::KeysExist { compares: policy == OnConflict::Compare });
@@ -294,7 +294,7 @@ fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Erro
     let sizes = source.pipeline(keys.iter().map(|(_, key)| [&b"MEMORY"[..], b"USAGE", key]))?;
     let mut bytes = 0u64;
     let fits = |size: &&Value| {
-        // If the user may not ask, or the key is gone, the size is unknown.
+        // The size is unknown if MEMORY is denied or the key is gone.
         let size = size.integer().map_or(ROUND_BYTES_MAX / ROUND_KEYS_MIN as u64, i64::unsigned_abs);
         bytes = bytes.saturating_add(size);
         bytes <= ROUND_BYTES_MAX
@@ -328,7 +328,7 @@ fn differing(sides: &mut Sides<'_>, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Er
     })
 }
 
-/// Equal sets and hashes can have different dumps. Their digests are equal, but few nodes allow DEBUG.
+/// Compares values by digest, because equal sets and hashes can have different dumps. Few nodes allow DEBUG, however.
 fn have_same_digest(source: &mut Member, target: &mut Member, key: &[u8]) -> bool {
     let digest = |member: &mut Member| member.request(&[&b"DEBUG"[..], b"DIGEST-VALUE", key]).ok();
     digest(source).is_some_and(|ours| digest(target) == Some(ours))

@@ -1,6 +1,9 @@
 //! Changes a running cluster. `balas cluster …` and `balas cli --cluster …` are front ends of this crate.
 //!
-//! Nothing is stored outside the cluster, so every operation can begin in the state that another one has left.
+//! Start at [`cluster::Cluster`], which holds a connection to each node. [`plan`] decides what to do without IO, and
+//! [`job`] runs slot transfers with a `Mover`. [`manager`] is the `redis-cli` front end.
+//!
+//! No state is stored outside the cluster, so any operation can pick up where another left off.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Measures the load of each slot, on its master. The results have one figure for each slot of the cluster.
+//! Measures the load of each slot on its master. Results have one value per slot.
 
 use crate::cluster::{Cluster, Member};
 use crate::keys;
@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use survey::clock::{Stopwatch, pause};
 use survey::{Error, Interrupt};
 
-/// The number of keys in each slot and database whose memory is measured, if a node does not report that of the slot.
+/// The number of keys sampled per slot and database if a node does not report memory usage per slot.
 pub const SAMPLES_PER_SLOT: usize = 16;
 const SLOTS_PER_ROUND: usize = 256;
 const RANDOM_SAMPLES: usize = 1000;
 
-/// Calls `measure` with each master and its slots. It returns a figure for each of these.
+/// Calls `measure` with each master and its slots, and collects the value that it returns for each slot.
 fn by_slot(
     cluster: &mut Cluster,
     mut measure: impl FnMut(&mut Member, &[u16]) -> Result<Vec<u64>, Error>,
@@ -32,7 +32,7 @@ pub fn keys(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
     by_slot(cluster, keys::count)
 }
 
-/// `on_estimate` gets each master that does not report the memory of its slots.
+/// Returns the memory usage of each slot. Calls `on_estimate` for each master on which it has to be estimated.
 pub fn memory_bytes(
     cluster: &mut Cluster,
     interrupt: &Interrupt,
@@ -41,7 +41,7 @@ pub fn memory_bytes(
     by_slot(cluster, |master, slots| memory_of_slots(master, slots, interrupt, &on_estimate))
 }
 
-/// Like [`memory_bytes`], with a figure for each of some slots of one master.
+/// Like [`memory_bytes`], but only for the given slots of one master.
 pub fn memory_of_slots(
     master: &mut Member,
     slots: &[u16],
@@ -63,7 +63,7 @@ pub fn memory_of_slots(
     Ok(bytes)
 }
 
-/// Returns for each slot its number of keys in the selected database, times the mean size of some of them.
+/// Estimates each slot's memory in the selected database: its key count times the mean size of a sample.
 fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let counts = keys::count_in(master, slots)?;
     let samples = master.for_slots("GETKEYSINSLOT", slots, &[&SAMPLES_PER_SLOT.to_string()])?;
@@ -100,7 +100,8 @@ fn mean_volatile_bytes(master: &mut Member) -> Result<f64, Error> {
         / sizes.len().max(1) as f64)
 }
 
-/// Measures CPU time between two moments. The counters of a node begin when it gets a slot, so they cannot be compared.
+/// Measures CPU time over an interval. Absolute counters are not comparable, because each starts when its node receives
+/// the slot.
 pub struct CpuMeter {
     micros: Vec<u64>,
     watch: Stopwatch,

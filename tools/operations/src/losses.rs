@@ -1,7 +1,8 @@
-//! What a step would destroy. A plan declares these losses, and the step asks again just before it acts.
+//! Computes the data that a step would destroy. The plan declares these losses, and the step rechecks them just before
+//! acting.
 //!
-//! **Invariant:** a slot has no owner only if every master that any member knows has answered. Each view can be old, and
-//! so can all of them: a master can get slots, and stop before another node has stored that.
+//! **Invariant:** a slot is considered unowned only if every master known to any member has answered. All views may be
+//! stale: a master can receive slots and stop before any other node has recorded that.
 
 use crate::cluster::{Cluster, Member};
 use crate::{functions, keys};
@@ -10,7 +11,7 @@ use common::approval::{Data, Effect, Keys, Loss};
 use std::collections::BTreeSet;
 use survey::{Error, InSyncStatus};
 
-/// Slots of which a node that does not answer may have the only keys.
+/// Slots whose keys may exist only on an unreachable node.
 pub struct Stake {
     /// The position in [`Cluster::absent`].
     pub absent: usize,
@@ -138,7 +139,7 @@ pub fn of_dataset(cluster: &mut Cluster, member: usize) -> Result<Option<Loss>, 
     Ok(Some(Loss::deletion(&node.address, data, Some(info.keys()))))
 }
 
-/// Returns what is lost if a node leaves the cluster in its present state, and its replicas get other masters.
+/// Returns the data lost if a node is removed right now and its replicas are reassigned.
 pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
     let own = stakes(cluster).into_iter().filter(|stake| cluster.absent[stake.absent].node.id == id);
     let mut losses: Vec<Loss> = own.map(|stake| stake.loss(cluster)).collect();
@@ -152,7 +153,7 @@ pub fn of_removal(cluster: &mut Cluster, id: &str) -> Result<Vec<Loss>, Error> {
 pub fn of_libraries(node: &mut Member, source: &mut Member, as_replica: bool) -> Result<Vec<Loss>, Error> {
     let (own, new) = match functions::libraries(node).and_then(|own| Ok((own, functions::libraries(source)?)))
     {
-        // The user may not ask.
+        // Our user is not allowed to list functions.
         Err(error) if error.is_reply() => return Ok(Vec::new()),
         both => both?,
     };

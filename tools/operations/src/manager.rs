@@ -1,6 +1,7 @@
 //! `balas cli --cluster …`, with the options and the output of `redis-cli`. Scripts parse this output.
 //!
-//! The modules read arguments and print. [`crate::plan`] decides, and [`crate`] changes the cluster.
+//! The submodules only parse arguments and print. [`crate::plan`] makes the decisions, and the rest of the crate
+//! applies them.
 
 mod backup;
 mod call;
@@ -26,7 +27,7 @@ use std::process::ExitCode;
 pub struct Request {
     /// The word after `--cluster`.
     pub subcommand: String,
-    /// The words that are no options, such as the addresses of nodes.
+    /// The positional arguments, such as node addresses.
     pub args: Vec<Vec<u8>>,
     /// Each `--cluster-*` option in the order of the command line, with its values.
     pub options: Vec<(String, Vec<String>)>,

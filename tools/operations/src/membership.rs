@@ -12,7 +12,8 @@ use survey::clock::{Stopwatch, pause, wait_for};
 use survey::{Error, InSyncStatus, Interrupt};
 
 pub const JOIN_TIMEOUT_MS: u64 = 60_000;
-/// A node gives up a handshake after `cluster-node-timeout`, and after one second at the earliest.
+/// How often CLUSTER MEET is resent. A node abandons a handshake after `cluster-node-timeout`, or one second if that is
+/// longer.
 const MEET_AGAIN_MS: u64 = 2000;
 const POLL_MS: u64 = 10;
 /// The time for a replica to load the dataset of its new master, during which it refuses CLUSTER commands.
@@ -29,7 +30,7 @@ pub const KEEP_ALL_KEYS: Permit = Permit {
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
 };
 
-/// Returns what a node has that a new node must not have.
+/// Describes why a node is not empty, or returns `None` if it is.
 pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
     if member.view.nodes.len() > 1 { Ok(Some("knows other nodes")) } else { own_data(member) }
 }
@@ -55,7 +56,8 @@ pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Returns CLUSTER MEET for a node. The command needs an IP address: of those of a host name, `reached` has answered.
+/// Builds CLUSTER MEET for a node. The command needs an IP address, so a hostname is replaced by `reached`, the IP that
+/// we connected to.
 fn meet_command(node: &Node, reached: Option<IpAddr>) -> Vec<String> {
     let Address { host, port } = &node.address;
     let ip = host.parse().ok().or(reached).map_or(host.clone(), |ip: IpAddr| ip.to_string());
@@ -126,7 +128,8 @@ pub fn copy_functions(from: &mut Member, to: &mut Member, approval: &Approval) -
     to.request(&[&b"FUNCTION"[..], b"RESTORE", &dump_functions(from)?, b"REPLACE"]).map(drop)
 }
 
-/// Returns the first master with the fewest running replicas, and then the fewest that may come back. If possible, it has slots.
+/// Returns the master with the fewest running replicas, breaking ties by total known replicas. Masters with slots are
+/// preferred.
 pub fn least_replicated(cluster: &Cluster, except: &str) -> Option<usize> {
     let masters = cluster.masters().into_iter().filter(|&master| cluster.node(master).id != except);
     masters.min_by_key(|&master| {
@@ -149,7 +152,8 @@ pub fn replicate(
     Ok(())
 }
 
-/// Waits until no node is loading. Such a node would miss CLUSTER FORGET, and tell the others of the node again.
+/// Waits until no node is loading. A loading node would miss CLUSTER FORGET, and reintroduce the removed node through
+/// gossip.
 pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), Error> {
     let loading = |cluster: &mut Cluster| {
         cluster.absent.iter().find(|absent| absent.is_loading()).map(|absent| absent.error.to_string())
@@ -178,9 +182,9 @@ pub fn forget(
         on_replica(&cluster.node(replica).address, &cluster.node(master).address);
         replicate(cluster, replica, master, approval)?;
     }
-    // The first member is last: as long as it knows the node, the same command can be run again.
+    // Handle the seed last: as long as it knows the node, the same command can be rerun.
     for member in cluster.members.iter_mut().rev().filter(|member| member.node.id != id) {
-        // The node is unknown if gossip has been faster.
+        // The member may already have forgotten the node through gossip.
         if let Err(error) = request_when_loaded(member, &["CLUSTER", "FORGET", id], interrupt)
             && (member.refresh().is_err() || member.view.by_id(id).is_some())
         {
@@ -190,7 +194,7 @@ pub fn forget(
     Ok(())
 }
 
-/// Fails if a master may be waiting for the node. To forget it would accept the loss of acknowledged writes.
+/// Fails if a master may be waiting for node `id`. Forgetting that node could lose acknowledged writes.
 pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
@@ -219,7 +223,7 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     let (watch, mut quiet, mut redirects) = (Stopwatch::start(), Stopwatch::start(), String::new());
     while quiet.elapsed_ms() < QUIET_MS && watch.elapsed_ms() < LEAVE_TIMEOUT_MS {
         let info = member.client.info()?;
-        // This connection counts as a client, and so does that of a replica's master.
+        // Exclude our own connection and, on a replica, the master's.
         let own = 1 + u64::from(info.is_linked());
         if info.number("connected_clients").is_none_or(|clients| clients <= own) {
             break;
@@ -232,8 +236,9 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
     Ok(())
 }
 
-/// Returns the option of CLUSTER RESET for a removed node. An absent node misses the removal, and can tell the others of the
-/// old ID again. If the removed node then got slots under that ID, their owners would delete their keys.
+/// Chooses the CLUSTER RESET mode for a removed node. An absent node misses the removal and can gossip the old ID
+/// again. If the removed node later got slots under that ID, their owners would delete their keys, so HARD gives it a
+/// new one.
 pub fn reset_option(cluster: &Cluster) -> &'static str {
     if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
 }
@@ -254,7 +259,8 @@ pub fn reset(
     Ok(())
 }
 
-/// CLUSTER RESET can leave the keys in the files. After a restart, the node would load them and claim their slots.
+/// Rewrites the data files, which can still contain keys after CLUSTER RESET. Otherwise, a restarted node would load
+/// them and claim their slots.
 fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
     let wait_until_idle = |member: &mut Member| {
         wait_for("its files to be written", SAVE_TIMEOUT_MS, interrupt, || {

@@ -1,4 +1,4 @@
-//! What both ways of moving slots share: [atomic migration](super::atomic), and moving [key by key](super::batches).
+//! Types shared by [atomic](super::atomic) and [key-by-key](super::batches) slot migration.
 
 use crate::cluster::Cluster;
 use crate::event::Observer;
@@ -53,7 +53,8 @@ impl Mover<'_> {
             }
             let known = target.view.by_id(&source.node.id).filter(|line| line.is_master());
             let knows_epoch = known.is_some_and(|line| line.config_epoch >= source.node.config_epoch);
-            // A master that has just joined refuses clients for some seconds, also those that the source sends to it.
+            // A master that has just joined rejects clients for a few seconds, including those that the source
+            // redirects to it.
             let is_ready = target.is_state_ok()? || !source.is_state_ok()?;
             Ok((is_ready && knows_epoch && source.knows_master(&target.node.id)).then_some(()))
         })

@@ -52,14 +52,14 @@ pub fn plan(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
         for &replica in round {
             assign_replica(&mut plan.masters, replica, nodes);
         }
-        // Assigning one replica after the other may leave bad hosts for the last ones.
+        // Greedy assignment can leave only poor hosts for the last replicas.
         plan.improve_hosts(nodes);
     }
     Ok(plan)
 }
 
-/// Returns the plan of `redis-cli` before [`Plan::improve_hosts`]. Beginning with the second node that is no master,
-/// each master takes the next nodes that are on another host.
+/// Returns the plan that `redis-cli` makes before [`Plan::improve_hosts`]. Starting from the second non-master node,
+/// each master takes the next nodes that are on a different host.
 pub fn draft_like_redis_cli(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
     let (mut plan, mut free) = choose_masters(nodes, replicas)?;
     let count = plan.masters.len();
@@ -95,7 +95,7 @@ fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(Plan, Vec<usize
     Ok((Plan { masters: masters.collect() }, remaining))
 }
 
-/// The worst case of nodes with the same data on one host.
+/// Which nodes of one shard share a host, in the worst case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SharedHost {
     Replicas,
@@ -159,7 +159,7 @@ fn host_cost(master: &PlannedMaster, nodes: &[Address]) -> usize {
     on_masters_host * nodes.len() * nodes.len() + pairs_on_same_host.sum::<usize>()
 }
 
-/// Assigns a replica to one of the masters with the fewest replicas: to that with the lowest [`host_cost`].
+/// Assigns a replica to the master with the fewest replicas, breaking ties by [`host_cost`].
 fn assign_replica(masters: &mut [PlannedMaster], replica: usize, nodes: &[Address]) {
     let cost_with = |master: &PlannedMaster| {
         let replicas = master.replicas.iter().copied().chain([replica]).collect();

@@ -32,7 +32,7 @@ pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<Holder>>,
     Ok(holders)
 }
 
-/// Plans the repairs of those of the slots that need one. Slots with equal plans are repaired together.
+/// Plans a repair for each of `slots` that needs one. Slots with identical plans are grouped.
 pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec<u16>>, Error> {
     let open = cluster.open_slots();
     let mut plans: BTreeMap<Repair, Vec<u16>> = BTreeMap::new();
@@ -53,8 +53,8 @@ pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec
     Ok(plans)
 }
 
-/// Tells each master the owners of the slots that it imports. Gossip does not change them, so after a failover of the
-/// source, the master believes that the cluster is down.
+/// Tells each master who owns the slots that it is importing. Gossip does not update those slots, so after the source
+/// fails over, the importer believes that the cluster is down.
 pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
     let claims = cluster.claims();
     for master in cluster.masters() {
@@ -84,7 +84,7 @@ pub fn run_all(
     mover: &mut Mover<'_>,
 ) -> Result<(), Error> {
     update_importers(cluster)?;
-    // A finished migration can make its source a replica, which would end its part in other repairs.
+    // Finish migrations last: one can turn its source into a replica, which could then not take part in other repairs.
     let (migrations, others): (Vec<_>, Vec<_>) = plans.iter().partition(|(plan, _)| plan.finish_to.is_some());
     others.into_iter().chain(migrations).try_for_each(|(plan, slots)| run(cluster, plan, slots, mover))
 }
@@ -118,8 +118,8 @@ pub fn run(cluster: &mut Cluster, plan: &Repair, slots: &[u16], mover: &mut Move
     plan.close_on.iter().try_for_each(|&node| cluster.members[node].set_slots(slots, &["STABLE"]))
 }
 
-/// Asks the members again. They have answered at different moments, so slots that were changing their owner can seem to
-/// have none.
+/// Rechecks that no unexpected member owns the slots. Members answered at different times, so slots that were changing
+/// owners may have appeared to have none.
 fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<(), Error> {
     for (at, member) in cluster.members.iter_mut().enumerate() {
         match member.refresh() {
@@ -156,7 +156,7 @@ pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the slots of which a master has keys, and the others.
+/// Splits `slots` into those in which a master has keys and the rest.
 fn split_by_keys(
     cluster: &mut Cluster,
     master: usize,
@@ -166,14 +166,14 @@ fn split_by_keys(
     Ok(slots.into_iter().partition(|_| counts.next() != Some(0)))
 }
 
-/// Makes a master the owner of slots, whoever has been.
+/// Makes a master the owner of `slots`, regardless of their previous owner.
 fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error> {
     let id = cluster.node(owner).id.clone();
     let member = &mut cluster.members[owner];
     member.set_slots(slots, &["NODE", &id])?;
     member.request(&["CLUSTER", "BUMPEPOCH"])?;
     for other in cluster.masters().into_iter().filter(|&other| other != owner) {
-        // If the node refuses, gossip tells it.
+        // A node that rejects the command learns of the change through gossip.
         if let Err(error) = cluster.members[other].set_slots(slots, &["NODE", &id])
             && !error.is_reply()
         {

@@ -1,4 +1,4 @@
-//! What a master needs of its replicas: that they have its writes before a failover, and that there are enough of them.
+//! Checks that a master's replicas are caught up before a failover, and that it has enough of them.
 
 use crate::cluster::Cluster;
 use client::{Address, Auth, Client};
@@ -23,7 +23,8 @@ pub fn wait_caught_up(
     Ok(())
 }
 
-/// Returns the directive that needs more than remains of `replicas` when `leaving` is away.
+/// Returns the directive whose minimum would no longer be met without `leaving`. `replicas` is the current replica
+/// count.
 pub fn lacking(
     cluster: &mut Cluster,
     master: usize,

@@ -1,7 +1,8 @@
-//! Recognizes a master that may lack keys which another node of its shard has, as after a restart without its files.
+//! Detects a master that may be missing keys that another node in its shard has, for example after a restart without
+//! its files.
 //!
-//! An asynchronous master serves again after the node timeout, but until its first write, a replica that returns still
-//! takes over. So it is not enough to wait until it serves.
+//! Waiting until the master is available is not enough. An asynchronous master resumes serving after the node timeout,
+//! but a returning replica still takes over until the master's first write.
 
 use crate::cluster::{Cluster, view_of};
 use client::topology::{Node, View};
@@ -9,7 +10,8 @@ use client::{Auth, Client, Info};
 use protocol::SLOT_COUNT;
 use survey::{Error, InSync, InSyncStatus};
 
-/// Fails if one of these members may lack keys. They would be lost if it gave slots away, or got other keys.
+/// Fails if any of `members` may be missing keys. Those keys would be lost if it gave away slots or received other
+/// keys.
 pub fn require_complete_members(cluster: &mut Cluster, members: &[usize]) -> Result<(), Error> {
     for &member in members {
         let member = &mut cluster.members[member];
@@ -55,7 +57,7 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
     let may_be_former = |node: &Node| node.is_master() && node.slots.is_empty() && is_down(node);
     let lacks_replica = info.number("connected_slaves") < Some(view.replicas_of(&myself.id).count() as u64);
     let holds_back = (lacks_replica || view.members().any(may_be_former)) && holds_back(master, &view);
-    // A replica first asks to continue. `sync_full` also counts backups.
+    // Use the partial sync counters: replicas try a partial sync first, whereas `sync_full` also counts backups.
     let has_had_replica = ["sync_partial_ok", "sync_partial_err"].iter().any(|name| info.text(name) != "0");
     let is_empty_or_old = info.keys() == 0 || info.text("may_lack_data") == "1";
     let is_doubtful = holds_back || is_empty_or_old && !has_had_replica;
@@ -77,6 +79,6 @@ pub fn awaited(master: &mut Client, info: &Info, auth: &Auth) -> Result<Vec<Node
 fn holds_back(master: &mut Client, view: &View) -> bool {
     view.covered() == SLOT_COUNT
         && view.members().all(|node| node.slots.is_empty() || !node.is_suspected())
-        // The user of a backup may not be allowed to ask.
+        // The backup user may not be allowed to run CLUSTER INFO.
         && master.cluster_info().is_ok_and(|info| info.text("cluster_state") != "ok")
 }

@@ -10,7 +10,7 @@ use client::{Address, Info, attribute};
 use std::collections::BTreeMap;
 use survey::{Error, Interrupt, table};
 
-/// A round replaces at most this part of the keys that a target can evict, unless that takes more than [`ROUNDS_MAX`].
+/// A round replaces at most 1/N of a target's evictable keys, unless that would take more than [`ROUNDS_MAX`] rounds.
 const ROUND_DIVISOR: u64 = 4;
 const ROUNDS_MAX: u64 = 16;
 
@@ -20,9 +20,9 @@ pub type Flow<'s> = (usize, usize, &'s [u16]);
 /// A target that may have less free memory than its new keys need.
 pub struct Shortage {
     memory: Memory,
-    /// The memory of each slot that it gets.
+    /// The memory usage of each incoming slot.
     slots: BTreeMap<u16, u64>,
-    /// The part of these that its policy cannot evict.
+    /// The incoming bytes that the target's policy cannot evict.
     lasting_bytes: u64,
 }
 
@@ -32,15 +32,15 @@ struct Memory {
     /// `u64::MAX` without a limit.
     free_bytes: u64,
     dataset_bytes: u64,
-    /// The part of it that belongs to keys with an expiry time. 1 is all.
+    /// The fraction of `dataset_bytes` in keys that have an expiration time.
     volatile_share: f64,
     compresses: bool,
-    /// What the dataset would need without compression, as a multiple of its memory.
+    /// The ratio of the dataset's uncompressed size to its actual size.
     plain_factor: f64,
 }
 
 impl Memory {
-    /// `evicted_by` is the policy that will apply to the keys, unless it is the node's own.
+    /// Reads a node's memory state. `evicted_by` overrides the node's own eviction policy.
     fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<Memory, Error> {
         let info = Info::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);
@@ -70,7 +70,7 @@ impl Memory {
         })
     }
 
-    /// Returns how many of some bytes of this node's keys a policy can evict.
+    /// Estimates how much of `bytes` of this node's keys `policy` can evict.
     fn evictable(&self, bytes: u64, policy: &str) -> u64 {
         match policy.split('-').next() {
             Some("allkeys") => bytes,
@@ -85,19 +85,20 @@ impl Shortage {
         sum(self.slots.values()).saturating_sub(self.memory.free_bytes)
     }
 
-    /// Returns how much fits without evictions, although sizes are estimates, and the keys also fill the backlog.
+    /// Returns how many bytes certainly fit without evictions. Leaves a margin, because sizes are estimates and the
+    /// keys also fill the backlog.
     fn sure_bytes(&self) -> u64 {
         self.memory.free_bytes / 2
     }
 
-    /// Returns the memory that is left for keys that can be evicted, after the moves. `None` if the others do not fit.
+    /// Returns the memory left for evictable keys after the moves, or `None` if the non-evictable keys do not fit.
     fn cache_bytes(&self) -> Option<u64> {
         let memory = &self.memory;
         let evictable_bytes = memory.evictable(memory.dataset_bytes, &memory.policy);
         evictable_bytes.saturating_add(memory.free_bytes).checked_sub(self.lasting_bytes)
     }
 
-    /// Returns the line of a plan, unless the keys are expected to fit.
+    /// Describes the shortage for the plan, or returns `None` if the keys are expected to fit.
     pub fn describe(&self, target: &Address) -> Option<String> {
         let (bytes, policy) = (table::bytes(self.missing_bytes()), &self.memory.policy);
         (self.missing_bytes() > 0).then(|| match self.cache_bytes() {
@@ -126,7 +127,7 @@ fn sum<'b>(bytes: impl IntoIterator<Item = &'b u64>) -> u64 {
     bytes.into_iter().copied().fold(0, u64::saturating_add)
 }
 
-/// Returns the shortages by their targets. Leaves out those whose nodes refuse to be measured.
+/// Returns the shortage of each target. Skips targets if the nodes reject the measurement commands.
 pub fn shortages(
     cluster: &mut Cluster,
     flows: &[Flow<'_>],

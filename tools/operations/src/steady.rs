@@ -26,7 +26,7 @@ pub fn wait_until(
     })
 }
 
-/// Returns the reason why slots cannot be moved or repaired at the moment. Open slots are no reason.
+/// Returns the reason why slots cannot be moved or repaired right now. Open slots do not count as an obstacle.
 pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
     missing_master(cluster)
         .or_else(|| role_in_dispute(cluster))
@@ -35,7 +35,7 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
         .or_else(|| atomic_migration(cluster))
 }
 
-/// Like [`obstacle`], if the user gives up the masters that are gone.
+/// Like [`obstacle`], for when the user has chosen to abandon unreachable masters.
 pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
     running_absent(cluster)
         .or_else(|| reached_absent(cluster))
@@ -50,8 +50,8 @@ pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
     obstacle(cluster).or_else(|| slots(cluster))
 }
 
-/// Returns an obstacle that lasts until it is certain whether an interrupted run has made a node a member. Meanwhile, the
-/// node must not get a new ID: the cluster could learn the present one, and would keep it as a failed node.
+/// Returns a check that reports an obstacle until it is clear whether an interrupted run added the node. Until then,
+/// the node must keep its ID: the cluster could still learn that ID, and would keep it as a failed node.
 pub fn handshake_of(
     address: &Address,
     auth: &Auth,
@@ -60,7 +60,7 @@ pub fn handshake_of(
     Ok(move |cluster: &mut Cluster| {
         let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
-        // The view of the node must be older than those of the members, because its handshake causes theirs.
+        // Read the node's view before the members' views, because its handshake triggers theirs.
         let must_wait = is_in_doubt && (is_meeting(&new) || cluster.members.iter().any(is_meeting));
         (must_wait && new.refresh().is_ok()).then(|| format!("{} is joining the cluster", new.node.address))
     })

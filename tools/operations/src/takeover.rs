@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::{Error, InSync, InSyncStatus, Interrupt};
 
-/// A replica that has heard its master within this time still reaches it.
+/// A replica that has heard from its master within this time is considered still connected.
 const HEARD_S: u64 = 2;
 
-/// A manual failover ends after 5 s.
+/// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const ELECTION_MS: u64 = 6000;
 
 /// A shard whose master does not answer.
@@ -74,7 +74,7 @@ fn candidate(replica: &mut Member) -> Result<Candidate, Error> {
     Ok(Candidate::of(&replica.node, &info, set))
 }
 
-/// Returns the greatest offset of each node in the CLUSTER SHARDS of the members that tell it.
+/// Returns the highest offset that any member reports for each node in CLUSTER SHARDS.
 fn announced_offsets(cluster: &mut Cluster) -> HashMap<String, u64> {
     let mut offsets: HashMap<String, u64> = HashMap::new();
     for member in &mut cluster.members {
@@ -89,7 +89,8 @@ fn announced_offsets(cluster: &mut Cluster) -> HashMap<String, u64> {
     offsets
 }
 
-/// Returns a reason to believe that a master which does not answer still runs, or that a replica has not told all its data.
+/// Returns a reason to believe that an unreachable master is still running, or that a replica has not reported all of
+/// its data.
 pub fn doubt(cluster: &mut Cluster) -> Option<String> {
     let is_replica =
         |owner: &&Node| cluster.find(&owner.id).is_some_and(|member| !cluster.node(member).is_master());
@@ -134,7 +135,7 @@ pub struct Promotion {
     pub master: String,
 }
 
-/// Promotes replicas with the votes of the masters if that is possible, because then no other replica can win as well.
+/// Promotes the replicas, by election if possible, because an election guarantees a single winner.
 pub fn promote(
     cluster: &mut Cluster,
     promotions: &[Promotion],
@@ -150,7 +151,8 @@ pub fn promote(
             let is_done = pending(cluster, promotions).is_ok_and(|pending| pending.is_empty());
             if is_done { Ok(()) } else { Err(String::new()) }
         });
-        // Votes can be withheld for long, after those for a replica that is gone.
+        // Fall back to TAKEOVER on a timeout: masters can withhold votes for a long time after voting for a replica
+        // that has disappeared.
         if !matches!(elected, Err(Error::TimedOut { .. })) {
             return elected;
         }
@@ -171,8 +173,8 @@ fn pending(cluster: &mut Cluster, promotions: &[Promotion]) -> Result<Vec<usize>
     Ok(open.filter_map(follows).collect())
 }
 
-/// Sends all commands before it reads a reply. The first promotions can restore the majority, which would then elect
-/// other replicas than the chosen ones.
+/// Sends CLUSTER FAILOVER to all replicas before reading any reply. Otherwise, the first promotions could restore a
+/// majority, which might elect different replicas from the chosen ones.
 fn fail_over(cluster: &mut Cluster, promotions: &[Promotion], option: &str) -> Result<(), Error> {
     let replicas = pending(cluster, promotions)?;
     for &replica in &replicas {
@@ -184,7 +186,7 @@ fn fail_over(cluster: &mut Cluster, promotions: &[Promotion], option: &str) -> R
     for &replica in &replicas {
         let member = &mut cluster.members[replica];
         let reply = member.client.connection().reply().map_err(|error| error.at(&member.node.address))?;
-        // It may have been elected a moment before.
+        // The replica may have just been elected.
         if let Some(text) = reply.error()
             && !member.refresh().is_ok_and(|()| member.node.is_master())
         {

@@ -28,7 +28,7 @@ impl Batch {
         with_command(&key.raw, payload, |command| self.push(key.slot, command));
     }
 
-    /// Whether the batch must be sent before it can get a command for this database.
+    /// Whether the batch must be sent before a command for `db` can be added.
     pub fn is_due(&self, db: u64) -> bool {
         self.commands.len() >= BATCH_COMMANDS
             || self.bytes.len() >= BATCH_BYTES
@@ -44,7 +44,7 @@ impl Batch {
         self.commands[number].0
     }
 
-    /// Returns the commands with these numbers, as they are sent.
+    /// Returns the encoded commands at the given indexes.
     pub fn select(&self, numbers: &[usize]) -> Vec<u8> {
         numbers
             .iter()
@@ -65,7 +65,7 @@ impl Batch {
 /// The position of the payload in the command of [`with_command`].
 pub const PAYLOAD_AT: usize = 3;
 
-/// Calls `take` with the RESTORE of a key.
+/// Builds a key's RESTORE command and passes it to `take`.
 pub fn with_command<T>(raw: &RawKey<'_>, payload: &[u8], take: impl FnOnce(&[&[u8]]) -> T) -> T {
     let at_ms = raw.expire_at_ms.map(|at_ms| at_ms.to_string());
     let idle = raw.usage.idle_s.map(|seconds| ("IDLETIME", seconds.min(i32::MAX as u64).to_string()));

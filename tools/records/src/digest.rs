@@ -1,6 +1,6 @@
-//! Computes the summary of a value from its content, whatever its encoding, and however it is divided into parts.
+//! Hashes a value's logical content, independently of its encoding and of how it is split into parts.
 //!
-//! Each element gets a hash of 128 bits, and the hashes are added. Where the order counts, an element includes its place.
+//! The 128-bit hashes of all elements are summed. Where order matters, an element's hash includes its position.
 
 use crate::replies::Dump;
 use crate::summary::{Details, Kind, Summary};
@@ -15,7 +15,7 @@ use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
 
-/// No valid HyperLogLog is longer.
+/// The maximum length of a valid HyperLogLog.
 const HYPERLOGLOG_BYTES_MAX: usize = 16 + 2 * hyperloglog::REGISTERS;
 
 /// Hashes a sequence of strings.
@@ -63,7 +63,8 @@ struct Digest {
     details: Details,
 }
 
-/// A HyperLogLog counts with its registers. Its encoding and its cached cardinality can differ between servers.
+/// Hashes a string. A HyperLogLog is hashed by its registers, because its encoding and cached cardinality can differ
+/// between servers.
 fn of_string(text: &[u8]) -> u128 {
     if text.len() <= HYPERLOGLOG_BYTES_MAX && hyperloglog::encoding(text).is_some() {
         let mut dense = text.to_vec();
@@ -131,7 +132,8 @@ impl Digest {
         }
     }
 
-    /// Leaves out the times of consumers and deliveries, and the records of IDMP, which each server keeps by its own clock.
+    /// Hashes a stream's metadata and groups. Omits consumer and delivery times and IDMP records, which depend on each
+    /// server's clock.
     fn add_stream_state(&mut self, stream: &StreamValue) {
         let Digest { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
         let marks = stream.marks();
@@ -172,7 +174,7 @@ impl Digest {
     }
 }
 
-/// The order of members does not count, and numbers count with their values: servers differ in both.
+/// Hashes a JSON document, ignoring member order and number representation, which vary between servers.
 fn of_json(root: View<'_>, tuple: &mut Tuple) -> u128 {
     let (mut sum, mut open) = (0, vec![(0_u128, root)]);
     while let Some((path, value)) = open.pop() {
@@ -237,7 +239,7 @@ fn of_large(form: RawForm, value: &mut dyn Read, supplement: &[u8], expire_at_ms
 
 fn or_unreadable(outcome: Outcome) -> Option<Summary> {
     outcome.unwrap_or_else(|error| {
-        // The reason has no offset, so that it is the same for many keys.
+        // Omit the offset, so that keys with the same problem share one message.
         let reason = match error {
             RdbError::Corrupt { what, .. } => what.to_owned(),
             RdbError::UnknownType { kind, .. } => format!("unknown type {kind}"),

@@ -13,18 +13,18 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use survey::Error;
 
-/// So many keys are read between two reports of progress.
+/// Number of keys read between progress reports.
 const BATCH_KEYS: usize = 2048;
 
 pub struct Export<'e> {
     writer: Writer<&'e mut dyn Write>,
-    /// For errors.
+    /// The file's path, for error messages.
     path: &'e Path,
     dialect: Dialect,
     /// The oldest dialect that holds all keys so far.
     needed: Dialect,
     pub keys: u64,
-    /// Whether a key is the checkpoint of a restore.
+    /// Whether a restore checkpoint was among the keys.
     pub has_checkpoint: bool,
 }
 
@@ -44,14 +44,15 @@ impl<'e> Export<'e> {
         Ok(Export { writer, path, dialect, needed: Dialect::Redis70, keys: 0, has_checkpoint: false })
     }
 
-    /// After an error, returns the dialect with which a new file must begin, if a key does not fit into this one.
+    /// If a key could not be represented in the current dialect, returns the dialect to restart the export with.
     pub fn needed_dialect(&self) -> Option<Dialect> {
         Some(self.needed).filter(|needed| !self.dialect.reads(*needed))
     }
 
-    /// Adds the keys of a database that are in these slots. `progress` gets the number of further keys.
+    /// Adds a database's keys in `slots`. `progress` receives the number of newly added keys.
     ///
-    /// SCAN can return a name twice, and no server loads a file with such keys. So all names are collected first.
+    /// All names are collected and deduplicated first, because SCAN can repeat a name, and servers reject files with
+    /// duplicate keys.
     pub fn add_database(
         &mut self,
         reader: &mut KeyReader,

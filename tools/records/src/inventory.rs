@@ -39,7 +39,7 @@ impl Inventory {
         let Some(summary) = summary else { return Ok(()) };
         self.name.clear();
         self.data.clear();
-        // A single database can have another number on each side.
+        // When a single database is compared, its number can differ between the sides.
         put_number(&mut self.name, if scope.db.is_some() { 0 } else { db });
         self.name.extend_from_slice(key);
         summary.encode(&mut self.data);
@@ -57,7 +57,7 @@ impl Inventory {
         self.add(key.db, &key.raw.key, digest::of_saved(&key.raw, sections), scope)
     }
 
-    /// Adds the keys of the selected database, whose number is `db`. `progress` gets the number of further keys.
+    /// Adds the keys of the currently selected database, `db`. `progress` receives the number of newly read keys.
     pub fn add_live(
         &mut self,
         reader: &mut KeyReader,
@@ -84,7 +84,7 @@ pub struct Mismatch<'m> {
     pub sides: [Option<Summary>; 2],
 }
 
-/// Passes the keys that are not identical to `visit`. Returns the number of the others.
+/// Calls `visit` for each key that differs between the sides. Returns the number of identical keys.
 pub fn pair_keys(
     sides: [&[Inventory]; 2],
     visit: &mut dyn FnMut(Mismatch<'_>) -> Result<(), Error>,

@@ -1,5 +1,8 @@
-//! What `balas backup`, `balas restore` and `balas diff` do for each key. This is apart from `backup`, which the release
-//! build does not optimize.
+//! The per-key code of `balas backup`, `balas restore` and `balas diff`. It is a separate crate because release builds
+//! do not optimize `backup`.
+//!
+//! Start at [`read()`] for RDB files, or [`KeyReader`] for running nodes. A diff reduces each key to a [`Summary`], and
+//! a restore sends keys in a [`Batch`].
 //!
 //! ```text
 //!  RDB file ──▶ read ──┬──────────────────────▶ batch: the commands of a restore

@@ -1,4 +1,4 @@
-//! Reads the keys of a running node with SCAN and DUMP, which also a managed service allows.
+//! Reads a running node's keys with SCAN and DUMP, which even managed services allow.
 //!
 //! It learns the sizes of the keys first, and keeps the replies in flight within the limits of the [`Monitor`].
 
@@ -20,7 +20,7 @@ const SCAN_COUNT_MAX: usize = 1000;
 const FIRST_SCAN_COUNT: usize = 10;
 /// The most keys in one pipeline of DUMP commands.
 const WINDOW_MAX: usize = 512;
-/// The most bytes of names in one pipeline, so that it is sent whole even if the node stops reading.
+/// The limit on key name bytes per pipeline, so that it can be sent completely even if the node stops reading.
 const NAME_BYTES_MAX: usize = 32 << 10;
 /// The approximate size of a key's replies apart from its value or name.
 const OVERHEAD_BYTES: u64 = 32;
@@ -63,7 +63,7 @@ impl Names {
     }
 }
 
-/// Gets the number of a name, and its key.
+/// A callback that receives a key's index and its dump.
 pub(crate) type Visitor<'v> = &'v mut dyn FnMut(usize, Dump<'_>) -> Result<(), Error>;
 
 /// Where a node was in its replication stream while it read some keys.
@@ -128,10 +128,10 @@ enum Step {
     Oversized(usize),
 }
 
-/// After an error other than that of [`KeyReader::select`], it must not be used any more.
+/// Reads keys from one node. It is unusable after any error, except one from [`KeyReader::select`].
 pub struct KeyReader {
     pub client: Client,
-    /// How far the node's clock is ahead of that of this machine.
+    /// How far the node's clock is ahead of the local clock.
     pub clock_offset_ms: i64,
     /// Whether reads leave the LRU and LFU data of the keys alone.
     pub is_untouching: bool,
@@ -149,10 +149,10 @@ pub struct KeyReader {
 }
 
 impl KeyReader {
-    /// Also returns the node's INFO.
+    /// Creates a reader, and also returns the node's INFO.
     pub fn new(mut client: Client, pace: Arc<Pace>) -> Result<(KeyReader, Info), Error> {
         let (asked_ms, info) = (unix_ms(), client.info()?);
-        // The node has read its clock at some time between the question and the answer.
+        // The node read its clock at some point between our request and its reply.
         let offset =
             |us: u64| (us / 1000) as i64 - ((us / 1000) as i64).clamp(asked_ms, unix_ms().max(asked_ms));
         let asks_time = info.is_balas() || info.number("server_time_usec").is_none();
@@ -245,7 +245,7 @@ impl KeyReader {
         Ok(())
     }
 
-    /// Passes the names of the selected database to `visit`, some at a time. A name can come more than once.
+    /// Passes the selected database's key names to `visit` in batches. Names can be repeated.
     ///
     /// The names are filtered here and not with MATCH, so that [`KeyReader::finish_scan`] can count them.
     pub(crate) fn scan(
@@ -276,7 +276,7 @@ impl KeyReader {
             if cursor == b"0" {
                 return Ok(());
             }
-            // The others count when they are read.
+            // Charge only the skipped keys to the rate limit. The others are charged when they are read.
             self.pace.take(count.saturating_sub(wanted.len()));
             let name_bytes = (all.bytes.len() / all.len().max(1)) as u64 + OVERHEAD_BYTES;
             count = ((self.monitor.pipeline_bytes() / name_bytes) as usize)

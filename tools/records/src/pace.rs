@@ -1,10 +1,10 @@
-//! Limits the keys per second that several threads read together.
+//! A keys-per-second rate limiter shared by several threads.
 
 use std::sync::Mutex;
 use std::time::Duration;
 use survey::clock::Stopwatch;
 
-/// The keys of one second are read in at least so many steps.
+/// The minimum number of batches into which one second's keys are divided.
 const STEPS_PER_S: u64 = 20;
 
 pub struct Pace {
@@ -23,12 +23,12 @@ impl Pace {
         }
     }
 
-    /// Returns the most keys that may be read at once.
+    /// Returns the maximum batch size.
     pub(crate) fn step(&self) -> usize {
         self.keys_per_s.map_or(usize::MAX, |rate| (rate / STEPS_PER_S).max(1) as usize)
     }
 
-    /// Waits until so many keys may be read. Time that has passed unused allows no burst.
+    /// Blocks until `keys` keys may be read. Idle time does not accumulate into a burst.
     pub(crate) fn take(&self, keys: usize) {
         let Some(rate) = self.keys_per_s else { return };
         let now_us = self.watch.elapsed_us();

@@ -1,4 +1,4 @@
-//! Reads the keys and functions of an RDB file, and tells which keys are wanted.
+//! Reads the keys and functions of an RDB file, and selects the keys to restore.
 
 use persistence::index_catalog::{self, Catalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
@@ -61,7 +61,7 @@ impl Record<'_> {
 
 pub enum ReadError {
     File(RdbError),
-    /// The error of the function that gets the records.
+    /// An error returned by the visitor callback.
     Visitor(Error),
 }
 
@@ -84,7 +84,7 @@ pub struct End {
     pub other_keys: u64,
 }
 
-/// Passes the records of a file to `visit`. Leaves out the keys of other slots, and of those that Valkey was importing.
+/// Passes a file's records to `visit`. Skips keys outside `slots`, and keys in slots that Valkey was importing.
 pub fn read(
     file: &mut dyn Read,
     pass: Pass<'_>,

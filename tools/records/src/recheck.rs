@@ -9,11 +9,11 @@ use crate::summary::Summary;
 use crate::verdict::{Difference, Rules, Verdict};
 use std::collections::VecDeque;
 
-/// A key differs if it has not changed on either side for this long.
+/// How long a key must be unchanged on both sides before a difference is confirmed.
 const QUIET_MS: u64 = 300;
-/// So many values of each side are remembered.
+/// The number of values remembered per side.
 const SPANS_MAX: usize = 4;
-/// A key that changes differs after so many different readings at the same offset.
+/// The number of conflicting reads at the same offset needed to confirm that a changing key differs.
 const CONFLICTS_MIN: u32 = 2;
 
 pub struct Reading {
@@ -39,12 +39,12 @@ impl Span {
         self.summary.as_ref().is_some_and(|summary| summary.type_name().is_none())
     }
 
-    /// Whether both have certainly existed at the same offset.
+    /// Whether the two spans definitely share a replication offset.
     fn overlaps(&self, other: &Span) -> bool {
         self.first.last.max(other.first.last) <= self.last.first.min(other.last.first)
     }
 
-    /// Whether both can have existed at the same offset.
+    /// Whether the two spans might share a replication offset.
     fn meets(&self, other: &Span) -> bool {
         self.first.history == other.first.history
             && self.first.first <= other.last.last
@@ -52,11 +52,11 @@ impl Span {
     }
 }
 
-/// How much time a key still gets.
+/// How much more effort to spend on rechecking a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     Thorough,
-    /// Many keys have differed already, so two equal readings are enough, and that of the scan counts.
+    /// Many keys already differ, so two matching reads are enough, including the one from the scan.
     Quick,
     /// The key needs a verdict now.
     Last,
@@ -70,7 +70,7 @@ pub struct Suspect {
     scanned: [Option<Summary>; 2],
     /// The latest span of each side comes first.
     spans: [VecDeque<Span>; 2],
-    /// A file is read only once.
+    /// Whether each side is a file, which is read only once.
     is_file: [bool; 2],
     has_changed: [bool; 2],
     fresh_readings: [u32; 2],
@@ -124,12 +124,13 @@ impl Suspect {
             && self.latest().is_some_and(|spans| spans[side].last.first > spans[1 - side].last.last)
     }
 
-    /// Whether a side should be read next. One that is ahead waits for the other, when it has two readings to meet.
+    /// Whether `side` should be read next. A side that is ahead and has two fresh reads waits for the other to catch
+    /// up.
     pub fn wants(&self, side: usize) -> bool {
         !self.is_file[side] && (self.fresh_readings[side] < 2 || !self.is_ahead(side))
     }
 
-    /// Lets both sides be read, because their last readings are too old for a key that changes.
+    /// Marks both sides for rereading, because their last reads are too old for a changing key.
     pub fn begin_anew(&mut self) {
         self.fresh_readings = [0; 2];
     }
@@ -145,7 +146,7 @@ impl Suspect {
         self.has_changed.contains(&true)
     }
 
-    /// `at_ms` is the time on any steady clock.
+    /// Records a read. `at_ms` can come from any monotonic clock.
     pub fn note(&mut self, side: usize, Reading { summary, position, is_large }: Reading, at_ms: u64) {
         self.is_large |= is_large;
         self.fresh_readings[side] += 1;
@@ -188,7 +189,7 @@ impl Suspect {
         pairs.filter(|[a, b]| a.meets(b)).map(|pair| self.compare(rules, pair)).find(Verdict::is_equal)
     }
 
-    /// Whether further readings would hardly change the verdict.
+    /// Whether more reads are unlikely to change the verdict.
     fn is_settled(&self, rules: &Rules, spans: [&Span; 2], stage: Stage) -> bool {
         if stage != Stage::Thorough {
             return spans
@@ -196,7 +197,7 @@ impl Suspect {
                 .zip(&self.scanned)
                 .all(|(span, first)| span.readings >= 2 || span.summary == *first);
         }
-        // By the clock that is ahead, the key or a field may have expired. Then the other side may just be late.
+        // The key or a field may have expired according to the faster clock, in which case the other side is just late.
         let later = Rules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
         spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
             && !self.compare(&later, spans).is_equal()

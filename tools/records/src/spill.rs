@@ -1,4 +1,4 @@
-//! Groups any number of records by their names in little memory, through a temporary file.
+//! Groups any number of records by name with little memory, by spilling them to a temporary file.
 //!
 //! A record goes to one of [`BUCKETS`] by the hash of its name. Then one bucket after the other is loaded and sorted.
 
@@ -10,14 +10,14 @@ use survey::Error;
 use twox_hash::XxHash3_64;
 
 const BUCKETS: usize = 256;
-/// A bucket keeps this much in memory, so few records need no file.
+/// The bytes buffered per bucket. Small inputs therefore need no file.
 const CHUNK_BYTES: usize = 16 << 10;
-/// A larger bucket is read several times, each time for a part of its names.
+/// The memory limit for loading a bucket. A larger bucket is read in several passes, each for a subset of its names.
 const LOADED_BYTES: u64 = 16 << 20;
 
 #[derive(Default)]
 struct Bucket {
-    /// The places of its earlier records in the file.
+    /// The file ranges that hold the bucket's spilled records.
     chunks: Vec<Range<u64>>,
     recent: Vec<u8>,
 }
@@ -25,7 +25,7 @@ struct Bucket {
 #[derive(Default)]
 pub(crate) struct Spill {
     buckets: Vec<Bucket>,
-    /// It has no name, so it disappears with the process.
+    /// The spill file. It is anonymous, so it disappears when the process exits.
     file: Option<File>,
     file_bytes: u64,
 }
@@ -98,7 +98,7 @@ impl Spill {
     }
 }
 
-/// Gets a name, and the data of its records, each with the tag of its spill.
+/// A callback that receives a name and its records' data, each paired with the tag of its spill.
 type Visitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Error>;
 
 /// Calls `visit` once for each name in the spills, which come with tags.

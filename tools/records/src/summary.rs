@@ -1,4 +1,4 @@
-//! What a comparison needs to know of a key, in a few bytes.
+//! A compact summary of a key, used for comparisons.
 
 use crate::spill::{put_number, take_number};
 use keyspace::Type;
@@ -25,12 +25,12 @@ pub struct Summary {
     pub(crate) details: Details,
 }
 
-/// What only few keys have.
+/// The parts of a summary that most keys do not need.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Details {
     /// The name of an opaque type, or why the key is unreadable.
     pub text: String,
-    /// The groups of a stream with their pending entries.
+    /// The hash of a stream's consumer groups and their pending entries.
     pub groups: u128,
     /// The number of entries ever added to a stream, and its greatest deleted ID. A Redis 6 master lacks both.
     pub counters: u128,
@@ -39,7 +39,7 @@ pub(crate) struct Details {
     pub bookkeeping: u128,
     /// The fields that expire, sorted by their hashes.
     pub timed: Vec<(u128, i64)>,
-    /// The key ends with the last of them.
+    /// Whether all fields expire, so that the key disappears with the last one.
     pub are_all_timed: bool,
 }
 

@@ -42,11 +42,12 @@ pub struct Rules {
     pub tolerance_ms: u64,
 }
 
-/// A smaller difference between two clocks can be an error of the measurement.
+/// Clock skew below this may be just measurement error.
 const SKEW_MS_MIN: u64 = 1000;
 
 impl Rules {
-    /// A tool that copies the remaining TTL to a server with another clock shifts the expiry time, but keeps the lifetime.
+    /// Whether two expiration times match within the tolerance. Allows for clock skew, because a tool that copies the
+    /// remaining TTL shifts the absolute time.
     fn is_near(&self, a_ms: i64, b_ms: i64) -> bool {
         let skew_ms = self.now_ms[0] - self.now_ms[1];
         a_ms.abs_diff(b_ms) <= self.tolerance_ms

@@ -1,6 +1,6 @@
-//! What a command says after Ctrl-C, SIGTERM or SIGHUP: the state that it leaves, and how to finish or undo it.
+//! The message printed after Ctrl-C, SIGTERM or SIGHUP: the state that the command left, and how to finish or undo it.
 //!
-//! A signal can end the process from another thread, so the text belongs to the process.
+//! The message is global, because a signal can end the process from another thread.
 
 use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -39,7 +39,8 @@ pub fn print() {
     print_and(|| ());
 }
 
-/// Prints the text and runs `end_process`. Until that returns, the command cannot get to a step that would make the text untrue.
+/// Prints the message and runs `end_process`. Until that returns, the command cannot advance to a step that would
+/// invalidate the message.
 pub(crate) fn print_and(end_process: impl FnOnce()) {
     // The lock is held meanwhile, so that no other thread ends the process too early.
     let mut texts = texts();

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 /// The endpoint of a node that has no host name, with `cluster-preferred-endpoint-type hostname`.
 pub(crate) const NO_HOSTNAME: &str = "?";
 
-/// CLUSTER SLOTS repeats the nodes of a shard for each range of slots, so with more ranges it is not asked for.
+/// CLUSTER SLOTS is skipped if there are more slot ranges than this, because it repeats a shard's nodes for every
+/// range.
 const RANGES_MAX: usize = 1000;
 
 #[derive(Default)]
@@ -16,7 +17,7 @@ pub struct ClusterView {
     pub at_ms: u64,
     pub view: View,
     pub signature: String,
-    /// Equal for two views if they have the same address for each node.
+    /// A fingerprint of all node addresses, for comparing views.
     pub addresses: String,
     /// `INFO bus`, which only Balas has.
     pub bus: Info,
@@ -24,11 +25,12 @@ pub struct ClusterView {
     pub is_loopback_only: bool,
     /// The addresses that this node gives to clients, by the IDs of the masters. Empty without CLUSTER SLOTS.
     pub endpoints: HashMap<String, Address>,
-    /// The IDs of the nodes of each shard, if a master has been replaced. CLUSTER NODES does not tell by which node.
+    /// The node IDs in each shard. Fetched only if a master has been replaced, because CLUSTER NODES does not show its
+    /// successor.
     pub shards: Vec<Vec<String>>,
-    /// The host name that this node gives to clients for itself, if it has no IP address here.
+    /// The hostname that this node announces to clients, if it does not resolve on this machine.
     pub unresolved_name: Option<String>,
-    /// The Unix time of the first unanswered ping, by the IDs of the nodes.
+    /// The Unix time of the first unanswered ping to each node, by node ID.
     pub unanswered_since_ms: HashMap<String, u64>,
 }
 
@@ -51,7 +53,7 @@ impl ClusterView {
         })
     }
 
-    /// Asks for the links of the bus, the endpoints and the shards. `info` is that of the node.
+    /// Fetches the bus links, endpoints and shards. `info` is the node's INFO.
     pub fn complete(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
         let listeners = info.numbered("listener").filter(|(_, line)| !line.starts_with("name=unix"));
         let fields = listeners.flat_map(|(_, line)| line.split(','));
@@ -83,8 +85,8 @@ impl ClusterView {
         Ok(())
     }
 
-    /// Returns where this node sends the clients of a master. The announced host name counts as the IP address, because
-    /// nodes may prefer either.
+    /// Returns the address to which this node redirects clients for `master`. An announced hostname is normalized to
+    /// the IP address, because nodes may prefer either.
     pub fn redirect_to(&self, master: &Node) -> Address {
         let given = self.endpoints.get(&master.id).unwrap_or(&master.address);
         let is_alias = given.host.is_empty() || Some(&given.host) == master.hostname.as_ref();

@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-/// The parts that a poll collects in addition to the figures of the nodes.
+/// The optional details that a poll collects in addition to the node metrics.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// For all nodes, whatever `node` is.
+    /// Collect p99 latency. This applies to all nodes, regardless of `node`.
     pub p99: bool,
     /// Compare the users, directives, libraries and indexes of all nodes.
     pub setup: bool,
@@ -14,7 +14,7 @@ pub struct Request {
     pub slow_log: bool,
     pub hot_slots: bool,
     pub hot_keys: bool,
-    /// Collect them only from the node with this [`id`](super::Node::id).
+    /// Collect details only from the node with this [`id`](super::Node::id).
     pub node: Option<String>,
 }
 
@@ -26,19 +26,19 @@ pub struct Part<Row> {
     pub notes: Vec<String>,
 }
 
-/// The sums of one command over the nodes. The recent figures are `None` in the first poll that asks for them.
+/// One command's statistics, summed over all nodes. Rates are `None` in the first poll that requests them.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct CommandRow {
     /// Such as `get` or `client|list`.
     pub name: String,
     /// It is one of the [`MONITORING_COMMANDS`](crate::MONITORING_COMMANDS), whoever has sent it.
     pub is_monitoring: bool,
-    /// Since the start of the nodes.
+    /// The number of calls since the nodes started.
     pub calls: u64,
     pub calls_per_s: Option<f64>,
     /// Calls that were rejected or have failed.
     pub errors_per_s: Option<f64>,
-    /// The time in this command. 1 is one core.
+    /// The CPU time spent in this command, in cores.
     pub cpu: Option<f64>,
     pub mean_us: Option<f64>,
     pub p99_us: Option<u64>,
@@ -84,13 +84,13 @@ pub struct SlotRow {
     pub node: String,
     pub slot: u16,
     pub keys: u64,
-    /// 1 is one core.
+    /// CPU usage, in cores.
     pub cpu: Option<f64>,
     pub net_in_bytes_per_s: Option<f64>,
     pub net_out_bytes_per_s: Option<f64>,
 }
 
-/// The figures are the sums over the node's last run of HOTKEYS.
+/// A hot key, with its totals from the node's last HOTKEYS run.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct KeyRow {
     /// The address of the node.

@@ -1,11 +1,11 @@
-//! The errors of the commands, with texts for the user.
+//! The error type shared by the tools, with user-facing messages.
 
 use crate::table::plural;
 use client::{Address, ClientError, NodeError};
 use std::io;
 use std::path::PathBuf;
 
-/// The codes of the errors during a failover, a migration, a restart or a slow script.
+/// The error codes that occur during a failover, migration, restart or slow script.
 #[rustfmt::skip]
 const TEMPORARY_CODES: [&str; 13] = [
     "ASK", "BUSY", "CLUSTERDOWN", "IOERR", "LOADING", "MASTERDOWN", "MOVED", "NOMASTERLINK", "NOREPLICAS", "READONLY",
@@ -26,7 +26,7 @@ pub enum Error {
     /// The options forbid a loss, or the user has declined a part of the work.
     #[error("{0}")]
     NotApproved(String),
-    /// A node is in a state that can end by itself, as during a failover.
+    /// A node is in a transient state, such as a failover.
     #[error("{address} {reason}")]
     NotReady { address: Address, reason: String },
     /// A node is in a state that the user must change.
@@ -75,7 +75,7 @@ impl Error {
         self.reply().is_some()
     }
 
-    /// Whether the cause is known to end by itself.
+    /// Whether the error is known to be transient.
     pub fn is_temporary(&self) -> bool {
         match self {
             Error::NotReady { .. } => true,
@@ -87,8 +87,8 @@ impl Error {
         }
     }
 
-    /// Whether another attempt is known to fail, too. A reply with the code `ERR` is neither this nor temporary: CLUSTER
-    /// SETSLOT and MIGRATE use that code also during a failover.
+    /// Whether a retry is certain to fail. An `ERR` reply is neither permanent nor temporary, because CLUSTER SETSLOT
+    /// and MIGRATE also use that code during a failover.
     pub fn is_permanent(&self) -> bool {
         !self.is_temporary() && !matches!(self, Error::Node(error) if error.cause.code() == "ERR")
     }

@@ -1,5 +1,6 @@
-//! Finds failovers, restarts and outages by comparing each overview with the one before it. Of the time before the survey,
-//! each node tells its start and its last failover, and the cluster since when a node does not answer.
+//! Detects failovers, restarts and outages by comparing consecutive overviews. Events from before the survey are
+//! derived from each node's start time and last failover, and from how long the cluster has been unable to reach a
+//! node.
 
 use super::layout::{Layout, listed};
 use super::overview::{Event, Node, Overview, Role, State};
@@ -18,11 +19,11 @@ const TOGETHER_MS: u64 = 60_000;
 
 /// A node in the last overview.
 struct Seen {
-    /// While it is being asked, it has its earlier state.
+    /// The node, which keeps its previous state while a query is pending.
     node: Node,
     /// The address of the first node of its shard.
     master: String,
-    /// The last one that it has reported.
+    /// The last run ID that the node reported.
     run_id: Option<String>,
 }
 
@@ -82,7 +83,7 @@ impl Events {
         }
     }
 
-    /// `starts` are the ages and addresses of nodes.
+    /// Adds startup events. `starts` has each node's uptime and address.
     fn add_starts(&mut self, overview: &Overview, mut starts: Vec<(Reverse<u64>, String)>) {
         starts.sort();
         let mut rest = &starts[..];

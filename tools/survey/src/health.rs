@@ -47,7 +47,8 @@ fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
     Shard { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
 }
 
-/// Takes the status of replicas from the set of their master. Stock replicas and those outside a cluster do not know it.
+/// Derives each replica's status from its master's in-sync set. Stock replicas and those outside a cluster do not know
+/// their own status.
 fn mark_members(nodes: &mut [Node]) {
     let [Node { role: Role::Master, in_sync: Some(master), .. }, replicas @ ..] = nodes else { return };
     if master.status == InSyncStatus::Off {
@@ -66,7 +67,7 @@ fn mark_members(nodes: &mut [Node]) {
     }
 }
 
-/// Offsets from different polls say nothing about the lag.
+/// Returns a replica's lag, but only if both samples come from the same poll.
 fn lag_bytes(replica: &Sample, master: &Sample) -> Option<u64> {
     table::lag_bytes(&replica.info, &master.info)
         .filter(|_| replica.at_ms.abs_diff(master.at_ms) <= SAME_POLL_MS)
@@ -125,7 +126,7 @@ fn state_of(info: &Info, has_failed: bool) -> (State, Option<String>) {
     }
 }
 
-/// Returns `None` without an HTTP port, and for a host that is more than a name or an IP address.
+/// Returns a node's dashboard URL, or `None` if it has no HTTP port or its host contains unexpected characters.
 fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
     let port = section.text("http_port").parse::<u16>().ok().filter(|port| *port != 0)?;
     let scheme = if section.text("http_tls") == "1" { "https" } else { "http" };

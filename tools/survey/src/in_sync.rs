@@ -3,10 +3,11 @@
 use client::{Info, printable};
 use serde::Serialize;
 
-/// The default is an asynchronous node, which includes all nodes that lack the fields.
+/// A node's synchronous replication state. The default is asynchronous, which also applies to nodes without these INFO
+/// fields.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize)]
 pub struct InSync {
-    /// The setting of this node. That of the master decides for its shard.
+    /// This node's setting. The master's setting determines the mode of the shard.
     pub mode: ReplicationMode,
     pub status: InSyncStatus,
     /// The replicas in the set: their IDs in a cluster, and otherwise their addresses.
@@ -90,7 +91,7 @@ impl InSync {
         }
     }
 
-    /// Whether the node with this INFO has synchronous replication, in use or not.
+    /// Whether the node supports synchronous replication, enabled or not.
     pub fn is_supported(info: &Info) -> bool {
         !info.text("in_sync_status").is_empty()
     }

@@ -9,22 +9,22 @@ use std::collections::BTreeMap;
 /// How long a node tracks keys after [`Survey::start_key_tracking`](super::Survey::start_key_tracking).
 pub const KEY_TRACKING_S: u64 = 10;
 
-/// The most rows of a part, from one node and from all.
+/// The maximum number of rows in a table, both per node and in total.
 pub(crate) const ROWS_MAX: usize = 500;
 
 /// With more clients, CLIENT LIST would stop a node for too long.
 const CLIENTS_MAX: u64 = 20_000;
 
-/// CLIENT LIST is repeated after this time for each client, so that its share of a node's time is constant.
+/// The delay between CLIENT LIST calls, per connected client. This keeps the load on the node constant.
 const PAUSE_PER_CLIENT_MS: u64 = 1;
 
 /// The time between two requests for the counters of all slots.
 const SLOTS_PAUSE_MS: u64 = 3000;
 
-/// The pages of a dashboard ask for different parts. The counters of a part are dropped after this time without a request.
+/// How long counters are kept without being requested. Different dashboard pages request different details.
 pub(crate) const UNREQUESTED_MS: u64 = 15_000;
 
-/// The most bytes of a name, a key or a command.
+/// The maximum length of a name, key or command.
 const TEXT_BYTES_MAX: usize = 256;
 
 type Rows<Row> = Result<Part<Row>, ClientError>;
@@ -77,7 +77,7 @@ impl Inspector {
         })
     }
 
-    /// `connected` is 0 if INFO is refused, so the pause also depends on the reply.
+    /// Reads CLIENT LIST. The next delay is based on the reply, because `connected` is 0 if INFO is denied.
     fn read_clients(&mut self, link: &mut Link, connected: u64) -> Result<(), ClientError> {
         if connected > CLIENTS_MAX {
             self.clients = missing(format!(
@@ -85,7 +85,7 @@ impl Inspector {
             ));
             return Ok(());
         }
-        // These remain if the reply is too large, or does not arrive.
+        // Set fallback values, in case the reply is too large or never arrives.
         self.clients = missing("CLIENT LIST failed".into());
         self.clients_due_ms = link.now_ms() + CLIENTS_MAX * PAUSE_PER_CLIENT_MS;
         let list = link.optional(&["CLIENT", "LIST"])?.map(|reply| reply.text());
@@ -107,7 +107,7 @@ impl Inspector {
         Ok(())
     }
 
-    /// The counters are sums since the start. A slot that has just become hot is found only in their differences.
+    /// Reads the hot slots. Counters are cumulative, so a newly hot slot shows up only in the deltas between polls.
     fn read_slots(&mut self, link: &mut Link) -> Rows<SlotRow> {
         let reply = match link.optional(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"])? {
             Ok(reply) => reply,

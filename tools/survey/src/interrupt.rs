@@ -9,7 +9,7 @@ use signal_hook::iterator::Signals;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
-/// The command checks an [`Interrupt`], so a signal need not end the process.
+/// Whether the command checks an [`Interrupt`], in which case a signal need not end the process.
 static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
 static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
 
@@ -24,7 +24,7 @@ struct Received {
 }
 
 impl Interrupt {
-    /// Installs the signal handlers. From then on, the signals end the process only at a question.
+    /// Installs the signal handlers. From then on, a signal ends the process only during a prompt.
     pub fn catch_signals() -> Result<Interrupt, Error> {
         let interrupt = Interrupt::default();
         let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
@@ -44,7 +44,8 @@ impl Interrupt {
         Ok(interrupt)
     }
 
-    /// Prints the [`aftermath`] when a signal ends the process, also before or without [`Interrupt::catch_signals`].
+    /// Arranges to print the [`aftermath`] message if a signal ends the process, even without
+    /// [`Interrupt::catch_signals`].
     pub fn explain_signals() -> Result<(), Error> {
         let mut signals =
             take_over([SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)))?;

@@ -1,5 +1,8 @@
-//! Finds the nodes of a deployment and asks them: continuously for `balas top` and the dashboard, and once for the
-//! commands that check or change it.
+//! Discovers and polls the nodes of a deployment: continuously for `balas top` and the dashboard, and once for commands
+//! that check or change it.
+//!
+//! Start at [`Survey::poll`], which takes a [`Request`] and returns an `Overview` of nodes, metrics and problems. This
+//! crate also defines the tools' shared `Error` type.
 //!
 //! ```text
 //!  Survey ──▶ pool ──▶ probe ──▶ link      one thread asks one node; the probe keeps the connection
@@ -13,8 +16,8 @@
 //!    └──▶ health, merge, events ──▶ Overview
 //! ```
 //!
-//! A poll waits only for nodes that answered the last time, and only for a limited time. A late answer is part of a
-//! later poll. Between polls, nothing is sent.
+//! A poll waits for a limited time, and only for nodes that answered the previous poll. Late replies are included in a
+//! later poll. Nothing is sent between polls.
 
 #![forbid(unsafe_code)]
 
@@ -108,7 +111,7 @@ impl Survey {
         for auth in [&mut logins.servers, &mut logins.sentinels] {
             auth.socket.timeouts = Timeouts { connect: TIMEOUT, io: TIMEOUT };
             auth.socket.reply_limit = Some(REPLY_LIMIT);
-            // Each answer of a live survey names its node, and the connections stay open.
+            // A live survey needs no identity checks: each reply identifies its node, and connections stay open.
             auth.known_nodes = None;
         }
         Survey::with_scope(seed, logins, Scope::Live)
@@ -130,15 +133,15 @@ impl Survey {
         }
     }
 
-    /// Outside a cluster, every user who may run PSYNC can announce any address as a replica, and would get the login
-    /// of the survey. With this, the replicas of the first node are shown as it reports them, and are not asked.
+    /// Shows the seed's replicas as the seed reports them, without connecting to them. Outside a cluster, any user who
+    /// may run PSYNC can announce an arbitrary replica address, which would then receive the survey's credentials.
     pub fn without_login_at_replicas(mut self) -> Survey {
         self.discovery.distrust_replicas();
         self
     }
 
-    /// Lets the next query to each server that answers send HOTKEYS START. This is the only command of a survey that
-    /// changes a node. The tracking ends after [`KEY_TRACKING_S`].
+    /// Sends HOTKEYS START with the next query to each reachable server. This is the only survey command that changes a
+    /// node. Tracking stops after [`KEY_TRACKING_S`].
     pub fn start_key_tracking(&mut self) {
         self.targets.values_mut().for_each(Target::request_key_tracking);
     }
@@ -151,8 +154,8 @@ impl Survey {
         }
     }
 
-    /// Asks all nodes, also those that their answers reveal. Returns when they have answered, or after `patience`.
-    /// With a second of patience, a node that has stopped answering is shown as such at once.
+    /// Queries all nodes, including newly discovered ones. Returns when they have answered or `patience` has elapsed.
+    /// One second is enough to detect an unresponsive node within the same poll.
     pub fn poll(&mut self, request: &Request, patience: Duration) -> Overview {
         self.ask_all(request, patience);
         let used: BTreeSet<&Address> = self.layout.members().filter_map(|m| m.target.as_ref()).collect();
@@ -182,7 +185,7 @@ impl Survey {
             self.layout.members().filter_map(|member| Some((member.target.as_ref()?, Some(member))));
         let view_pause_ms = self.layout.view_pause_ms();
         let mut awaited = BTreeSet::new();
-        // The seed is asked even if it is no member, because all other addresses can become invalid.
+        // Always query the seed, even if it is not a member, because all other addresses can become invalid.
         for (address, member) in members.chain([(&self.seed, None)]) {
             if !asked.insert(address.clone()) {
                 continue;

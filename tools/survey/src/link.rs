@@ -13,13 +13,13 @@ pub(crate) const CLIENT_NAME: &str = "balas-survey";
 /// Enough for CLIENT LIST with the most clients that a survey lists.
 pub const REPLY_LIMIT: ReplyLimit = ReplyLimit { bytes: 16 << 20, time: Duration::from_secs(15) };
 
-/// How long a command is not repeated after NOPERM or WRONGPASS, which a node counts and logs.
+/// The delay before retrying after NOPERM or WRONGPASS, which nodes count and log.
 pub(crate) const DENIED_PAUSE_MS: u64 = 30_000;
 
-/// The same after ERR, such as for an unknown command.
+/// The delay before retrying after ERR, for example for an unknown command.
 const ERROR_PAUSE_MS: u64 = 5_000;
 
-/// Tells another thread since when a link waits for its node.
+/// The time at which a link began waiting for its node, readable from other threads.
 #[derive(Clone)]
 pub struct Waiting(Arc<AtomicU64>);
 
@@ -35,7 +35,7 @@ impl Waiting {
     }
 }
 
-/// The error reply to a command that a survey can do without.
+/// An error reply to an optional command.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     pub is_denied: bool,
@@ -43,21 +43,21 @@ pub struct Refusal {
     pub reason: String,
 }
 
-/// The outer error ends the connection, and the inner one does not.
+/// The result of an optional command. The outer error ends the connection, and the inner one does not.
 pub(crate) type Optional<T> = Result<Result<T, Refusal>, ClientError>;
 
 pub struct Link {
     pub address: Address,
-    /// The first one that the node accepts is used.
+    /// The credentials to try, in order.
     logins: Vec<Auth>,
     clock: Stopwatch,
     pub waiting: Waiting,
     pub client: Option<Client>,
     /// The commands that were refused, with the time of the next attempt.
     refusals: HashMap<String, (Refusal, u64)>,
-    /// The same for the login.
+    /// The last login error, with the time of the next attempt.
     wrong_password: Option<(String, u64)>,
-    /// The user that the login has named, until the node refuses ACL DRYRUN.
+    /// The authenticated username. Cleared if the node rejects ACL DRYRUN.
     user: Option<String>,
     /// The ID of the connection in CLIENT LIST.
     pub client_id: Option<u64>,
@@ -191,8 +191,8 @@ impl Link {
         Ok(Err(refusal))
     }
 
-    /// Like [`Link::optional`], for a command that only administrators should be allowed. A user who may run ACL DRYRUN
-    /// asks first, and so leaves no denial in ACL LOG.
+    /// Like [`Link::optional`], for admin commands. Checks with ACL DRYRUN first if permitted, to avoid leaving a
+    /// denial in ACL LOG.
     pub fn privileged(&mut self, args: &[&str]) -> Optional<Value> {
         if let Some(user) = self.user.clone() {
             match self.optional(&[&["ACL", "DRYRUN", &user], args].concat())? {
@@ -231,12 +231,12 @@ pub(crate) fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
     reply.items().chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
 }
 
-/// Returns a value of a reply that is a map.
+/// Looks up `name` in a map reply.
 pub(crate) fn field<'a>(reply: &'a Value, name: &str) -> Option<&'a Value> {
     pairs(reply).find(|(key, _)| key.bytes() == Some(name.as_bytes())).map(|(_, value)| value)
 }
 
-/// Returns a reply that is an integer and not negative.
+/// Converts a reply to a non-negative integer.
 pub(crate) fn count(reply: &Value) -> Option<u64> {
     reply.integer().and_then(|number| u64::try_from(number).ok())
 }

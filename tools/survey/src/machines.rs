@@ -1,13 +1,14 @@
-//! How the shards lie on machines, and the failovers that spread their masters. A machine is the host of an address.
+//! Analyzes how shards are placed on machines, and plans failovers that spread the masters. Machines are identified by
+//! host.
 
 use client::topology::{Node, View};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
-/// With fewer masters, the remaining ones are no majority if one fails, so they cannot elect a new master.
+/// The minimum number of masters for failover. With fewer, one failure leaves no majority to elect a replacement.
 pub const MASTERS_MIN: usize = 3;
 
-/// Whether so many of the masters with slots can elect a replica.
+/// Whether `part` out of `masters` voters is enough to elect a replica.
 pub fn is_majority(part: usize, masters: usize) -> bool {
     2 * part > masters
 }
@@ -38,8 +39,8 @@ pub fn masters_per_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> BT
     counts
 }
 
-/// Returns for each shard the node that should be its master, so that no other choice is more even. A master is replaced
-/// only if that is necessary, and never by a replica with `cluster-replica-no-failover`.
+/// Chooses a master for each shard so that masters are spread as evenly as possible. A master is replaced only if
+/// necessary, and never by a replica with `cluster-replica-no-failover`.
 pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
     let mut masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
     loop {

@@ -1,4 +1,4 @@
-//! Joins the parts that were collected on request from all nodes.
+//! Merges the optional details collected from all nodes.
 
 use super::details::{CommandRow, Part, Request};
 use super::inspect::{Parts, ROWS_MAX, heat};
@@ -10,7 +10,7 @@ use super::target::Targets;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The note for a node whose last answer is that to another request.
+/// The note shown for a node whose latest reply was to a different request.
 const PENDING: &str = "waiting for the reply";
 
 /// The addresses of the chosen nodes, with their samples if they answer.

@@ -65,7 +65,7 @@ pub struct Progress {
     pub slots: usize,
     /// The keys that have been sent, or have arrived.
     pub keys: u64,
-    /// The target does not know it.
+    /// The total number of keys, which only the source knows.
     pub keys_total: Option<u64>,
     pub bytes: u64,
     pub elapsed_ms: u64,

@@ -1,4 +1,4 @@
-//! Joins what the two nodes of each running atomic migration say about it.
+//! Merges the source's and target's reports on each running atomic migration.
 
 use super::layout::{Layout, listed};
 use super::overview::Migration;
@@ -8,7 +8,7 @@ use crate::migration::{GRANTED, Progress};
 use crate::table::plural;
 use std::collections::BTreeMap;
 
-/// A hand-over takes milliseconds. After this time, it waits for a node.
+/// A handover normally takes milliseconds. One that lasts this long is stuck waiting for a node.
 const HAND_OVER_S_MAX: u64 = 3;
 
 /// Returns the running migrations, in the order of their sources and targets.
@@ -25,7 +25,7 @@ pub(crate) fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
     migrations
 }
 
-/// Adds what the node at `own` says. The word of the source counts more than that of the target.
+/// Adds the reports from the node at `own`. The source's report takes precedence over the target's.
 fn add_reports(
     by_name: &mut BTreeMap<String, Migration>,
     own: &str,

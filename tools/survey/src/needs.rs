@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// A command that the Sentinels send.
 pub struct Need {
-    /// Its name, with the subcommand.
+    /// The command name, including any subcommand.
     pub name: &'static str,
     arguments: &'static [&'static str],
     /// Only SENTINEL FAILOVER … COORDINATED needs it.
@@ -72,7 +72,7 @@ impl Needs {
         let clients = clients.text();
         let mut users = users_of(&clients, |name| name.starts_with("sentinel-") && name.ends_with("-pubsub"));
         if users.is_empty() {
-            // Sentinels work without a name, if they may not set one.
+            // Sentinels that may not run CLIENT SETNAME connect without a name.
             for user in users_of(&clients, str::is_empty) {
                 let mut may_run = |need| needs.may_run(link, &user, &need);
                 if may_run(need("CLIENT SETNAME", &["name"]))? == Some(false)
@@ -88,7 +88,7 @@ impl Needs {
         needs.find_denials(link, &users, OF_SERVERS).map(|()| needs)
     }
 
-    /// Is about the commands of the other Sentinels.
+    /// Checks that a Sentinel accepts the commands that other Sentinels send to it.
     pub(crate) fn of_sentinel(link: &mut Link) -> Result<Needs, ClientError> {
         let mut needs = Needs::default();
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST"])? else { return Ok(needs) };
@@ -96,7 +96,7 @@ impl Needs {
         needs.find_denials(link, &users, OF_SENTINELS).map(|()| needs)
     }
 
-    /// Returns `None` if the node refuses the question.
+    /// Runs a command. If the node rejects it, records the reason and returns `None`.
     fn ask(&mut self, link: &mut Link, question: &[&str]) -> Result<Option<Value>, ClientError> {
         let reason = match link.optional(question) {
             Ok(Ok(reply)) => return Ok(Some(reply)),
@@ -160,7 +160,7 @@ impl Needs {
     }
 }
 
-/// Returns the users of the clients in CLIENT LIST that have such a name.
+/// Returns the usernames of the clients in CLIENT LIST whose names satisfy `has_name`.
 fn users_of(clients: &str, has_name: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let named = clients.lines().filter(|line| has_name(attribute(line, ' ', "name").unwrap_or_default()));
     named.filter_map(|line| attribute(line, ' ', "user")).map(str::to_owned).collect()

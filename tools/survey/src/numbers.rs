@@ -4,13 +4,13 @@ use super::layout::Member;
 use super::overview::Shard;
 use std::collections::{BTreeSet, HashMap};
 
-/// The number of the last shard of each node, by its ID.
+/// The most recent shard number of each node, by node ID.
 #[derive(Default)]
 pub(crate) struct ShardNumbers(HashMap<String, usize>);
 
 impl ShardNumbers {
-    /// A shard keeps the number of its nodes. New shards get the free numbers in the order of their lowest addresses, so
-    /// that a later survey, or one from another node, finds the same ones.
+    /// Numbers the shards. A shard keeps the number that its nodes had before. New shards take free numbers in order of
+    /// their lowest address, so that independent surveys agree.
     pub(crate) fn assign(&mut self, shards: &mut [Shard<Member>]) {
         let mut shards: Vec<&mut Shard<Member>> = shards.iter_mut().collect();
         shards.sort_by_cached_key(|shard| {

@@ -15,7 +15,7 @@ use client::topology::{Node, View};
 use client::{Address, Auth, Client, Info};
 use std::time::Duration;
 
-/// Ends the wait for nodes that keep sending, and so never run into a timeout.
+/// The overall deadline, for nodes that keep sending data and so never hit a read timeout.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 impl Survey {
@@ -27,7 +27,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Whether a node has ever refused a client or evicted a key. Only a second answer tells whether it still does.
+    /// Whether any node has ever rejected a client or evicted a key. A second poll is needed to see whether it still
+    /// does.
     pub fn needs_rates(&self) -> bool {
         let has_counted = |info: &Info| {
             error_counts(info).next().is_some()
@@ -65,7 +66,7 @@ impl Survey {
         Survey::take(seed, logins.clone(), scope)?.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
     }
 
-    /// Returns the nodes of any deployment, and why there may be more.
+    /// Surveys any kind of deployment. Also returns a problem if the node list may be incomplete.
     pub fn of_any(seed: &Address, logins: &Logins) -> Result<(Overview, Option<Problem>), Error> {
         let mut survey = Survey::take(seed, logins.clone(), Scope::Live)?;
         Ok((survey.overview(&Request::default()), survey.layout.doubt))
@@ -131,8 +132,8 @@ impl Survey {
         Ok(&answer(&self.targets, address)?.info)
     }
 
-    /// Gives away the connection to an address, with its CLUSTER NODES. Returns `None` if the address was not asked, or
-    /// its connection is gone.
+    /// Takes the connection to `address` and its CLUSTER NODES view. Returns `None` if the address was not queried or
+    /// the connection is closed.
     pub fn take_connection(&mut self, address: &Address) -> Result<Option<(Client, View)>, Error> {
         if !self.targets.contains_key(address) {
             return Ok(None);

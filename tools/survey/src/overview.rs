@@ -7,7 +7,7 @@ use client::topology::SlotRange;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A deployment at one moment.
+/// A snapshot of a deployment's state.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct Overview {
     pub kind: Kind,
@@ -17,19 +17,20 @@ pub struct Overview {
     pub sentinels: Vec<Node>,
     /// The most severe come first.
     pub problems: Vec<Problem>,
-    /// The changes that this survey has seen, and the earlier ones that the nodes still tell. The latest comes first.
+    /// The changes that this survey has observed, plus earlier ones reported by the nodes, newest first.
     pub events: Vec<Event>,
     pub migrations: Vec<Migration>,
     pub totals: Totals,
-    /// The most frequent come first. This and the following parts exist if [`Request`](super::Request) asks for them.
+    /// Command statistics, most frequent first. This and the following fields are set only if the
+    /// [`Request`](super::Request) asks for them.
     pub commands: Option<Part<CommandRow>>,
-    /// Those with the most memory come first.
+    /// Clients, sorted by memory usage in descending order.
     pub clients: Option<Part<ClientRow>>,
-    /// The latest come first.
+    /// Slow log entries, newest first.
     pub slow_log: Option<Part<SlowRow>>,
-    /// Those with the most CPU time come first, or else those with the most keys.
+    /// Slots, sorted by CPU time (or else key count) in descending order.
     pub hot_slots: Option<Part<SlotRow>>,
-    /// Those with the most CPU time come first.
+    /// Keys, sorted by CPU time in descending order.
     pub hot_keys: Option<Part<KeyRow>>,
 }
 
@@ -66,7 +67,7 @@ pub enum Kind {
 /// A master with its replicas.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct Shard<N = Node> {
-    /// From 1 on. A shard keeps it through failovers and migrations.
+    /// The shard's number, starting at 1. It is stable across failovers and migrations.
     pub number: usize,
     /// The name under which Sentinels monitor the master.
     pub name: Option<String>,
@@ -88,8 +89,8 @@ pub struct Node {
     pub id: String,
     /// `HOST:PORT`
     pub address: String,
-    /// Where the node is asked. The first node may be unreachable at the address that it announces. `None` if no
-    /// address leads to this node.
+    /// The address used to query the node, or `None` if none reaches it. The seed may be unreachable at its announced
+    /// address.
     #[serde(skip)]
     pub target: Option<Address>,
     pub role: Role,
@@ -123,17 +124,17 @@ pub enum State {
     /// The node was found a moment ago, and its first answer is not late yet.
     #[default]
     Connecting,
-    /// A replica receives a full copy from its master.
+    /// The replica is receiving a full sync.
     Syncing,
-    /// The node loads its data.
+    /// The node is loading its data.
     Loading,
     /// A replica has no link to its master.
     NoLink,
-    /// The node runs a slow script.
+    /// The node is running a slow script.
     Busy,
-    /// The node does not accept the login or another client.
+    /// The node rejects our credentials, or accepts no more clients.
     Refused,
-    /// The node is paused, overloaded or cut off.
+    /// The node is paused, overloaded or partitioned.
     NoAnswer,
     /// The node cannot be reached.
     Down,
@@ -164,8 +165,8 @@ impl State {
     }
 }
 
-/// A figure is `None` if it is unknown, as all are while a node does not answer. Rates, the hit rate and p99 are those
-/// between the last two answers.
+/// A node's metrics. Each is `None` if unknown, as all are while the node is unreachable. Rates, the hit rate and p99
+/// cover the interval between the last two replies.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
 pub struct Figures {
     pub uptime_s: Option<u64>,
@@ -180,15 +181,15 @@ pub struct Figures {
     /// `clients` without monitoring and the link to the master.
     pub application_clients: Option<u64>,
     pub blocked_clients: Option<u64>,
-    /// The time since the last snapshot in a file, or since the start.
+    /// The time since the last RDB save, or since startup.
     pub last_save_age_s: Option<u64>,
-    /// Error replies, without redirects and without those to this survey.
+    /// The rate of error replies, excluding redirects and replies to this survey.
     pub errors_per_s: Option<f64>,
-    /// The same by their codes, such as `OOM`.
+    /// The error rate for each code, such as `OOM`.
     pub errors_per_s_by_code: BTreeMap<String, f64>,
     pub evictions_per_s: Option<f64>,
     pub expirations_per_s: Option<f64>,
-    /// Without the commands of this survey.
+    /// The command rate, excluding this survey's commands.
     pub ops_per_s: Option<f64>,
     pub hits_per_s: Option<f64>,
     pub misses_per_s: Option<f64>,
@@ -196,18 +197,18 @@ pub struct Figures {
     pub hit_rate: Option<f64>,
     pub net_in_bytes_per_s: Option<f64>,
     pub net_out_bytes_per_s: Option<f64>,
-    /// 1 is one core.
+    /// CPU usage, in cores.
     pub cpu: Option<f64>,
     /// The bytes of the replication stream that a replica has not applied.
     pub lag_bytes: Option<u64>,
     /// The most bytes that a replica of this node has not acknowledged. Replicas acknowledge at least once a second.
     pub replica_lag_bytes: Option<u64>,
-    /// 99 % of the commands took at most this time in the node. Nodes count in steps of a factor of 2.
+    /// The 99th percentile of command execution time. Nodes measure it in power-of-two buckets.
     pub p99_us: Option<u64>,
 }
 
 impl Figures {
-    /// Returns the share of `maxmemory` that is in use. 1 is all.
+    /// Returns the fraction of `maxmemory` in use.
     pub fn memory_share(&self) -> Option<f64> {
         Some(self.memory_bytes? as f64 / self.maxmemory_bytes? as f64)
     }
@@ -216,7 +217,7 @@ impl Figures {
 /// The sums over the nodes that answer. Keys and memory are those of the masters.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
 pub struct Totals {
-    /// The figures of a master are missing.
+    /// Whether any master's metrics are missing.
     pub is_partial: bool,
     pub keys: u64,
     pub memory_bytes: u64,
@@ -231,29 +232,29 @@ pub struct Totals {
     pub net_out_bytes_per_s: f64,
     pub errors_per_s: f64,
     pub evictions_per_s: f64,
-    /// That of the slowest node.
+    /// The p99 latency of the slowest node.
     pub p99_us: Option<u64>,
     /// The share of `maxmemory` on the fullest master.
     pub memory_share: Option<f64>,
-    /// That of the busiest node.
+    /// The CPU usage of the busiest node.
     pub cpu: Option<f64>,
-    /// That of the replica that is furthest behind.
+    /// The lag of the replica that is furthest behind.
     pub lag_bytes: Option<u64>,
 }
 
 impl Totals {
-    /// Counts a write once, like the keys and the memory.
+    /// Returns the command rate without replicas, so that each write counts once.
     pub fn master_ops_per_s(&self) -> f64 {
         (self.ops_per_s - self.replica_ops_per_s.unwrap_or(0.0)).max(0.0)
     }
 }
 
-/// One cause, with its effects.
+/// A problem in the deployment: one cause and its effects.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Problem {
     pub severity: Severity,
     pub text: String,
-    /// The addresses of the nodes that have it. The text may name only some.
+    /// The addresses of all affected nodes. `text` may list only some of them.
     pub nodes: Vec<String>,
     #[serde(skip)]
     pub verdict: Verdict,
@@ -285,12 +286,12 @@ impl Problem {
         Problem { verdict, ..self }
     }
 
-    /// Whether clients suffer because nodes or slots are missing.
+    /// Whether clients are affected by missing nodes or slots.
     pub(super) fn is_outage(&self) -> bool {
         self.severity == Severity::Critical && self.verdict == Verdict::Unsettled
     }
 
-    /// Returns the words of the text, among which are addresses.
+    /// Splits the text into words without trailing punctuation, for matching addresses.
     pub(super) fn words(&self) -> impl Iterator<Item = &str> {
         self.text.split(' ').map(|word| word.trim_end_matches([':', ',', '.', ')']))
     }
@@ -315,7 +316,7 @@ pub enum Severity {
     Note,
 }
 
-/// A running atomic migration. Only Balas reports keys and bytes. The speeds are those since its start.
+/// A running atomic migration. Only Balas reports keys and bytes. Rates are averages since the migration began.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
 pub struct Migration {
     /// `HOST:PORT`
@@ -328,7 +329,7 @@ pub struct Migration {
     pub keys_total: Option<u64>,
     pub keys_per_s: Option<f64>,
     pub bytes_per_s: Option<f64>,
-    /// For how long the source has given up the slots, without the target serving them.
+    /// How long the slots have been unserved: released by the source, but not yet taken by the target.
     pub hand_over_s: Option<u64>,
 }
 

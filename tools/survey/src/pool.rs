@@ -1,7 +1,8 @@
-//! The threads that ask nodes.
+//! The thread pool that queries nodes.
 //!
-//! All surveys of a process share them, and they never end. So the limit holds however many users watch a dashboard, and
-//! a server's allocator, which has a counter for each thread that has ever run, gets no new ones all the time.
+//! All surveys in a process share the threads, which never exit. The thread limit therefore holds for any number of
+//! dashboard users, and the server's allocator, which keeps a counter for every thread that has ever run, does not
+//! accumulate counters.
 
 use super::probe::{Probe, Query, Sample};
 use crate::clock::Stopwatch;
@@ -11,7 +12,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The threads for nodes that answer at once. Each stalled query adds one, because it may last until its timeout.
+/// The base number of threads. Each stalled query adds one, because it may block until its timeout.
 const THREADS: usize = 8;
 const THREADS_MAX: usize = 128;
 
@@ -28,14 +29,14 @@ struct Job {
 
 struct Shared {
     jobs: VecDeque<Job>,
-    /// For each thread, since when it runs its job.
+    /// When each thread started its current job, or `None` if it is idle.
     threads: Vec<Option<Stopwatch>>,
 }
 
 static SHARED: Mutex<Shared> = Mutex::new(Shared { jobs: VecDeque::new(), threads: Vec::new() });
 static HAS_JOBS: Condvar = Condvar::new();
 
-/// The access of one survey to the threads.
+/// One survey's handle to the shared thread pool.
 pub(crate) struct Pool {
     sender: Arc<Sender<Finished>>,
     receiver: Receiver<Finished>,
@@ -65,7 +66,7 @@ impl Pool {
         let stalled = busy().filter(|since| since.elapsed_ms() >= STALLED_MS).count();
         let wanted = (busy().count() + shared.jobs.len()).min(THREADS + stalled).min(THREADS_MAX);
         for index in shared.threads.len()..wanted {
-            // If the system has no thread, the queries wait for those that exist.
+            // If spawning fails, queries wait for the existing threads.
             if std::thread::Builder::new().name("survey".into()).spawn(move || work(index)).is_err() {
                 return;
             }
@@ -80,7 +81,7 @@ impl Pool {
 }
 
 impl Drop for Pool {
-    /// Does not wait for the queries that have begun.
+    /// Cancels this survey's queued queries, without waiting for running ones.
     fn drop(&mut self) {
         lock().jobs.retain(|job| !Arc::ptr_eq(&job.sender, &self.sender));
     }

@@ -16,30 +16,30 @@ use client::{Address, Auth, ClientError, Info, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Answers of different nodes can be compared if at most this time is between them.
+/// The maximum time between two nodes' replies for them to be comparable.
 pub(crate) const SAME_POLL_MS: u64 = 500;
 
 /// How often a node of Balas is asked for its HTTP port.
 const DASHBOARD_PAUSE_MS: u64 = 10_000;
 
-/// How often a live survey reads the setups. It reads all in the same poll, so that they can be compared.
+/// How often a live survey reads node configurations. All are read in the same poll, so that they are comparable.
 const SETUP_PERIOD_MS: u64 = 10_000;
 
 /// The settings of a server that matter for a failover by Sentinels.
 const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas-to-write"];
 
-/// Which nodes a survey asks, and for what. All scopes except `Live` ask once, and believe the first node.
+/// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the seed's view.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Any deployment, again and again, for all that the user may ask.
+    /// Repeatedly polls any kind of deployment for everything that the user is allowed to read.
     Live,
-    /// The nodes of a cluster, for CLUSTER NODES.
+    /// Reads only CLUSTER NODES from each cluster node.
     Slots,
-    /// The nodes of a cluster at the addresses that clients get, also for their state and INFO.
+    /// Also reads each cluster node's state and INFO, using its client-facing address.
     Cluster,
     /// One Sentinel, and the servers that it monitors.
     FirstSentinel,
-    /// The same, and all other Sentinels.
+    /// Like `FirstSentinel`, plus all other Sentinels.
     Sentinels,
 }
 
@@ -56,7 +56,7 @@ pub struct Query {
 pub struct Sample {
     pub at_ms: u64,
     pub kind: Kind,
-    /// If INFO is refused, only the mode and the role.
+    /// The node's INFO. If INFO is denied, this has only the mode and role.
     pub info: Info,
     pub figures: Figures,
     pub recent: Recent,
@@ -84,14 +84,14 @@ pub struct Sample {
 pub struct Probe {
     pub link: Link,
     history: History,
-    /// That of the polls that have asked for commands. Other polls can come between them.
+    /// A separate history for polls that request command statistics, because other polls can come in between.
     command_history: History,
-    /// `INFO dashboard`, and when it is asked again.
+    /// The cached `INFO dashboard` reply, and when to refresh it.
     dashboard: (Info, u64),
     inspector: Inspector,
     view: Option<KeptView>,
     setup: Option<KeptSetup>,
-    /// Why a Sentinel does not name its masters, and the time of the next attempt.
+    /// Why a Sentinel refused to list its masters, and when to retry.
     sentinel_refusal: Option<(String, u64)>,
 }
 
@@ -158,7 +158,8 @@ impl Probe {
         outcome
     }
 
-    /// Without `compares`, sends only INFO. A failure leaves the rest of the sample valid.
+    /// Adds the node's configuration to `sample`. Sends only INFO unless `compares` is set. A failure leaves the rest
+    /// of the sample valid.
     fn add_setup(&mut self, sample: &mut Sample, compares: bool) {
         let (period, link) = (self.link.now_ms() / SETUP_PERIOD_MS, &mut self.link);
         self.setup.take_if(|kept| kept.period != period);
@@ -200,7 +201,7 @@ impl Probe {
             }
         }
         self.measure(&mut sample);
-        // With no good replica, any such setting refuses writes.
+        // With no good replicas, writes fail for any nonzero setting, so its value is not needed.
         if sample.info.number("min_slaves_good_slaves").is_some_and(|good| good > 0) {
             self.read_settings(&mut sample, &["min-replicas-to-write"])?;
         }
@@ -209,8 +210,8 @@ impl Probe {
         Ok(sample)
     }
 
-    /// The reply has up to a thousand past migrations, so a live survey asks only if INFO shows a running one. With
-    /// Valkey, that can take a second.
+    /// Returns the running migrations. The reply lists up to a thousand past ones, so a live survey sends the command
+    /// only if INFO shows one running. Valkey can take a second to show it.
     fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<Entry>, ClientError> {
         let signs = ["slot_migrations_running", "mem_cluster_slot_import", "mem_cluster_slot_export"];
         if !signs
@@ -249,7 +250,7 @@ impl Probe {
         Counters { at_ms, info, own_commands: *commands, own_errors: errors.clone(), ..Counters::default() }
     }
 
-    /// Compares the INFO of a survey that is not live with the one before it, if there is one.
+    /// Computes metrics for a one-shot survey, using the previous INFO for rates if there is one.
     fn measure(&mut self, sample: &mut Sample) {
         self.history.push(self.counters(&sample.info));
         (sample.figures, sample.recent) = (self.history.figures(), self.history.recent());

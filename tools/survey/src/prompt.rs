@@ -14,7 +14,7 @@ pub fn is_asking() -> bool {
     IS_ASKING.load(Ordering::SeqCst)
 }
 
-/// Whether a user sees a question, and can answer it. A background job would be stopped if it read from its terminal.
+/// Whether a user can see and answer a prompt. A background job cannot: reading from the terminal would stop it.
 pub fn is_interactive() -> bool {
     let is_in_background = tcgetpgrp(io::stdin()).is_ok_and(|group| group != getpgrp());
     !is_in_background && io::stdin().is_terminal() && io::stdout().is_terminal()

@@ -1,4 +1,4 @@
-//! Calculates recent figures from counters that a node has kept since its start.
+//! Computes recent rates from a node's cumulative counters.
 
 use super::link::{count, field, pairs};
 use super::overview::Figures;
@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 /// Rates over a shorter time are too erratic.
 pub(crate) const INTERVAL_MIN_MS: u64 = 400;
 
-/// Problems are found in the counters of this time, so that rare errors do not let them come and go.
+/// The window used to detect problems, long enough that sporadic errors do not make them flap.
 const WINDOW_MS: u64 = 5000;
 
 /// The codes of the error replies that clients follow.
 pub const REDIRECTS: [&str; 3] = ["MOVED", "ASK", "REDIRECT"];
 
-/// The commands of a survey and of replication. They would be the p99 of a node with little load.
+/// Survey and replication commands, which would otherwise dominate the p99 of a lightly loaded node.
 pub const MONITORING_COMMANDS: [&str; 22] = [
     "info",
     "acl|list",
@@ -40,12 +40,12 @@ pub const MONITORING_COMMANDS: [&str; 22] = [
     "sync",
 ];
 
-/// The number of calls for each upper limit of their duration, in microseconds.
+/// A latency histogram: call counts keyed by each bucket's upper bound in microseconds.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Histogram(BTreeMap<u64, u64>);
 
 impl Histogram {
-    /// Parses the reply of LATENCY HISTOGRAM, in which each count includes those before it.
+    /// Parses a LATENCY HISTOGRAM reply, whose counts are cumulative.
     pub fn parse_all(reply: &Value) -> BTreeMap<String, Histogram> {
         let parse = |command: &Value| {
             let (mut histogram, mut before) = (Histogram::default(), 0);
@@ -119,12 +119,12 @@ pub struct CommandRates {
     pub latency: Histogram,
 }
 
-/// What has happened to the clients of a node in the last seconds.
+/// A node's client activity over the last few seconds.
 #[derive(Clone, Default, Debug)]
 pub struct Recent {
     pub seconds: f64,
     pub commands: u64,
-    /// By their codes, without redirects and without those to the survey.
+    /// Error counts by code, excluding redirects and replies to the survey.
     pub errors: BTreeMap<String, u64>,
     pub evictions: u64,
     pub rejected_clients: u64,
@@ -141,9 +141,9 @@ pub(crate) fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
 pub(crate) struct Counters {
     pub at_ms: u64,
     pub info: Info,
-    /// The commands of this survey among those that `info` counts.
+    /// How many of the commands counted in `info` came from this survey.
     pub own_commands: u64,
-    /// The same for error replies, by their codes.
+    /// The error replies caused by this survey, by code.
     pub own_errors: BTreeMap<String, u64>,
     pub latency: Option<BTreeMap<String, Histogram>>,
     pub commands: Option<BTreeMap<String, CommandCounts>>,
@@ -175,7 +175,7 @@ impl History {
         self.0.push_back(counters);
     }
 
-    /// Forgets counters that no poll has continued.
+    /// Clears the history if its latest entry is older than `at_ms`.
     pub(crate) fn forget_if_older(&mut self, at_ms: u64) {
         if self.0.back().is_some_and(|last| last.at_ms < at_ms) {
             self.0.clear();
@@ -223,7 +223,7 @@ impl History {
             replica_lag_bytes: replica_lag_bytes(info),
             clients: info.number("connected_clients"),
             application_clients: application_clients(info),
-            // The node's own averages stand in until there is an interval.
+            // Use the node's own averages until two samples are available.
             ops_per_s: decimal(info, "instantaneous_ops_per_sec"),
             net_in_bytes_per_s: net_bytes_per_s("instantaneous_input_kbps"),
             net_out_bytes_per_s: net_bytes_per_s("instantaneous_output_kbps"),

@@ -75,11 +75,11 @@ pub struct SentinelAnswer {
 /// What a Sentinel can do in a failover. Only [`Scope::Sentinels`](crate::Scope) asks for it.
 #[derive(Clone, Default)]
 pub struct Abilities {
-    /// It knows SENTINEL FAILOVER … COORDINATED.
+    /// Whether the Sentinel supports SENTINEL FAILOVER … COORDINATED.
     pub can_coordinate: bool,
-    /// It gives up such a failover after 10 s, and not only after `failover-timeout`.
+    /// Whether it aborts a stalled coordinated failover after 10 seconds, rather than after `failover-timeout`.
     pub aborts_soon: bool,
-    /// The commands that it has other names for. `None` if it does not tell them.
+    /// The commands that the Sentinel has renamed, or `None` if it does not report them.
     pub renamed_commands: Option<Vec<String>>,
     /// Whether it accepts the commands of the other Sentinels.
     pub needs: Needs,

@@ -54,7 +54,8 @@ impl Target {
         self.starts_key_tracking = self.failure.is_none();
     }
 
-    /// A node that has stopped answering meanwhile must not start long after the user's request.
+    /// Takes a pending key tracking request. It is dropped if the node is unresponsive, so that tracking cannot start
+    /// long after the user asked.
     pub fn take_key_tracking(&mut self) -> bool {
         std::mem::take(&mut self.starts_key_tracking) && self.failure.is_none()
     }
@@ -67,7 +68,7 @@ impl Target {
         }
     }
 
-    /// Keeps the probe, with its counters.
+    /// Discards the last sample, but keeps the probe and its counters.
     pub fn forget_answer(&mut self) {
         self.last = None;
     }

@@ -1,4 +1,4 @@
-//! What the user has chosen, and how keys change it.
+//! The UI state, and how key presses change it.
 
 use crate::monitoring;
 use crate::table::{Row, Sort, Table};
@@ -14,7 +14,7 @@ const TREND_POLLS: usize = 10;
 /// The number of polls that the charts of the totals can show.
 const CHART_POLLS: usize = 200;
 
-/// What the program must do after a key, besides drawing.
+/// What to do after a key press, in addition to redrawing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
     Quit,
@@ -34,7 +34,7 @@ pub(crate) enum Popup {
 #[derive(Default)]
 pub(crate) struct Filter {
     pub text: String,
-    /// Keys change the text, and have no other meaning.
+    /// Whether the filter is being edited, in which case key presses only change its text.
     pub is_typed: bool,
 }
 
@@ -93,7 +93,7 @@ impl App {
         app
     }
 
-    /// Returns what the nodes must be asked.
+    /// Returns the survey request for the current view.
     pub(crate) fn request(&self) -> Request {
         let view = if self.is_frozen { View::Nodes } else { self.view };
         views::request(view, self.focus.as_ref().map(|focus| focus.id.clone()))
@@ -220,7 +220,7 @@ impl App {
         self.selected = self.table().rows.len().checked_sub(1).map(|last| wanted.min(last));
     }
 
-    /// After the last column comes the view's own order.
+    /// Sorts by the next or previous column. After the last one, returns to the view's default order.
     fn sort_by_next(&mut self, is_forward: bool) {
         let table = self.table();
         let mut titles = table.titles(&table.fit(self.viewport.width));

@@ -1,13 +1,13 @@
-//! Writes figures in at most five characters, and fits texts into columns.
+//! Formats numbers in at most five characters, and fits text into columns.
 
 use ratatui::text::Span;
 
-/// Such as `999`, `12.3k` or `1.2M`.
+/// Formats a count, such as `999`, `12.3k` or `1.2M`.
 pub(crate) fn count(number: f64) -> String {
     scaled(number, 1000.0, ["", "k", "M", "G", "T", "P", "E"])
 }
 
-/// Such as `512B` or `1.5M`. The factor is 1024, as in INFO.
+/// Formats a size, such as `512B` or `1.5M`. Units are powers of 1024, as in INFO.
 pub(crate) fn bytes(number: f64) -> String {
     scaled(number, 1024.0, ["B", "K", "M", "G", "T", "P", "E"])
 }
@@ -22,13 +22,13 @@ fn scaled(mut number: f64, factor: f64, units: [&str; 7]) -> String {
     format!("{number:.decimals$}{}", units[unit])
 }
 
-/// `share` is 1 for all.
+/// Formats a fraction as a percentage.
 pub(crate) fn percent(share: f64) -> String {
     let decimals = usize::from(share < 0.9995);
     format!("{:.decimals$}%", share * 100.0)
 }
 
-/// Such as `0.4us`, `16us`, `1.2ms` or `3.0s`.
+/// Formats a latency, such as `0.4us`, `16us`, `1.2ms` or `3.0s`.
 pub(crate) fn micros(us: f64) -> String {
     let (number, unit) = match us {
         ..999.5 => (us, "us"),
@@ -39,7 +39,7 @@ pub(crate) fn micros(us: f64) -> String {
     format!("{number:.decimals$}{unit}")
 }
 
-/// Such as `59s`, `90m`, `36h` or `12d`.
+/// Formats a duration, such as `59s`, `90m`, `36h` or `12d`.
 pub(crate) fn seconds(seconds: f64) -> String {
     match seconds as u64 {
         s @ ..120 => format!("{s}s"),
@@ -115,7 +115,7 @@ pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
 /// Draws values as bars. The highest one is a full bar.
 pub(crate) fn bars(values: impl Iterator<Item = Option<f64>> + Clone) -> String {
     const BARS: [char; 7] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇'];
-    // The few commands of an idle node should not look like a load.
+    // Use a minimum scale, so that an idle node's few commands do not look like load.
     let highest = values.clone().flatten().fold(20.0, f64::max);
     values.map(|value| value.map_or(' ', |value| BARS[(value / highest * 6.0).round() as usize])).collect()
 }

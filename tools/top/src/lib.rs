@@ -7,8 +7,8 @@
 //!                                       chosen     screen      for each     the width
 //! ```
 //!
-//! Each source of events has its own thread, so that no node can delay the reaction to a key. `once` prints the same
-//! tables as plain text. All figures come from [`survey`].
+//! Start at [`run`]. `App` holds the UI state, and all metrics come from [`survey`]. Each event source has its own
+//! thread, so that a slow node cannot delay the response to a key press. `once` prints the same tables as plain text.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)] // They panic on a write error.
@@ -45,7 +45,8 @@ enum Error {
     Output(io::Error),
 }
 
-/// Returns 1 if the first node cannot be asked. Problems of the deployment do not change the exit code.
+/// Runs `balas top`. Exits with 1 if the seed cannot be queried. Problems in the deployment do not affect the exit
+/// code.
 pub fn run(args: &Top) -> ExitCode {
     match show(args) {
         Ok(()) => ExitCode::SUCCESS,
@@ -67,7 +68,7 @@ fn show(args: &Top) -> Result<(), Error> {
         match survey.seed_error() {
             _ if overview.kind != Kind::Unknown => break overview,
             None => {}
-            // The node exists, and its trouble may be the reason for this command.
+            // Keep going: the node exists, and its problem may be why the user is running `top`.
             Some(error) if is_live && is_temporary(error) => break overview,
             Some(error) => {
                 return Err(Error::FirstNode { address: args.node.clone(), reason: error.to_string() });

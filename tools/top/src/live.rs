@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Duration;
 use survey::{Overview, Request, Survey};
 
-/// While a terminal accepts no output, this many messages wait. Then their senders do.
+/// The channel capacity. If the terminal stops accepting output, senders block once the channel is full.
 const MESSAGES_MAX: usize = 4;
 
 enum Message {
@@ -24,7 +24,7 @@ enum Message {
     Signal(i32),
 }
 
-/// A poll that the user wants at once.
+/// A request to poll immediately.
 enum Poll {
     With(Request),
     TrackKeys,

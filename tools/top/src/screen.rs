@@ -23,10 +23,10 @@ use ratatui::widgets::{Block, Clear, Padding, Paragraph, Sparkline, Widget};
 use survey::table::plural;
 use survey::{KEY_TRACKING_S, Overview, Severity, Totals};
 
-/// The most changes that are shown below the nodes.
+/// The maximum number of events shown below the nodes.
 const EVENTS_MAX: usize = 4;
 
-/// The least and the most lines of a chart, without its title.
+/// The minimum and maximum height of a chart, excluding its title.
 const CHART_LINES: (u16, u16) = (2, 8);
 const CHART_WIDTH_MIN: u16 = 24;
 const CHART_GAP: u16 = 3;
@@ -35,7 +35,7 @@ struct Chart {
     title: &'static str,
     value: fn(&Totals) -> f64,
     format: fn(f64) -> String,
-    /// A lower peak does not fill the chart, so that idle nodes look idle.
+    /// The minimum scale of the chart, so that idle nodes look idle.
     full_from: f64,
     colour: Color,
 }
@@ -71,7 +71,7 @@ const CHARTS: [Chart; 4] = [
     },
 ];
 
-/// With fewer lines, there are no empty ones between the parts.
+/// The minimum screen height for blank lines between sections.
 const ROOMY_LINES: u16 = 20;
 
 const HELP: [(&str, &str); 12] = [
@@ -229,7 +229,7 @@ fn table_lines(app: &mut App, table: &Table, height: usize) -> Vec<Line<'static>
     lines.push(table.header(&fit).underlined());
     for (at, row) in table.rows.iter().enumerate().skip(first).take(rows) {
         let line = table.line(row, &fit);
-        // Without the colours of its cells, the selected row is one bar.
+        // Drop the cell colors, so that the selected row is highlighted as a solid bar.
         lines.push(if app.selected == Some(at) { Line::from(line.to_string()).reversed() } else { line });
     }
     lines

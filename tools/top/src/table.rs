@@ -5,10 +5,10 @@ use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span};
 use std::cmp::Ordering;
 
-/// The width of a figure. Columns of figures are never narrower, so that they do not move.
+/// The minimum width of a numeric column, which keeps columns from shifting between frames.
 const FIGURE_WIDTH: usize = 5;
 
-/// From this width on, optional columns give way to a second space between the others.
+/// At this width and above, wider column gaps take priority over optional columns.
 const ROOMY_WIDTH: usize = 100;
 
 /// The widest space between two columns.
@@ -20,9 +20,10 @@ pub(crate) struct Column {
     is_figure: bool,
     /// If the table is too wide, the text is cut, but not below this width.
     min_width: Option<usize>,
-    /// If the table is still too wide, the columns with the highest number are left out. 0 is never left out.
+    /// The drop order: if the table is still too wide, columns with the highest rank are hidden first. Rank 0 is always
+    /// shown.
     rank: u8,
-    /// The column tells the rows of a node apart.
+    /// Whether this column helps identify a row among those of the same node.
     pub is_key: bool,
 }
 
@@ -62,7 +63,7 @@ impl Cell {
         Cell { text: format::visible(text), ..Cell::default() }
     }
 
-    /// An unknown figure is `-`.
+    /// Creates a numeric cell, which shows `-` if the value is unknown.
     pub(crate) fn figure(value: Option<f64>, format: fn(f64) -> String) -> Cell {
         Cell { text: value.map_or("-".to_owned(), format), value, style: Style::new() }
     }
@@ -89,20 +90,20 @@ impl Cell {
 pub(crate) struct Row {
     /// One for each column.
     pub cells: Vec<Cell>,
-    /// A text that replaces the cells from the column with this title on.
+    /// A message that replaces the cells, starting at the column with this title.
     pub banner: Option<(&'static str, Cell)>,
     /// The row stays below the one before it when the table is sorted.
     pub is_attached: bool,
     /// The address of the node that the row is about.
     pub node: Option<String>,
-    /// With `node`, it identifies the row in the next table.
+    /// Together with `node`, identifies the row across refreshes.
     pub key: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sort {
     pub title: &'static str,
-    /// Figures begin with the highest, and texts with A, unless this is set.
+    /// Reverses the default order, which is descending for numbers and ascending for text.
     pub is_reversed: bool,
 }
 
@@ -137,7 +138,7 @@ impl Table {
         self.rows.iter_mut().for_each(|row| drop(row.cells.remove(at)));
     }
 
-    /// Rows that are attached to each other get the place of the one that would come first.
+    /// Sorts the rows. Attached rows move as a group, ranked by whichever of them sorts first.
     pub(crate) fn sort(&mut self, sort: Sort) {
         let Some(at) = self.position(sort.title) else { return };
         let is_descending = self.columns[at].is_figure != sort.is_reversed;
@@ -155,7 +156,7 @@ impl Table {
         self.sort = Some(sort);
     }
 
-    /// Keeps the rows that contain `wanted` in any case of its letters. The lines of one text stay together.
+    /// Keeps the rows that contain `wanted`, ignoring case. The lines of a wrapped message stay together.
     pub(crate) fn filter(&mut self, wanted: &str) {
         let wanted = wanted.to_lowercase();
         let matches = |row: &Row| {
@@ -181,7 +182,7 @@ impl Table {
         cells.fold(least.max(format::width(&self.title(at))), usize::max)
     }
 
-    /// Returns the width that the columns need that are never left out.
+    /// Returns the minimum width of the mandatory columns.
     pub(crate) fn least_width(&self) -> usize {
         let needed = (0..self.columns.len()).filter(|at| self.columns[*at].rank == 0);
         needed.map(|at| self.narrowest(at, self.full_width(at)) + 1).sum::<usize>().saturating_sub(1)
@@ -202,7 +203,7 @@ impl Table {
             columns.retain(|(at, _)| *at != last);
         }
         let mut spare = width.saturating_sub(used(&columns));
-        // The narrowest of the cut texts grows first.
+        // Widen the narrowest truncated column first.
         while spare > 0
             && let Some(cut) = columns.iter_mut().filter(|(at, w)| *w < full[*at]).min_by_key(|(_, w)| *w)
         {
@@ -241,7 +242,7 @@ impl Table {
         line
     }
 
-    /// Returns the titles and the whole texts of a row, also of the columns that are left out.
+    /// Returns a row's column titles and untruncated values, including hidden columns.
     pub(crate) fn fields(&self, row: &Row) -> Vec<(&'static str, String)> {
         let cells = self.columns.iter().map(|column| column.title).zip(&row.cells);
         let all = cells.chain(row.banner.iter().map(|(_, banner)| ("STATE", banner)));

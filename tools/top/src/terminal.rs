@@ -1,4 +1,4 @@
-//! Takes over the terminal, and gives it back.
+//! Sets up and restores the terminal.
 
 use ratatui::backend::CrosstermBackend;
 use ratatui::buffer::Buffer;
@@ -9,7 +9,7 @@ use std::mem::ManuallyDrop;
 
 /// The terminal, in raw mode and with the alternate screen, until this is dropped.
 pub(crate) struct Terminal {
-    /// It would show the cursor when it is dropped, and panic if the terminal is gone.
+    /// Never dropped, because ratatui would then show the cursor, and panic if the terminal is gone.
     inner: ManuallyDrop<ratatui::Terminal<CrosstermBackend<Stdout>>>,
 }
 
@@ -28,12 +28,12 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// Sets the modes, also after a shell has changed them. The next frame is drawn completely.
+    /// Enters raw mode and the alternate screen, even if a shell has changed the modes. Forces a full redraw.
     pub(crate) fn enter(&mut self) -> io::Result<()> {
         terminal::disable_raw_mode()?;
         terminal::enable_raw_mode()?;
         execute!(io::stdout(), EnterAlternateScreen, Clear(ClearType::All))?;
-        // This empties the frame with which the next one is compared.
+        // Clear the buffer that the next frame is diffed against.
         self.inner.swap_buffers();
         Ok(())
     }
@@ -49,7 +49,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Ignores errors, because the terminal may be gone.
+/// Restores the terminal. Errors are ignored, because it may be gone.
 pub(crate) fn restore() {
     let _ = execute!(io::stdout(), style::ResetColor, LeaveAlternateScreen, cursor::Show);
     let _ = terminal::disable_raw_mode();

@@ -8,10 +8,10 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// The default folder of a cluster.
+/// The default directory for a local cluster.
 pub(crate) const DEFAULT_DIR: &str = "./balas-cluster";
 
-/// The default folder of a master with replicas and Sentinels.
+/// The default directory for a local Sentinel group.
 pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 
 // The options of all commands that create nodes. A doc comment would replace their help text.

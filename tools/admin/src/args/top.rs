@@ -1,4 +1,4 @@
-//! The arguments of `balas top`. They are in this crate, because it makes the help and the completions of the program.
+//! The arguments of `balas top`. They are defined here because this crate generates the help and shell completions.
 
 use super::Place;
 use clap::{Args, ValueEnum};

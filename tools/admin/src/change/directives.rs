@@ -17,7 +17,7 @@ use survey::setup::{Topic, command};
 use survey::table::bytes;
 use survey::{Error, Role};
 
-/// An empty node needs about this much, so a lower limit lacks its unit.
+/// Roughly the memory that an empty node uses. A lower limit means that the user forgot the unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
 pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
@@ -66,7 +66,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
         let (name, seen) = (name.to_owned(), seen.clone());
         steps.push(step.until(move |node| {
             let Some(new) = read(node, &name)? else { return Ok(false) };
-            // A node converts units, and limits some numbers.
+            // The reported value can differ, because nodes convert units and clamp some numbers.
             if !is_secret && seen.borrow_mut().insert(new.clone()) {
                 print_line!("{} reports the new value as '{}'.", node.address, printable(new));
             }
@@ -89,7 +89,7 @@ pub(super) fn set(nodes: &mut Nodes, name: &str, value: &[u8]) -> Result<Stage, 
 enum Shortage {
     Evicts(Loss),
     RefusesWrites,
-    /// Only later, when compressed strings are loaded again. This also concerns a replica.
+    /// The keys will exceed the limit once they are reloaded without compression. Also applies to replicas.
     NeedsPlainSize(u64),
 }
 
@@ -145,7 +145,8 @@ pub(super) fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error
         .map(Vec::from))
 }
 
-/// A node whose file has `appendonly yes` earlier could restart without its keys.
+/// Whether the AOF is disabled or fully written. If `appendonly yes` were saved before that, the node could restart
+/// without its keys.
 fn has_complete_aof(node: &mut Node) -> Result<bool, Error> {
     let info = node.client.info()?;
     let is_writing =

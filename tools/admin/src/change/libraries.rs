@@ -14,7 +14,7 @@ pub(super) fn load(nodes: &Nodes, code: &[u8]) -> Result<Stage, Error> {
     let mut stage = Stage::new(format!("Load {}", Topic::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
         nodes.chosen().partition(|(_, node)| node.role == Role::Master);
-    // It is no use to wait for replicas while a master lacks the library.
+    // There is no point in waiting for replicas until every master has the library.
     let (masters_left, digest) = (Rc::new(Cell::new(masters.len())), digest(code));
     for (at, node) in masters.into_iter().chain(replicas) {
         let (is_master, old) = (node.role == Role::Master, node.setup.get(Topic::Library, name));

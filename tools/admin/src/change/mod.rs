@@ -6,7 +6,7 @@
 //!                           those that lock somebody out           which nodes have the change
 //! ```
 //!
-//! Each step names the final state, so a command can be run again after any failure.
+//! Steps are idempotent, so a command can be rerun after any failure.
 
 mod nodes;
 mod stages;
@@ -25,7 +25,7 @@ use std::path::Path;
 use survey::setup::Topic;
 use survey::{Error, prompt};
 
-/// How the errors begin that `balas cli acl genpass > FILE` can write in place of a password.
+/// Prefixes of the error replies that `balas cli acl genpass > FILE` may write instead of a password.
 const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY ", "LOADING ", "MASTERDOWN "];
 
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
@@ -53,7 +53,7 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
         // An earlier run may have removed the old password from some nodes.
         let auth = if args.target.sentinels { &mut logins.sentinels } else { &mut logins.servers };
         passwords::log_in_with(auth, args.name.as_bytes(), &input);
-        // The first node gets this login before its kind is known.
+        // The Sentinel credentials are also tried on the seed node, whose kind is not yet known.
         if logins.sentinels.command().is_none() {
             passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
         }
@@ -97,7 +97,8 @@ fn read_secret(file: &Path, what: &str) -> Result<Vec<u8>, Error> {
     secret_in(&bytes, what)
 }
 
-/// Refuses a text that a person and a program may read differently, because a wrong guess locks clients out.
+/// Extracts the secret from a file's contents. Rejects ambiguous text, such as invisible characters, because a wrong
+/// guess would lock clients out.
 fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
     let refusal = |problem: &str| Error::Usage(format!("the {what} {problem}"));
     let text = text_file::content(file).map_err(|error| refusal(&format!("cannot be read: {error}")))?;
@@ -110,7 +111,7 @@ fn secret_in(file: &[u8], what: &str) -> Result<Vec<u8>, Error> {
         return Err(refusal("begins or ends with a space, or contains an invisible character. Remove it"));
     }
     if line.starts_with(QUOTES) && line.ends_with(QUOTES) {
-        // Editors show them, and generated passwords can have them.
+        // Only warn: quotes are visible in an editor, and generated passwords can contain them.
         common::print_error!(
             "warning: the {what} begins and ends with quotes, which are treated as part of it."
         );

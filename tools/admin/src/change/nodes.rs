@@ -1,4 +1,4 @@
-//! The nodes that a change concerns, with a connection to each.
+//! Finds and connects to the nodes that a change applies to.
 
 use crate::args::change::Target;
 use client::{Address, Auth, Client, ServerRole, attribute};
@@ -15,12 +15,13 @@ pub(super) struct Node {
     pub client: Client,
     run_id: String,
     pub is_in_cluster: bool,
-    /// As it was before the change.
+    /// The node's configuration before the change.
     pub setup: Setup,
 }
 
 impl Node {
-    /// A Sentinel may already have only the new password of the servers.
+    /// Connects to a node. If a Sentinel rejects its password, tries the servers' password, because an earlier run may
+    /// already have switched the Sentinel to it.
     fn connect(found: &survey::Node, logins: &Logins) -> Result<Node, Error> {
         let reason = found.reason.as_deref().unwrap_or("its address is unknown");
         let address = found.target.clone().filter(|_| found.state != survey::State::NoAnswer);
@@ -53,7 +54,7 @@ impl Node {
         self.setup.get(Topic::User, name.as_bytes())
     }
 
-    /// Whether it logs in to other nodes of its kind as this user.
+    /// Whether this node authenticates to its peers as user `name`.
     pub(super) fn links_as(&self, name: &str) -> bool {
         match &self.setup.link {
             Some(link) => link.user() == name.as_bytes(),
@@ -62,7 +63,8 @@ impl Node {
     }
 }
 
-/// Returns the users of the connected Sentinels, by the beginnings of their IDs. A Sentinel does not tell its user.
+/// Returns the username of each Sentinel connected to `server`, keyed by Sentinel ID prefix. Sentinels do not report
+/// the username themselves.
 pub(super) fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, String>, Error> {
     let list = server.request(&["CLIENT", "LIST", "TYPE", "pubsub"])?.text();
     let sentinel = |line| {
@@ -73,15 +75,15 @@ pub(super) fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, Str
 }
 
 pub(super) struct Nodes {
-    /// The nodes that answer.
+    /// The reachable nodes.
     pub all: Vec<Node>,
-    /// Why each other node does not, and whether it is a Sentinel.
+    /// For each unreachable node, the error and whether the node is a Sentinel.
     pub absent: Vec<(Error, bool)>,
     /// The change is for the Sentinels instead of the servers.
     pub is_for_sentinels: bool,
     /// The names under which the Sentinels monitor the servers.
     pub masters: Vec<String>,
-    /// The Sentinels also monitor servers that stay as they are.
+    /// Whether the Sentinels also monitor servers that the change does not apply to.
     pub has_other_masters: bool,
 }
 
@@ -112,14 +114,14 @@ impl Nodes {
                 Err(error) => absent.push((error, role == Role::Sentinel)),
             }
         }
-        // A change that does harm shows it on a replica first.
+        // Change replicas first, so that a harmful change is noticed before it reaches a master.
         all.sort_by_key(|node| (node.role != Role::Replica, node.is_sentinel(), node.address.clone()));
         Ok(Nodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
     }
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.
     pub(super) fn require_no_newcomer(&self, target: &Target, logins: &Logins) -> Result<(), Error> {
-        // A survey that fails shows no newcomer, and each known node has confirmed its step.
+        // Ignore a failed survey: it is no evidence of a new node, and every known node has confirmed its step.
         let Ok(now) = Nodes::find(target, logins) else { return Ok(()) };
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
             Some((_, node)) => Err(Error::refused(
@@ -130,7 +132,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the servers, or else the Sentinels, with their positions.
+    /// Returns the nodes to change (either the servers or the Sentinels), with their indexes in `all`.
     pub(super) fn chosen(&self) -> impl Iterator<Item = (usize, &Node)> {
         self.all.iter().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
@@ -144,7 +146,7 @@ impl Nodes {
         self.chosen().count() + self.absent.len() > 1
     }
 
-    /// Fails unless each node tells its users, and how it logs in to others.
+    /// Fails unless every node reports its users and the credentials that it uses for other nodes.
     pub(super) fn require_users(&self) -> Result<(), Error> {
         let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
         let is_silent =
@@ -163,7 +165,7 @@ fn complete_survey(seed: &Address, logins: &Logins) -> Result<Overview, Error> {
     }
 }
 
-/// Returns a master of Sentinels with all its replicas, or with its whole cluster.
+/// Returns a Sentinel-monitored master and its replicas, or the whole cluster if the master belongs to one.
 fn monitored(
     sentinels: &Overview,
     name: Option<&String>,
@@ -174,7 +176,7 @@ fn monitored(
         shard.ok_or_else(|| Error::Usage("the Sentinels monitor no such master".into()))?.nodes.clone();
     let answering = known.iter().find(|node| node.version.is_some()).and_then(|node| node.target.as_ref());
     let Some(seed) = answering else { return Ok(known) };
-    // Sentinels learn of a new replica only after some seconds.
+    // Also ask the servers, because Sentinels take a few seconds to discover a new replica.
     let own = complete_survey(seed, &Logins::same(&logins.servers))?;
     known.retain(|node| own.kind != Kind::Cluster && own.servers().all(|other| other.target != node.target));
     Ok(own.servers().cloned().chain(known).collect())

@@ -1,4 +1,4 @@
-//! The two steps that replace a password. No connection of a client or a replica is closed.
+//! Rotates a password in two steps, without disconnecting clients or replicas.
 //!
 //! ```text
 //!  add-password     all nodes accept both ──▶ all links use the new one
@@ -15,7 +15,7 @@ use survey::setup::rules::{self, DEFAULT_USER};
 use survey::setup::{Command, Topic, command};
 use survey::{Error, Interrupt};
 
-/// Sets the password of a login, if it is one of this user. A node that needs none ignores it.
+/// Sets the password in `auth` if it authenticates as user `name`. Nodes that require no password ignore it.
 pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
     let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
     if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
@@ -81,7 +81,7 @@ pub(super) fn keep(nodes: &mut Nodes, name: &str, password: &[u8]) -> Result<Vec
             "{error}. Its connections to other nodes may need the old password, so nothing has changed"
         )));
     }
-    // Sentinels can log in with a first password only when the servers ask for it.
+    // If the user had no password, Sentinels can authenticate only once the servers require one, so repeat the switch.
     let is_first =
         nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|old| rules::has(old, b"nopass")));
     let again = if is_first && has_sentinels { switch_links(nodes, name, password, &holders)? } else { None };
@@ -95,7 +95,7 @@ fn stage_of(action: &str, nodes: &Nodes, name: &str, holders: &[usize]) -> Stage
     stage
 }
 
-/// Returns the nodes whose user changes: the chosen ones, and the Sentinels that have the same password as they.
+/// Returns the indexes of the nodes to update: the selected nodes, plus any Sentinels that share their password.
 fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
     nodes.require_users()?;
     if let Some((_, node)) = nodes.chosen().find(|(_, node)| node.user(name).is_none()) {
@@ -113,7 +113,8 @@ fn holders(nodes: &Nodes, name: &str) -> Result<Vec<usize>, Error> {
     Ok((0..nodes.all.len()).filter(|&at| is_holder(&nodes.all[at])).collect())
 }
 
-/// Returns `None` if no link logs in as this user.
+/// Plans the stage that switches connections between nodes to the new password. Returns `None` if none of them
+/// authenticates as user `name`.
 fn switch_links(
     nodes: &mut Nodes,
     name: &str,
@@ -147,7 +148,7 @@ fn switch_links(
     Ok(Some(stage).filter(|stage| !stage.steps.is_empty()))
 }
 
-/// Fails if a Sentinel logs in as this user, and is not among the nodes.
+/// Fails if a Sentinel that is not in `nodes` authenticates as user `name`.
 fn require_known_sentinels(nodes: &mut Nodes, name: &str) -> Result<(), Error> {
     let absent = nodes.absent.iter().filter(|(_, is_sentinel)| *is_sentinel).count();
     let known = absent + nodes.all.iter().filter(|node| node.is_sentinel()).count();
@@ -169,7 +170,7 @@ fn sentinel_step(
     is_caller: bool,
 ) -> Result<Option<Step>, Error> {
     let (mut masters, mut changes) = (Vec::new(), Vec::<(String, Command)>::new());
-    // Without all servers, this stage does not begin.
+    // This stage never runs if a server is unreachable.
     let has_all_servers = nodes.absent.iter().all(|(_, is_sentinel)| *is_sentinel);
     for master in nodes.masters.clone() {
         if has_all_servers && user_for_master(nodes, at, &master)?.as_deref() == Some(name) {
@@ -185,7 +186,7 @@ fn sentinel_step(
         ));
     }
     let (texts, commands): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
-    // The Sentinel connects again. The next one waits for that, so that a failover stays possible.
+    // Wait for this Sentinel to reconnect before changing the next one, so that failover remains possible.
     let step = Step::new(at, texts.join(", "), commands).until(move |node| {
         let entries = entries(node)?;
         let mut changed =
@@ -199,7 +200,7 @@ fn entries(sentinel: &mut Node) -> Result<Vec<Info>, Error> {
     Ok(sentinel.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(Info::from_pairs).collect())
 }
 
-/// Returns the user as which a Sentinel is connected to a master, if it monitors that master.
+/// Returns the username that a Sentinel uses for `master`, or `None` if it does not monitor that master.
 fn user_for_master(nodes: &mut Nodes, sentinel: usize, master: &str) -> Result<Option<String>, Error> {
     let Some(auth) = nodes.chosen().next().map(|(_, server)| server.auth.clone()) else { return Ok(None) };
     let sentinel = &mut nodes.all[sentinel];

@@ -1,4 +1,4 @@
-//! `change set-role` and `change delete-role`. The users of a role have the same protection as in `change set-user`.
+//! `change set-role` and `change delete-role`. The role's users get the same lockout checks as in `change set-user`.
 
 use super::nodes::{Node, Nodes};
 use super::stages::{Stage, Step};
@@ -70,16 +70,16 @@ fn members(node: &Node, role: &str) -> Vec<String> {
         .collect()
 }
 
-/// Lets a node interpret the new rules of a role, under a temporary name.
+/// Tests a role's new rules by creating the role on a node under a temporary name.
 struct Trial<'a> {
     role: &'a str,
     wanted: &'a [u8],
-    /// Ends with the name of the role, so that the node checks that name too.
+    /// The temporary name. It ends with the real name, so that the node validates that too.
     temporary: String,
 }
 
 impl<'a> Trial<'a> {
-    /// Fails if the temporary role could not be deleted again.
+    /// Fails unless the node accepts ACL DELROLE, which is needed to clean up.
     fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<Trial<'a>, Error> {
         let temporary = format!("{}-{role}", users::trial_name());
         match node.client.request(&["ACL", "DELROLE", &temporary]) {
@@ -103,7 +103,7 @@ impl<'a> Trial<'a> {
         Ok(rules::parse_list(&replies[1], "role").remove(temporary).unwrap_or_default())
     }
 
-    /// Fails if a user of the role would lose a right that its dependants need. A disabled copy of the user shows that.
+    /// Fails if `user` would lose a permission that `dependants` need. Tests this on a disabled copy of the user.
     fn require_rights(&self, node: &mut Node, user: &str, dependants: &[&Dependant]) -> Result<(), Error> {
         if dependants.is_empty() {
             return Ok(());
@@ -116,7 +116,7 @@ impl<'a> Trial<'a> {
         commands.extend(users::dry_runs(dependants, [user.as_bytes(), temporary]));
         commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
         commands.push(command(&[&"ACL", &"DELROLE", &temporary]));
-        // A login that may not delete the copy must not create it.
+        // Check that we are allowed to delete the copy before creating it.
         node.client.request(&["ACL", "DELUSER", &self.temporary])?;
         let replies = users::send_trial(node, &commands, self.wanted)?;
         users::require_rights(node, dependants, &replies[2..])

@@ -12,7 +12,7 @@ use survey::setup::{Command, Setup, Topic, command, include_warning, without_arg
 use survey::table::plural;
 use survey::{Error, Interrupt, Logins, prompt};
 
-/// The time in which a change must take effect, such as a library on a replica.
+/// How long to wait for a change to take effect, for example for a library to reach a replica.
 pub(super) const PATIENCE_MS: u64 = 30_000;
 
 type Check = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
@@ -24,7 +24,7 @@ pub(super) struct Step {
     text: String,
     commands: Vec<Command>,
     is_done: Check,
-    /// Is sent if the node refuses new connections after the commands.
+    /// The rollback command, sent if the node refuses new connections after the change.
     pub undo: Option<Command>,
 }
 
@@ -33,7 +33,7 @@ impl Step {
         Step { node, text, commands, is_done: Box::new(|_| Ok(true)), undo: None }
     }
 
-    /// Adds the check that the node has the change. It is repeated until it is true.
+    /// Sets the check that confirms the change on the node. The check is polled until it returns true.
     pub(super) fn until(self, is_done: impl Fn(&mut Node) -> Result<bool, Error> + 'static) -> Step {
         Step { is_done: Box::new(is_done), ..self }
     }
@@ -46,11 +46,11 @@ impl Step {
 pub(super) struct Stage {
     title: String,
     pub saves: &'static [Topic],
-    /// The user or directive that must be saved afterwards. `None` stands for all.
+    /// The user or directive that must be saved afterward, or `None` for all of them.
     name: Option<String>,
     pub steps: Vec<Step>,
     pub losses: Vec<Loss>,
-    /// It is incomplete without a Sentinel that does not answer.
+    /// Whether an unreachable Sentinel makes this stage incomplete.
     pub needs_sentinels: bool,
 }
 
@@ -76,7 +76,7 @@ impl Stage {
     }
 }
 
-/// How far a node has come with a step that has failed.
+/// The state in which a failed step left a node.
 enum Failure {
     Refused(Error),
     Undone(Error),
@@ -136,7 +136,7 @@ fn run_stage(nodes: &mut Nodes, stage: &Stage, saves: bool, interrupt: &Interrup
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
     let (mut done, mut is_harmful, mut advice) = (Vec::new(), false, "");
-    // The nodes that have certainly stayed unchanged, and their reasons.
+    // The nodes that are known to be unchanged, each with its reason for refusing.
     let mut refusals = Vec::new();
     for step in &stage.steps {
         let node = &mut nodes.all[step.node];
@@ -219,7 +219,7 @@ fn save(node: &mut Node, stage: &Stage) -> Result<(), Error> {
         return Ok(());
     }
     if node.is_sentinel() {
-        // Only this reply tells whether a Sentinel has an ACL file.
+        // Trying ACL SAVE is the only way to find out whether a Sentinel has an ACL file.
         if stage.saves.contains(&Topic::User)
             && let Err(error) = node.client.request(&["ACL", "SAVE"])
             && !error.to_string().contains("not configured to use an ACL file")

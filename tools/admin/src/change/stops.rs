@@ -6,7 +6,7 @@ use common::progress::counted;
 use survey::setup::Topic;
 use survey::{Error, InSync, InSyncStatus, Role};
 
-/// A node with one directive changed.
+/// A view of a node's configuration with one directive overridden.
 struct Changed<'a> {
     node: &'a Node,
     name: &'a str,
@@ -28,7 +28,7 @@ impl Changed<'_> {
     }
 }
 
-/// Returns the line of the plan if the node would refuse writes with this value.
+/// Returns a warning for the plan if this value would make the node refuse writes.
 pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option<String>, Error> {
     if node.role != Role::Master {
         return Ok(None);

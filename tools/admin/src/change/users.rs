@@ -1,4 +1,5 @@
-//! `change set-user` and `change delete-user`. They refuse to take away what this command or a link needs.
+//! `change set-user` and `change delete-user`. Both refuse changes that would lock out this tool or break connections
+//! between nodes.
 
 use super::nodes::{Node, Nodes, sentinel_users};
 use super::stages::{Stage, Step};
@@ -8,10 +9,11 @@ use survey::Error;
 use survey::setup::rules::{self, Credentials, DEFAULT_USER};
 use survey::setup::{Command, Topic, command, differences, without_arguments};
 
-/// Somebody who must still be able to log in as a user, and to run the commands that it may run now.
+/// A client that relies on a user: this tool, a Sentinel or another node. After the change, it must still be able to
+/// authenticate and run its commands.
 pub(super) struct Dependant {
     who: String,
-    /// `None` if the password is unknown, so that all must stay.
+    /// `None` if the client's password is unknown, in which case all of the user's passwords must be kept.
     login: Option<Credentials>,
     commands: &'static [&'static str],
 }
@@ -76,7 +78,8 @@ pub(super) fn delete(nodes: &mut Nodes, name: &str) -> Result<Stage, Error> {
     Ok(Stage::new(format!("Delete {}", Topic::User.naming(&[name])), &[Topic::User], Some(name), steps))
 }
 
-/// Replaces passwords by their hashes. Without any, adds those that the user has on most nodes.
+/// Normalizes the rules and hashes their passwords. If they set no password, adds the passwords that the user has on
+/// most nodes.
 fn complete_rules(nodes: &Nodes, name: &str, given: &str, password: &[u8]) -> Result<Vec<u8>, Error> {
     let mut all = Vec::from_iter(rules::words(given.as_bytes()).map(|word| match word {
         [b'>', password @ ..] => rules::password_rule(password),
@@ -111,7 +114,7 @@ pub(super) fn links(nodes: &Nodes, name: &str) -> Vec<Dependant> {
     dependants.collect()
 }
 
-/// Fails if this `masteruser` lacks a right that links need, and that the present one has.
+/// Fails if the new `masteruser` lacks a permission that the current one has and that connections between nodes need.
 pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
     let commands = if node.is_in_cluster { OF_CLUSTER_LINK } else { OF_LINK };
@@ -121,7 +124,7 @@ pub(super) fn require_rights_of_link(node: &mut Node, masteruser: &[u8]) -> Resu
     require_rights(node, &[&links], &verdicts)
 }
 
-/// Returns the commands that ask whether an old and a new user may run each command of the dependants.
+/// Builds ACL DRYRUN commands that test each command of `dependants` against the old and the new user.
 pub(super) fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Command> {
     let dry_run = |user: &[u8], line: &str| {
         [command(&[&"ACL", &"DRYRUN", &user]), line.split(' ').map(Vec::from).collect()].concat()
@@ -133,7 +136,7 @@ pub(super) fn dry_runs(dependants: &[&Dependant], users: [&[u8]; 2]) -> Vec<Comm
         .collect()
 }
 
-/// `verdicts` are the replies to [`dry_runs`].
+/// Fails if the new user is denied a command that the old user may run. `verdicts` are the replies to [`dry_runs`].
 pub(super) fn require_rights(
     node: &Node,
     dependants: &[&Dependant],
@@ -149,7 +152,7 @@ pub(super) fn require_rights(
     Ok(())
 }
 
-/// Returns this command and the Sentinels, as far as they are connected to the node as this user.
+/// Returns the clients (this tool and the Sentinels) that are connected to the node as user `name`.
 pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<Dependant>, Error> {
     let mut found = Vec::new();
     if node.client.request(&["ACL", "WHOAMI"])?.text() == name {
@@ -168,7 +171,7 @@ fn lockout(node: &Node, dependant: &Dependant, action: &str) -> Error {
     Error::refused(&node.address, format!("would not let {} {action}. Nothing has changed", dependant.who))
 }
 
-/// Lets the node interpret the rules, for a temporary user that is off. Returns them as the node will list them.
+/// Tests the rules on a temporary, disabled user. Returns them as ACL LIST will show them.
 fn try_rules(
     node: &mut Node,
     name: &str,
@@ -182,7 +185,7 @@ fn try_rules(
     ];
     commands.extend(dry_runs(dependants, [name.as_bytes(), temporary.as_bytes()]));
     commands.push(command(&[&"ACL", &"DELUSER", &temporary]));
-    // A login that may not delete the temporary user must not create it.
+    // Check that we are allowed to delete the temporary user before creating it.
     node.client.request(&["ACL", "DELUSER", &temporary])?;
     let replies = send_trial(node, &commands, wanted)?;
     let listed = rules::parse_list(&replies[1], "user").remove(temporary.as_bytes()).unwrap_or_default();
@@ -203,7 +206,7 @@ pub(super) fn trial_name() -> String {
     format!("balas-trial-{:016x}", fastrand::u64(..))
 }
 
-/// Sends commands of which the first sets the rules `wanted`. Fails if these are invalid, or if a command is denied.
+/// Sends `commands`, the first of which sets the rules `wanted`. Fails if the rules are invalid or a command is denied.
 pub(super) fn send_trial(node: &mut Node, commands: &[Command], wanted: &[u8]) -> Result<Vec<Value>, Error> {
     let replies = send_at_once(node, commands)?;
     let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
@@ -228,14 +231,15 @@ impl Dependant {
     }
 }
 
-/// The node runs all of the commands even if this process ends.
+/// Pipelines the commands, so that the node runs all of them even if this process exits.
 fn send_at_once(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
     let mut bytes = Vec::new();
     commands.iter().for_each(|command| write_command(&mut bytes, command.iter().map(Vec::as_slice)));
     Ok(node.client.pipeline(&bytes, commands.len()).map_err(|error| error.at(&node.address))?)
 }
 
-/// An invalid rule may be a password without its `>`, so an error gives its number. Only commands are named.
+/// Replaces the rule quoted in an error with its position, because it may be a password without its `>`. Command rules
+/// are left as they are.
 fn without_secrets(error: String, rules: &[u8]) -> String {
     let Some((start, (rule, reason))) =
         error.split_once('\'').and_then(|(a, b)| Some((a, b.rsplit_once("': ")?)))

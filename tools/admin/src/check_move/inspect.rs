@@ -1,4 +1,4 @@
-//! Asks one node what it uses.
+//! Checks which features a single node uses.
 
 use super::{keys, replication, to_cluster};
 use client::{Client, ClientError, Info, Value, attribute};
@@ -7,32 +7,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use survey::{Logins, Node, Role};
 
-/// The versions whose formats Balas has been run with.
+/// The server versions that Balas has been tested with.
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =
     [("Redis ", (7, 0)..=(8, 8)), ("Valkey ", (8, 0)..=(9, 1))];
 
 /// Modules that come with Redis or Valkey, and matter only through their commands and keys.
 const BUNDLED_MODULES: [&str; 4] = ["json", "lua", "timeseries", "vectorset"];
 
-/// The starts of the commands that such modules send to each other.
+/// Prefixes of the commands that bundled modules use internally.
 const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "timeseries."];
 
-/// Returns the errors and the warnings of a start with these directives and these lines of ACL LIST.
+/// Returns the errors and warnings that Balas would report at startup, given the directives and ACL LIST lines.
 type Review = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
 
-/// What only the code of the server knows.
+/// Callbacks into the server crates, which the tools cannot depend on.
 #[derive(Clone, Copy)]
 pub struct Abilities {
-    /// Takes a name such as `get` or `config|get`.
+    /// Whether Balas has a command, such as `get` or `config|get`.
     pub has_command: fn(&str) -> bool,
     /// Whether a command can have several keys, which a cluster accepts only in one slot.
     pub needs_one_slot: fn(&str) -> bool,
-    /// Takes the line of a user, and all lines of ACL LIST.
+    /// Whether a user may replicate, given its ACL LIST line and the complete list.
     pub may_replicate: fn(&str, &[String]) -> bool,
     pub review: Review,
 }
 
-/// The worst comes first.
+/// The severity of a finding, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Weight {
     Blocker,
@@ -112,7 +112,7 @@ struct Inspector<'a> {
 type Checked<T = ()> = Result<T, ClientError>;
 
 impl Inspector<'_> {
-    /// Reports an error reply, so that the other checks can go on.
+    /// Records an error reply as a finding and returns `None`, so that the other checks can continue.
     fn unless_refused<T>(&mut self, what: &str, result: Checked<T>) -> Checked<Option<T>> {
         let Err(ClientError::Reply(text)) = result else { return result.map(Some) };
         self.report.add(Weight::Unknown, format!("{what}: {}", text.trim_end()));
@@ -125,7 +125,7 @@ impl Inspector<'_> {
         Ok(self.unless_refused(&command.join(" "), reply)?.unwrap_or(Value::Null))
     }
 
-    /// Returns the elements of a reply that the check can do without.
+    /// Runs an optional command and returns the elements of its reply, or an empty list if the node rejects it.
     fn optional_list(&mut self, command: &[&str]) -> Checked<Vec<String>> {
         match self.client.call(command) {
             Err(ClientError::Reply(_)) => Ok(Vec::new()),
@@ -220,7 +220,7 @@ impl Inspector<'_> {
     }
 
     fn keys(&mut self, info: &Info, commands: &[String]) -> Checked {
-        // Each type has commands of its own, so most servers are spared the scan.
+        // Every data type has its own commands, so no scan is needed if Balas supports all of the server's commands.
         if !commands.is_empty() && commands.iter().all(|name| (self.abilities.has_command)(name)) {
             return Ok(());
         }

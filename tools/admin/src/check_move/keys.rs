@@ -1,16 +1,16 @@
-//! Finds the keys whose types Balas lacks. Reads no value, and changes no key's time of use.
+//! Finds keys whose types Balas does not support, without reading values or updating access times.
 
 use client::{Client, ClientError};
 use keyspace::Type;
 use protocol::reply::write_command;
 use std::collections::BTreeMap;
 
-/// Few enough that the server's other clients hardly wait.
+/// The SCAN batch size, kept small so that other clients are barely delayed.
 const KEYS_PER_STEP: &str = "500";
 
 const SHOWN_KEY_CHARS: usize = 100;
 
-/// Returns the number of keys of each such type in a database, and one of their names.
+/// Returns the key count and an example key for each unsupported type in a database.
 pub(super) fn of_absent_types(
     client: &mut Client,
     db: u64,

@@ -5,7 +5,8 @@ use client::{Client, ClientError};
 
 const CONSEQUENCE: &str = "which live migration and 'balas backup' require. Migrate the data with an RDB file or 'balas backup --scan' instead";
 
-/// `acl_lines` are those of ACL LIST. `masteruser` is the user as which a replica with the master's settings logs in.
+/// Reports anything that would prevent replication. `acl_lines` is the output of ACL LIST, and `masteruser` is the user
+/// that a replica with the master's settings would authenticate as.
 pub(super) fn inspect(
     client: &mut Client,
     acl_lines: &[String],
@@ -31,7 +32,7 @@ pub(super) fn inspect(
     let allowed = Vec::from_iter(allowed.map(|&(name, _)| name));
     let masteruser = if masteruser.is_empty() { "default" } else { masteruser };
     match allowed[..] {
-        // The refusal of ACL LIST has been reported.
+        // An empty list means that ACL LIST was rejected, which has already been reported.
         _ if users.is_empty() || allowed.contains(&masteruser) => {}
         [] => report.add(Weight::Blocker, format!("no user may run PSYNC and REPLCONF, {CONSEQUENCE}")),
         _ => {

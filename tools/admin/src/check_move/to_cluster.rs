@@ -1,4 +1,4 @@
-//! `--to-cluster`: what a server uses that works differently in a cluster.
+//! `--to-cluster`: finds features in use that behave differently in a cluster.
 
 use super::inspect::{Abilities, Report, Weight, used_commands};
 use client::{Client, ClientError, Info, attribute};

@@ -1,4 +1,4 @@
-//! Keeps the users and directives of a cluster when a node joins or restarts.
+//! Keeps users and directives consistent across a cluster when a node joins or restarts.
 
 use backup::usable_bytes;
 use client::{Address, Value};
@@ -17,7 +17,7 @@ fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, Setup)>, Error> {
     cluster.members.iter_mut().map(read).collect()
 }
 
-/// What a new member gets from the others.
+/// The settings to copy from the existing nodes to a new one.
 #[derive(Default)]
 pub(super) struct Alignment {
     /// The lines of the plan.
@@ -29,7 +29,7 @@ pub(super) struct Alignment {
 struct Change {
     topic: Topic,
     name: Vec<u8>,
-    /// The value before the change, and the model for the new one.
+    /// The value before the change.
     old: Option<Vec<u8>>,
     wanted: Vec<u8>,
     command: Command,
@@ -38,13 +38,14 @@ struct Change {
 /// The name of the [`Change`] that sets `masteruser` and `masterauth`.
 const LINK: &[u8] = b"masterauth";
 
-/// The directives whose value can stay the same, although a model shows another text.
+/// Directives whose values have several spellings, so the reported value may not change after CONFIG SET.
 const SPELLED_FREELY: [&[u8]; 4] =
     [b"maxmemory", b"maxmemory-clients", b"client-output-buffer-limit", b"notify-keyspace-events"];
 
 impl Alignment {
-    /// Plans to give a new member what most others have, unless it `keeps_own`, and warns of the rest. Changes nothing, but
-    /// notes the [planned](Member::planned) directives, on which the plan for its slots depends.
+    /// Plans to copy the majority's settings to a new member, unless `keeps_own` is set, and warns about any that are
+    /// not copied. Changes no node, but records the [planned](Member::planned) directives, which slot planning depends
+    /// on.
     pub(super) fn plan(cluster: &mut Cluster, new: usize, keeps_own: bool) -> Result<Alignment, Error> {
         let all = setups(cluster)?;
         let mut others = Vec::from_iter(all.iter().map(|(address, setup)| (address, setup)));
@@ -96,7 +97,8 @@ impl Alignment {
         Ok(plan)
     }
 
-    /// Sends all commands at once, so that an interruption does not leave the changes unsaved. Then reads them back.
+    /// Applies and saves the changes in one pipeline, so that an interruption cannot leave them unsaved. Then verifies
+    /// them.
     pub(super) fn apply(&self, member: &mut Member, _: &Approval) -> Result<(), Error> {
         member.planned.clear();
         if self.changes.is_empty() {
@@ -123,7 +125,8 @@ impl Alignment {
 }
 
 impl Change {
-    /// Servers of different versions list the same rules and values in different ways. What a node does not tell passes.
+    /// Whether `setup` reflects this change. The check is lenient, because server versions format rules and values
+    /// differently. Settings that the node does not report count as applied.
     fn is_in(&self, setup: &Setup) -> bool {
         let new = setup.get(self.topic, &self.name);
         match self.topic {
@@ -150,7 +153,8 @@ fn note_directives(member: &mut Member, gaps: &[Gap<'_>]) -> Result<(), Error> {
     Ok(())
 }
 
-/// The memory limit of a node suits its machine, and a node must lose neither its AOF nor the need for a password.
+/// Whether the node should keep its own value: its memory limit suits its machine, and its AOF and password requirement
+/// must not be disabled.
 fn protects_node(gap: &Gap<'_>) -> bool {
     match (gap.topic, gap.own) {
         (Topic::Directive, Some(own)) => match gap.name {
@@ -177,11 +181,11 @@ pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(),
     if texts.is_empty() { Ok(()) } else { Err(Error::Usage(format!("{}. {ADVICE}", texts.join("; ")))) }
 }
 
-/// Fails if a restarted member lacks something that it had `before`, and gives that back to it.
+/// If a restarted member has lost settings that it had `before`, restores them and returns an error.
 pub(super) fn require_kept(member: &mut Member, before: &Setup) -> Result<(), Error> {
     let (address, after) = (member.node.address.clone(), Setup::of(&mut member.client)?);
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);
-    // The node had saved its directives, so somebody has edited its file.
+    // If the node had saved its directives, any difference is a deliberate edit of its config file.
     gaps.retain(|gap| gap.topic != Topic::Directive || !before.tells_unsaved());
     let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
     if !before.tells_unsaved() {

@@ -24,7 +24,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
     }
     let ports = mapped_ports(&folder, &args.ports)?;
     let auth = folder.auth()?;
-    // The result is checked with the replies that an application gets.
+    // Verify the result using the addresses that an application would see.
     let auth = Auth { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
     let members = folder.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
     let mut members = members.collect::<Result<Vec<_>, _>>()?;
@@ -65,7 +65,7 @@ pub(super) fn run(args: &Announce, interrupt: &Interrupt) -> Result<(), Error> {
             };
             Ok(ports_by_id.iter().all(is_known).then_some(()))
         })?;
-        // Any earlier, the node would redirect clients to the host "?".
+        // This must come last, or the node would redirect clients to the host "?".
         set(member, &["cluster-preferred-endpoint-type", "hostname"])?;
     }
     let addresses: Vec<String> = ports.values().map(|mapped| format!("{host}:{mapped}")).collect();

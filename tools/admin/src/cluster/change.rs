@@ -1,5 +1,5 @@
-//! What the commands that change a cluster have in common: they wait until the cluster is steady, finish
-//! what an earlier command has left open, show their plan, and carry it out with a progress bar.
+//! The workflow shared by commands that change a cluster: wait until it is stable, finish any interrupted operation,
+//! show the plan, and run it with a progress bar.
 
 use super::progress::Bar;
 use crate::args::Seed;
@@ -22,13 +22,13 @@ use survey::clock::Stopwatch;
 use survey::table::plural;
 use survey::{Error, Interrupt, aftermath, prompt};
 
-/// The number of slot ranges that a line of a plan shows.
+/// The maximum number of slot ranges shown per line of a plan.
 const RANGES_SHOWN: usize = 4;
 
-/// The time after which the user is told what the command waits for.
+/// The delay before the first "Waiting" message.
 const QUIET_MS: u64 = 500;
 
-/// The time after which the user is told of another reason.
+/// The minimum interval between "Waiting" messages.
 const REPEAT_MS: u64 = 5000;
 
 const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
@@ -38,7 +38,7 @@ type Repairs = BTreeMap<Repair, Vec<u16>>;
 
 pub(super) struct Changer<'a> {
     pub cluster: Cluster,
-    /// The steps and losses that wait for their approval.
+    /// The steps and data losses awaiting the user's approval.
     pub plan: Plan,
     pub consent: Consent,
     /// The ID of a node that is being removed. Migrations to it are undone instead of finished.
@@ -85,8 +85,8 @@ impl<'a> Changer<'a> {
         Ok(())
     }
 
-    /// Carries out the plan so far, which finishes what an earlier command has left. The command's own plan depends on the
-    /// result and may be declined, so a user at a terminal approves this one separately.
+    /// Runs the steps planned so far, which finish an interrupted operation. An interactive user approves them
+    /// separately, because the command's own plan depends on their result and may be declined.
     pub(super) fn finish_earlier_run(
         &mut self,
         work: impl FnOnce(&mut Self, &Approval) -> Result<(), Error>,
@@ -154,7 +154,7 @@ impl<'a> Changer<'a> {
         Ok(repairs)
     }
 
-    /// Repairs the slots of `repairs` as the present state of the cluster requires it.
+    /// Repairs the slots in `repairs`, replanning from the cluster's current state.
     pub(super) fn repair(&mut self, repairs: &Repairs, approval: &Approval) -> Result<(), Error> {
         if repairs.is_empty() {
             return Ok(());
@@ -198,7 +198,7 @@ impl<'a> Changer<'a> {
         }
     }
 
-    /// Changes the owners in this process only, so that the rest of a dry run shows the real plan.
+    /// Simulates the repairs on the local view of the cluster, so that the rest of a dry run shows the real plan.
     fn pretend(&mut self, plans: &Repairs) {
         let mut owners = self.cluster.claims();
         for (plan, slots) in plans {
@@ -286,7 +286,7 @@ impl<'a> Changer<'a> {
         result
     }
 
-    /// Returns the node with an address, a host name, a local port, or the beginning of an ID.
+    /// Looks up a node by address, hostname, local port or ID prefix.
     pub(super) fn lookup(&self, name: &str) -> Result<Option<&Node>, Error> {
         let cluster = &self.cluster;
         let Ok(address) = name.parse::<Address>() else {

@@ -16,8 +16,8 @@ pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     Survey::of_cluster(seed, auth, Scope::Cluster)
 }
 
-/// Like [`survey()`], but asks again for the rates of errors and evictions, or if it finds problems during a migration, at
-/// whose end the views differ for a moment.
+/// Like [`survey()`], but polls again if error and eviction rates are needed, or if it finds problems during a
+/// migration. Nodes briefly disagree when a migration finishes.
 pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
     let mut survey = survey(seed, auth)?;
     if survey.needs_rates() {
@@ -55,8 +55,7 @@ fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
     rules::unsettled(&survey).into_iter().next().or(connecting).map_or(Ok(survey), Err)
 }
 
-/// Returns the problems of a restarted cluster that cannot disappear by waiting, because a node is missing. They are
-/// texts for the user.
+/// Describes the nodes that are missing from a restarted cluster. Waiting cannot resolve these problems.
 pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<String>, Error> {
     let surveys = addresses.iter().map(|address| survey(address, auth)).collect::<Result<Vec<_>, _>>()?;
     let size = |survey: &Survey| survey.view().members().count();

@@ -69,7 +69,7 @@ fn warn_of_missed_changes(cluster: &Cluster, winner: &Address, is_balas: bool) {
     print_line!("Warning: at least half of the masters are unreachable. {risk} when they return.");
 }
 
-/// Returns the other nodes of a shard. Its replicas may name different masters, or each other.
+/// Returns the other nodes in a shard, even if its replicas follow different masters or each other.
 fn peers_of(cluster: &Cluster, id: &str) -> Vec<Node> {
     let mut shard = Vec::from_iter(cluster.nodes().filter(|node| node.id == id).cloned());
     let follows = |replica: &Node, master: &Node| replica.master.as_ref() == Some(&master.id);
@@ -89,7 +89,7 @@ fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<Holder> {
     nodes.iter().map(|node| (node.address.clone(), info(node))).collect()
 }
 
-/// Redis, Valkey and older releases lack the option RECOVER.
+/// Forces `member` to become a master. Falls back to TAKEOVER on Redis, Valkey and older releases, which lack RECOVER.
 fn take_over(member: &mut Member) -> Result<(), Error> {
     match member.client.request(&["CLUSTER", "FAILOVER", "RECOVER"]) {
         Err(error)
@@ -105,7 +105,8 @@ fn take_over(member: &mut Member) -> Result<(), Error> {
     }
 }
 
-/// Describes a node that does not know the new master, or has not copied it. Sends CLUSTER REPLICATE to a replica that refuses.
+/// Describes a node that has not yet learned of the new master or synced from it. Sends CLUSTER REPLICATE to replicas
+/// that refuse to sync.
 fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
     let Some(winner) = cluster.find_master(id) else {
         return Ok(Some("the chosen node is not a master".into()));

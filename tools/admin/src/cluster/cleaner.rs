@@ -18,10 +18,10 @@ use std::time::Duration;
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
-/// The beginning of the folder's name. The cleaner removes no other folder.
+/// The prefix of a temporary cluster's directory name. The cleaner refuses to remove any other directory.
 pub(super) const PREFIX: &str = "balas-run-";
 
-/// The time between two looks at the folder.
+/// How often the directory is checked.
 const POLL: Duration = Duration::from_millis(100);
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
@@ -33,14 +33,14 @@ impl Cleaner {
         let program = process::this_program()?;
         let mut command = Command::new(&program);
         command.args(["cluster", "clean-up", "--"]).arg(path).stdin(Stdio::piped()).stdout(Stdio::null());
-        // In a process group of its own, Ctrl-C does not reach it.
+        // A separate process group shields the cleaner from Ctrl-C.
         command.process_group(0).spawn().map(Cleaner).map_err(|error| Error::file("start", program, error))
     }
 }
 
 impl Drop for Cleaner {
     fn drop(&mut self) {
-        // Waiting closes its standard input. It prints its errors itself.
+        // `wait` closes the child's standard input. The child prints its own errors.
         let _ = self.0.wait();
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
     }
     let (input_open, input_end) = mpsc::channel::<()>();
     std::thread::spawn(move || {
-        // An error ends the input, too.
+        // Treat an error as the end of the input.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         drop(input_open);
     });
@@ -78,7 +78,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
     let mut is_needed = true;
     while is_needed && path.exists() {
         is_needed = input_end.recv_timeout(POLL) == Err(RecvTimeoutError::Timeout);
-        // The folder cannot be read while somebody removes it.
+        // Reading can fail while the directory is being removed.
         let find = |deployment| DeploymentFolder::find(path, deployment);
         if let Ok(Some(folder)) = find(Deployment::Cluster).or_else(|_| find(Deployment::Sentinel)) {
             nodes.extend(folder.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));

@@ -1,5 +1,5 @@
-//! A client that increments a key while its master is killed. Replicas apply the increments in their order, so the value
-//! after the failover tells how many acknowledged ones are lost.
+//! A client that increments a key while its master is killed. Replicas apply increments in order, so the value after
+//! the failover shows how many acknowledged writes were lost.
 
 use client::{Client, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +9,10 @@ use survey::{Error, Interrupt};
 /// How long the client writes before the master is killed.
 const WARM_UP_MS: u64 = 200;
 
-/// With a pipeline, the master nearly always has writes that are on their way to the replicas.
+/// The pipeline depth. Pipelining ensures that writes are almost always in flight to the replicas.
 const PIPELINE: usize = 16;
 
-/// Increments `key` on `master` while `kill` runs. Returns its result, and the highest value that the master has replied.
+/// Increments `key` on `master` while `kill` runs. Returns the result of `kill` and the highest acknowledged value.
 pub(super) fn increment_during<T>(
     master: Client,
     key: &str,

@@ -1,18 +1,16 @@
 //! Opens the HTTP ports of a local cluster, for its dashboard.
 //!
-//! Nodes start without the port, and get it by CONFIG SET. So a port that is taken, or a server that has no such
-//! directive, prevents only the dashboard.
+//! The port is enabled with CONFIG SET after startup. If it is in use, or the server lacks the directive, the node
+//! therefore still runs without a dashboard.
 
 use client::{Address, Auth, Client, ClientError, Info};
 use local::folder::NodeFolder;
 use survey::is_loopback;
 
-/// The HTTP port is the port for clients plus this number. So it lies beyond the ports of the bus, and beyond those of
-/// another local cluster.
+/// The offset from the client port to the HTTP port, chosen to avoid the bus ports and other local clusters.
 const PORT_OFFSET: u16 = 20_000;
 
-/// Opens the port of a node, unless it is open. Returns the address of the page, or `None` if the server has no HTTP port
-/// or the settings want none.
+/// Opens a node's HTTP port if necessary. Returns the dashboard URL, or `None` if HTTP is unsupported or disabled.
 pub(super) fn open(node: &NodeFolder, auth: &Auth) -> Result<Option<String>, ClientError> {
     let mut client = Client::connect(&node.address(), auth)?;
     let config =
@@ -40,7 +38,7 @@ fn listen(client: &mut Client, ports: &[u16]) -> Result<Option<u16>, ClientError
     outcome
 }
 
-/// Returns a line for the user, with the address of the first page, or the reason why there is none.
+/// Opens the HTTP port of every node. Returns a message with the first dashboard URL, or the reason why there is none.
 pub(super) fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
     let outcomes: Vec<_> = nodes.iter().filter_map(|node| open(node, auth).transpose()).collect();
     Some(match outcomes.iter().find(|outcome| outcome.is_ok()).or(outcomes.first())? {
@@ -49,7 +47,7 @@ pub(super) fn open_all(nodes: &[NodeFolder], auth: &Auth) -> Option<String> {
     })
 }
 
-/// Returns the ports to try. The port has the addresses of `bind`, so beyond loopback the user must have asked for it.
+/// Returns the ports to try. HTTP listens on the `bind` addresses, so unless they are loopback, the user must opt in.
 fn wanted_ports(port: u16, configured: Option<u16>, bind: &str) -> Vec<u16> {
     let usual = port.checked_add(PORT_OFFSET).unwrap_or_else(|| port - PORT_OFFSET);
     match configured {

@@ -58,7 +58,7 @@ struct Outage {
     writable_ms: Option<u64>,
 }
 
-/// The writes of the client until the kill.
+/// The writes that the client made before the master was killed.
 struct Writes {
     acknowledged: u64,
     lost: u64,
@@ -79,7 +79,7 @@ pub(super) fn run(args: &FailoverTest, interrupt: &Interrupt) -> Result<(), Erro
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
     let outage = test.kill_and_verify(&approval);
-    // A second process would overwrite the PID file of the node.
+    // Do not restart a node that is still running: a second process would overwrite its PID file.
     if !test.has_killed.load(Ordering::Relaxed) {
         return outage.map(drop);
     }
@@ -241,7 +241,7 @@ impl<'a> Test<'a> {
         Ok((outage, self.report_losses(acknowledged)?))
     }
 
-    /// Compares the counter with the highest value that the victim has replied.
+    /// Compares the counter with the highest value that the victim acknowledged.
     fn report_losses(&self, acknowledged: u64) -> Result<Writes, Error> {
         let key = self.counter_key();
         let kept = self.router().call(&key, &["GET", &key])?.text().parse().unwrap_or(0);

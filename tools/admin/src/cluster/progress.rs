@@ -8,19 +8,19 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use survey::clock::Stopwatch;
 
-/// A speed that was measured for a shorter time gives no estimate.
+/// The minimum measurement time before an estimate is shown.
 const MEASURED_MS_MIN: u64 = 1000;
-/// The speed is that of this last time.
+/// The length of the sliding window over which the speed is measured.
 const WINDOW_MS: u64 = 30_000;
 /// After this time without progress, there is no estimate.
 const STALLED_MS: u64 = 3000;
-/// The least time between two samples of the speed, and between two updates of the text.
+/// The minimum interval between speed samples, and between text updates.
 const UPDATE_MS: u64 = 100;
 
-/// Measures a speed.
+/// Measures the rate of progress over a sliding window.
 #[derive(Default)]
 struct Speed {
-    /// Times, and how much was done by then. The time before the first progress is no part of the speed.
+    /// Pairs of a timestamp and the work done by then. Time before the first progress is excluded.
     samples: VecDeque<(u64, u64)>,
 }
 
@@ -51,7 +51,7 @@ struct Progress {
     keys_total: Option<u64>,
     /// The keys of the slots that have moved.
     settled_keys: u64,
-    /// Some keys will move in another way, whose speed is unknown.
+    /// Whether some keys will be moved later by a different method, whose speed is unknown.
     has_later_keys: bool,
     speed: Speed,
 }
@@ -75,7 +75,7 @@ impl Progress {
         self.speed.record(now_ms, self.work().0);
     }
 
-    /// Returns how much is done, and of how much. Slots differ in size, so they count only if there are no keys.
+    /// Returns the completed and total work. Slots vary in size, so work is measured in keys if there are any.
     fn work(&self) -> (u64, u64) {
         match self.keys_total {
             Some(total @ 1..) => (self.keys.min(total), total),
@@ -98,7 +98,7 @@ impl Progress {
     }
 }
 
-/// Shows the events of a mover. The bar is on stderr, if that is a terminal.
+/// A progress bar driven by slot migration events. It is drawn on stderr, if that is a terminal.
 pub(super) struct Bar {
     bar: ProgressBar,
     progress: Progress,

@@ -1,4 +1,4 @@
-//! `rebalance`: gives the masters equal shares of the slots, or of a load.
+//! `rebalance`: distributes slots, keys, memory or CPU time evenly across the masters.
 
 use super::change::Changer;
 use crate::args::resize::{Measure, Rebalance};
@@ -13,11 +13,11 @@ use survey::{Error, Interrupt};
 
 /// The load of each slot.
 struct Loads {
-    /// Such as `keys`.
+    /// The name of the metric, such as `keys`.
     name: &'static str,
     by_slot: Vec<u64>,
     format: fn(u64) -> String,
-    /// The part of its share by which a master may differ from it.
+    /// The fraction by which a master may deviate from its target share.
     tolerance: f64,
 }
 
@@ -72,8 +72,8 @@ pub(super) fn run(args: &Rebalance, interrupt: &Interrupt) -> Result<(), Error> 
     Ok(())
 }
 
-/// The weight of a replica counts for its master, which may have replaced it. But a replica with weight 0 may be a
-/// master that has given its last slot away, and follows the new owner.
+/// Returns a master's weight. A weight given for a replica applies to its master, because they may have swapped roles.
+/// Weight 0 is an exception: that replica may be a drained master that now follows the new owner of its slots.
 fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
     let applies = |(id, weight): &&(String, f32)| {
         cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))
@@ -104,7 +104,7 @@ fn measure(cluster: &mut Cluster, args: &Rebalance, interrupt: &Interrupt) -> Re
             let meter = measured::CpuMeter::start(cluster)?;
             print_line!("Measuring the CPU time of each slot for {} s.", args.measure_for);
             let by_slot = meter.nanos_per_s(cluster, args.measure_for * 1000, interrupt)?;
-            // The figures vary from one measurement to the next.
+            // CPU measurements are noisy, so the tolerance is higher.
             Loads {
                 name: "CPU time",
                 by_slot,

@@ -1,10 +1,10 @@
 //! `recover`: replaces lost masters that the cluster does not replace by itself.
 //!
-//! 1. Wait until all nodes that answer say that these masters have failed.
+//! 1. Wait until all reachable nodes report these masters as failed.
 //! 2. Show their replicas, the one to promote, and what may be lost, and ask the user.
-//! 3. Plan again, because the answer may have taken long, and promote the replicas if the plan still holds.
+//! 3. Replan, because the user may have been slow to answer, and promote the replicas if the plan still holds.
 //!
-//! It keeps no state, so running it again continues it.
+//! The command keeps no state, so it can be resumed by running it again.
 
 use super::change::Changer;
 use crate::args::roles::Recover;
@@ -22,7 +22,7 @@ const SPLIT_WARNING: &str = "Make sure that the lost masters are stopped. If the
 and one side's writes are lost when the partition heals.";
 
 pub(super) fn run(args: &Recover) -> Result<(), Error> {
-    // Ctrl-C ends the process, also at the question. Nothing has to be undone.
+    // Ctrl-C can simply kill the process, even at the prompt, because there is nothing to undo.
     let interrupt = &Interrupt::default();
     let changer = &mut Changer::at(&args.seed, args.consent, interrupt)?;
     if let Some(name) = &args.data_from {
@@ -44,7 +44,7 @@ pub(super) fn run(args: &Recover) -> Result<(), Error> {
     print_plan(&outage, &named);
     let confirmed = promotions(&outage, &named);
     let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
-    // Only the user knows that the masters do not run, so a script must confirm this, too.
+    // Only the user can know that the masters are stopped, so even scripts must confirm.
     let question = (!confirmed.is_empty()).then(|| format!("Promote {} {noun}?", confirmed.len()));
     let plan = Plan { losses: losses(&outage, &named), ..Plan::default() };
     let Some(approval) = plan.approve_asking(question.as_deref(), &permit(&outage, &named), args.consent)?
@@ -103,7 +103,8 @@ fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
     outage.shards.iter().filter_map(loss).collect()
 }
 
-/// Each promotion can lose the last writes. Only `--promote` gives up the keys of a shard.
+/// Returns the permitted losses. Any promotion may lose recent writes, but only `--promote` may lose all of a shard's
+/// keys.
 fn permit(outage: &Outage, named: &[Node]) -> Permit {
     Permit::to_delete(outage.shards.iter().map(|shard| {
         let keys = Keys::of_slots(shard.master.each_slot());
@@ -113,7 +114,7 @@ fn permit(outage: &Outage, named: &[Node]) -> Permit {
     }))
 }
 
-/// A node has no address if another one answers there.
+/// Returns the node's address, or its ID if another node has taken over the address.
 fn name(node: &Node) -> String {
     if node.is("noaddr") { format!("node {}", node.id) } else { node.address.to_string() }
 }
@@ -223,7 +224,7 @@ fn not_serving(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-/// Waits until the cluster serves, and says what remains to do. Fails if a shard still has no master.
+/// Waits until the cluster is available, and prints the remaining steps. Fails if a shard still has no master.
 fn conclude(changer: &mut Changer<'_>, before: &Outage) -> Result<(), Error> {
     let left = Outage::of(&mut changer.cluster)?.shards;
     if left.is_empty() {

@@ -9,17 +9,17 @@ use survey::{Error, InSync, Migration, Role, Survey, rules};
 
 #[derive(Serialize)]
 pub(super) struct Report {
-    /// There are no problems.
+    /// Whether `problems` is empty.
     healthy: bool,
     slots_covered: usize,
     nodes: Vec<NodeReport>,
     migrations: Vec<Migration>,
     problems: Vec<String>,
-    /// They do not make the cluster unhealthy.
+    /// Issues that do not make the cluster unhealthy.
     warnings: Vec<String>,
 }
 
-/// The figures are null if the node has not answered.
+/// The state of one node. Its metrics are null if it is unreachable.
 #[derive(Serialize)]
 struct NodeReport {
     id: String,

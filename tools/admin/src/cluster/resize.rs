@@ -1,5 +1,5 @@
-//! `add-node`, `remove-node` and `fix`. Like `rebalance`, each plans from the state of the cluster, and skips the steps
-//! that are done. So running it again continues it.
+//! `add-node`, `remove-node` and `fix`. Like `rebalance`, they plan from the cluster's current state and skip completed
+//! steps, so they can be resumed by running them again.
 
 use super::align::Alignment;
 use super::change::Changer;
@@ -17,7 +17,7 @@ use survey::table::plural;
 use survey::{Error, Interrupt};
 
 const NODE_ID_LEN: usize = 40;
-/// In this time, a synchronous master that has all writes drops a replica that has just failed.
+/// How long to wait for an up-to-date synchronous master to drop a replica that has just failed.
 const DROP_MS: u64 = 3000;
 
 pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
@@ -97,7 +97,8 @@ fn facts_of(cluster: &mut Cluster) -> Facts {
     Facts(members.chain(absent).collect())
 }
 
-/// A node that crashes while it joins can forget the members, which still know it. It would ignore their pings for ever.
+/// Completes an interrupted join. A node that crashes while joining can forget the members that already know it, and
+/// would then ignore their pings forever.
 fn finish_meeting(changer: &mut Changer<'_>, address: &Address) -> Result<(), Error> {
     let new = Member::connect_checked(address, &changer.cluster.auth)?;
     match changer.cluster.find(&new.node.id) {
@@ -135,7 +136,7 @@ fn choose_master(changer: &mut Changer<'_>, args: &AddNode, new: &Member) -> Res
     master.map(Some).ok_or_else(|| Error::refused(&args.node, "has no master to replicate"))
 }
 
-/// Says why the node `new` would become the replica of another master if a missing node returned.
+/// Returns a reason to wait if the choice of master for node `new` depends on a missing node.
 fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
     let is_empty_master = |node: &Node| node.is_master() && node.slots.is_empty();
     let doubt = match facts_of(cluster).masters_in_need(new)[..] {
@@ -152,7 +153,7 @@ fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
     Some(format!("{doubt}. Pass --replica-of to choose now"))
 }
 
-/// Checks that a node may join, and adds it to the members of this process only.
+/// Checks that a node may join, and adds it to the local member list without changing the cluster.
 fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
     let is_known = |line: &Node| cluster.nodes().any(|known| known.id == line.id);
     if is_known(&new.node) {
@@ -163,12 +164,12 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
     let is_stranger =
         |line: &Node| !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line);
     let content = if new.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some()) {
-        // The other nodes that such a replica knows have been removed, too.
+        // Any unfamiliar nodes that this replica knows are former members.
         None
     } else if new.view.nodes.iter().any(is_stranger) {
         Some("knows other nodes")
     } else if new.node.is_master() || !cluster.is_known_to(&new) {
-        // With slots, either the node or their present owner would delete its keys.
+        // If the node had slots, either it or their current owner would delete its keys.
         membership::own_data(&mut new)?
     } else {
         None
@@ -259,7 +260,7 @@ fn fix(args: &Fix, interrupt: &Interrupt) -> Result<(), Error> {
     let permit = Permit::to_delete(args.abandon_unreachable.then(|| Data::Keys(Keys::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
-        // A master can have returned while the user was asked.
+        // A master may have come back while we were waiting for confirmation.
         changer.wait(steady::obstacle_to_abandoning)?;
     }
     changer.repair(&repairs, &approval)?;

@@ -1,11 +1,12 @@
-//! `restart`: restarts one node after the other with a command of the user, the replicas first.
+//! `restart`: performs a rolling restart with a user-supplied command, replicas first.
 //!
 //! ```text
 //!  replica                   command ──▶ new run ID ──▶ linked, caught up, in the in-sync set
 //!  master    hands over ──▶  the same steps, as a replica                                      ──▶ takes its slots back
 //! ```
 //!
-//! Each step begins and ends with a cluster that has no [obstacle](handover::obstacle), and looks at the roles anew.
+//! Each step rereads the roles, and requires a cluster without [obstacles](handover::obstacle) before and after it
+//! runs.
 
 use super::align;
 use super::change::Changer;
@@ -23,14 +24,14 @@ use survey::clock::wait_for;
 use survey::setup::Setup;
 use survey::{Error, Interrupt};
 
-/// So many characters of a node ID name it in the advice to continue.
+/// The length of the node ID prefixes in the instructions for resuming.
 const SHORT_ID_LEN: usize = 8;
 
 struct Rollout<'a> {
     changer: Changer<'a>,
     args: &'a Restart,
     timeout_ms: u64,
-    /// The IDs of the nodes that have not been restarted, in their order.
+    /// The IDs of the nodes still to be restarted, in order.
     left: Vec<String>,
 }
 
@@ -67,7 +68,7 @@ pub(super) fn run(args: &Restart, interrupt: &Interrupt) -> Result<(), Error> {
 }
 
 impl Rollout<'_> {
-    /// Returns the keys of a master that has neither a replica nor files.
+    /// Returns the data loss from restarting a master that has neither a replica nor persistence.
     fn loss(&mut self, member: usize) -> Option<Loss> {
         let has_successor = self.successor(member).is_some();
         let member = &mut self.changer.cluster.members[member];
@@ -144,7 +145,7 @@ impl Rollout<'_> {
         cluster.replicas_of(&master.id).into_iter().min_by_key(|&replica| rank(cluster.node(replica)))
     }
 
-    /// Fails if clients would get errors while a member is away.
+    /// Fails if clients would get errors while `member` is down.
     fn check_redundancy(&mut self, member: usize) -> Result<(), Error> {
         let cluster = &mut self.changer.cluster;
         let node = cluster.node(member).clone();
@@ -238,8 +239,8 @@ fn version(info: &Info) -> String {
     info.program().unwrap_or("an unknown version".into())
 }
 
-/// Returns the environment of the command. The names come from the nodes, and may reach a shell without quotes, so they
-/// must be plain.
+/// Returns the command's environment variables. Rejects special characters, because the values come from the nodes and
+/// may reach a shell unquoted.
 fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
     let Address { host, port } = &node.address;
     let hostname = node.hostname.as_ref().unwrap_or(host);
@@ -257,13 +258,14 @@ fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
         ("BALAS_PORT", port.to_string()),
         ("BALAS_HOSTNAME", hostname.clone()),
         ("BALAS_NODE_ID", node.id.clone()),
-        // The defaults of all tools.
+        // The default address for Balas tools that the command runs.
         ("BALASCLI_HOST", host.clone()),
         ("BALASCLI_PORT", port.to_string()),
     ])
 }
 
-/// After a timeout or a signal, the command keeps running. Ending it could leave the node stopped.
+/// Runs the user's command. It is left running after a timeout or signal, because killing it could leave the node
+/// stopped.
 fn run_command(command: &str, node: &Node, timeout_ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
     interrupt.check()?;
     let child = Command::new("sh").args(["-c", command]).envs(variables(node)?).spawn();

@@ -12,7 +12,7 @@ use survey::{Error, Interrupt, machines};
 
 pub(super) fn failover(args: &Failover, interrupt: &Interrupt) -> Result<(), Error> {
     let (mut changer, timeout_ms) = (Changer::at(&args.seed, args.consent, interrupt)?, args.timeout * 1000);
-    // The roles are those from before the wait, so that a failover that happens meanwhile is not undone.
+    // Read the roles before waiting, so that a failover that happens in the meantime is not undone.
     let (node, cluster) = (changer.require(&args.node)?, &changer.cluster);
     let old = cluster.find_master(node.master.as_ref().unwrap_or(&node.id)).ok_or_else(|| {
         Error::refused(

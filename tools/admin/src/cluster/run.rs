@@ -1,4 +1,4 @@
-//! `run`: runs a command beside a temporary cluster, whose addresses it gets in environment variables.
+//! `run`: runs a command against a temporary cluster, passing the addresses in environment variables.
 
 use super::temporary::Temporary;
 use crate::args::Run;
@@ -17,11 +17,11 @@ use std::process::{Child, Command, ExitCode, ExitStatus};
 use survey::clock::pause;
 use survey::{Error, Interrupt};
 
-/// The time between two checks of whether the command has ended.
+/// How often to check whether the command has exited.
 const POLL_MS: u64 = 10;
 
-/// Returns the exit code of the command as a shell does: 128 plus the number of a signal that has ended it, 127 if it
-/// does not exist, and 126 if it cannot be started.
+/// Runs the command and returns its exit code, following shell conventions: 128 plus the signal number if it was
+/// killed, 127 if it was not found, and 126 if it could not be started.
 pub(super) fn run(args: &Run, interrupt: &Interrupt) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let options = args.nodes.options(Starter::Run);
@@ -53,7 +53,7 @@ fn variables(folder: &DeploymentFolder) -> Vec<(String, OsString)> {
         ("BALAS_PORT", first.port.to_string()),
         ("BALAS_URL", folder.url(&folder.nodes[0])),
         ("BALAS_DIR", folder.path.display().to_string()),
-        // The defaults of all tools.
+        // Connection defaults for Balas tools that the command runs.
         ("BALASCLI_HOST", first.host.clone()),
         ("BALASCLI_PORT", first.port.to_string()),
         ("BALASCLI_TLS", if folder.has_tls() { "yes" } else { "no" }.to_owned()),
@@ -73,7 +73,7 @@ fn variables(folder: &DeploymentFolder) -> Vec<(String, OsString)> {
     variables.into_iter().map(|(name, value)| (name, config::path_of(&value).into())).collect()
 }
 
-/// Waits until the command has ended, and passes signals on to it. The command decides whether they end it.
+/// Waits for the command to exit, forwarding signals for it to handle.
 fn wait(
     child: &mut Child,
     cluster: &mut LocalDeployment<'_>,

@@ -1,4 +1,4 @@
-//! `test`: short tests of a running cluster.
+//! `test`: runs smoke tests against a cluster.
 
 use super::check;
 use crate::args::Test;
@@ -118,7 +118,7 @@ fn commands(router: &mut Router, prefix: &str, score: &mut Score) {
     expect("DEL of the counter", counter, &["DEL", counter], Value::Integer(1));
 }
 
-/// Measures the average time of a PING. The nodes take turns.
+/// Measures the average PING latency, visiting the nodes round-robin.
 fn latency(survey: &Survey, auth: &Auth) -> Result<String, String> {
     let clients: Result<Vec<Client>, _> =
         survey.view().members().map(|node| Client::open(&node.address, auth)).collect();

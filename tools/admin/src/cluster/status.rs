@@ -85,7 +85,7 @@ fn row(node: &Node, survey: &Survey) -> Vec<String> {
     cells
 }
 
-/// Such as `async` or `sync, member`.
+/// Formats the replication column, for example `async` or `sync, member`.
 fn replication(in_sync: &InSync) -> String {
     match in_sync.status {
         InSyncStatus::Off => in_sync.mode.name().to_owned(),

@@ -14,13 +14,13 @@ use survey::{Error, Interrupt};
 
 pub(super) struct Runner<'a, 'i> {
     pub changer: &'a mut Changer<'i>,
-    /// Their positions are those of the cluster's members until a step waits, which loads the cluster again.
+    /// The node data used for planning. Its indexes match the cluster's members only until a step reloads the cluster.
     pub facts: Facts,
     /// The node that is added or removed, and its address in messages.
     pub subject: usize,
     pub name: &'a Address,
     pub waits_for_data: bool,
-    /// The content of [`Step::Align`].
+    /// The settings that [`Step::Align`] copies.
     pub alignment: Alignment,
 }
 
@@ -34,11 +34,12 @@ impl Runner<'_, '_> {
         self.confirm(steps.contains(&Step::Leave)).map(|()| true)
     }
 
-    /// Asks the members again, until all of them know the node, or none does. The steps have confirmed its role and slots.
+    /// Polls the members until all of them know the node or, if it `has_left`, none does. The steps have already
+    /// verified its role and slots.
     fn confirm(&mut self, has_left: bool) -> Result<(), Error> {
         let (id, name) = (&self.facts.node(self.subject).id, self.name);
         if has_left {
-            // The node is reset, so it is no way into the cluster.
+            // The node has been reset, so it cannot be used to reach the cluster.
             self.changer.cluster.members.retain(|member| member.node.id != *id);
         }
         if self.changer.cluster.members.is_empty() {
@@ -59,7 +60,7 @@ impl Runner<'_, '_> {
         self.facts.0[self.subject].standing == Standing::New
     }
 
-    /// Adds the sentences and the losses of a step to the plan.
+    /// Adds a step's description and data losses to the plan.
     fn describe(&mut self, step: &Step, permit: &mut Permit) -> Result<(), Error> {
         let (subject, name, is_new) = (self.subject, self.name, self.is_new());
         let (node, Changer { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
@@ -154,7 +155,7 @@ fn prepare_to_join(
     let cluster = &mut changer.cluster;
     cluster.members[new].refresh()?;
     if !cluster.node(new).is_master() {
-        // It has missed its removal.
+        // The node does not know that it was removed earlier.
         membership::reset(cluster, new, approval, changer.interrupt)?;
         cluster.members[new].refresh()?;
     }
@@ -195,7 +196,7 @@ fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> 
     Some(format!("Warning: {} will then reject writes because of {directive}.", cluster.node(master).address))
 }
 
-/// Makes the cluster and a node forget each other. `node` is its line from before it has given its slots away.
+/// Makes the cluster and a node forget each other. `node` is its CLUSTER NODES entry from before its slots were moved.
 fn leave(
     cluster: &mut Cluster,
     node: &Node,

@@ -1,4 +1,4 @@
-//! A deployment in a temporary folder, which disappears with the process that has started it.
+//! A deployment in a temporary directory, removed when the process that started it exits.
 //!
 //! On Linux, the kernel kills the nodes when this process ends. The [cleaner](super::cleaner) does the rest.
 
@@ -14,7 +14,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use survey::{Error, Interrupt};
 
-/// Another program can take a free port before its node listens on it. Then the start is repeated with other ports.
+/// Startup is retried with new ports, because another program can take a free port before the node binds it.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct Temporary<'a> {
@@ -74,7 +74,7 @@ impl<'a> Temporary<'a> {
 }
 
 impl Drop for Temporary<'_> {
-    /// Leaves no zombies, which the first process of a container may never collect.
+    /// Kills and reaps the nodes, because PID 1 in a container may never reap zombies.
     fn drop(&mut self) {
         self.local.kill(|_| true);
     }

@@ -103,7 +103,7 @@ pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
     check::wait_healthy(&addresses, auth, HEALTHY_TIMEOUT_MS, interrupt)
 }
 
-/// The first nodes are the masters, and take the others as replicas in turn.
+/// Makes the first `masters` nodes masters, and assigns the rest to them round-robin as replicas.
 fn layout(nodes: usize, masters: usize) -> Plan {
     let master = |(node, slots)| PlannedMaster {
         node,

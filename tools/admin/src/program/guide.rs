@@ -81,7 +81,7 @@ const GROUPS: &[(&str, &[Entry])] = &[
     ]),
 ];
 
-/// The commands that only lead to others.
+/// Examples for the commands that group subcommands.
 #[rustfmt::skip]
 const PARENTS: &[Entry] = &[
     ("", &["--port 6380", "cluster up --detach", "cli --dir balas-cluster set greeting hello", "help cluster up"]),
@@ -102,7 +102,7 @@ pub(super) fn groups(parent: &Command) -> Vec<(&'static str, Vec<&Command>)> {
     groups.filter(|(_, commands)| !commands.is_empty()).collect()
 }
 
-/// Returns whole command lines.
+/// Returns a command's examples as complete command lines.
 pub(super) fn examples(command: &Command) -> Vec<String> {
     let entries = GROUPS.iter().flat_map(|(_, entries)| *entries).chain(PARENTS);
     let examples = entries.filter(|entry| is_for(entry, command)).flat_map(|(_, examples)| *examples);

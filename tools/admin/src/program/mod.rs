@@ -1,4 +1,4 @@
-//! The command line as a whole. All that describes it comes from one tree.
+//! The top-level command line. Help, completions, man pages and the reference are all generated from one command tree.
 //!
 //! ```text
 //!  args       the definitions for clap        ─┐            ┌─▶ help, suggest

@@ -10,8 +10,8 @@ use common::print_error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// `args` begin with the subcommand. If they are invalid or ask for help, prints the text and returns the exit code.
-/// `server_has` tells whether a word is a command such as `ping`.
+/// Parses `args`, which start with the subcommand. If they are invalid or ask for help, prints a message and returns
+/// the exit code. `server_has` checks whether a word is a server command, such as `ping`.
 pub(crate) fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<Command, ExitCode> {
     try_parse(args).map_err(|error| explain(error, args, server_has))
 }

@@ -1,4 +1,4 @@
-//! Makes `docs/reference/command-line.md`.
+//! Generates `docs/reference/command-line.md`.
 
 use super::{about, full_name, guide, help, tree, walk};
 use clap::{Arg, Command};

@@ -1,4 +1,4 @@
-//! Describes the commands that have the command line of a program of Redis, and so have parsers of their own.
+//! Help definitions for the commands that mirror a Redis program, and therefore parse their own arguments.
 
 use clap::{Arg, ArgAction, Command, ValueHint};
 
@@ -78,7 +78,7 @@ pub(crate) fn benchmark() -> Command {
     client("benchmark", benchmark::USAGE, command).about("Benchmarks a server, like redis-benchmark")
 }
 
-/// Adds the spellings of the other tools to the options in `usage`.
+/// Builds a definition from the options in `usage`, and adds the long option names that the other tools use.
 fn client(name: &'static str, usage: &'static str, command_help: &'static str) -> Command {
     let dir =
         option("dir", "DIR", "Use the nodes that 'up' created in DIR, with their password and certificates");
@@ -96,7 +96,7 @@ fn client(name: &'static str, usage: &'static str, command_help: &'static str) -
         .args(options)
 }
 
-/// Reads the options in a help of this form:
+/// Parses the options from help text in this format:
 ///
 /// ```text
 /// Heading:

@@ -1,4 +1,4 @@
-//! Finds what a mistyped or guessed word can mean.
+//! "Did you mean" suggestions for commands, options and directives.
 
 use super::{full_name, stock, walk};
 use clap::Command;
@@ -23,7 +23,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("check-config", &["validate", "configtest", "test-config", "lint"]),
 ];
 
-/// Returns the number of typing errors, or `None` if `word` is too different. An abbreviation counts as one.
+/// Returns the edit distance, or `None` if `word` is too different. An abbreviation counts as one edit.
 fn distance(word: &str, name: &str) -> Option<usize> {
     let errors = strsim::osa_distance(&word.to_lowercase(), name);
     let errors = if word.len() >= 3 && name.starts_with(word) { errors.min(1) } else { errors };
@@ -40,7 +40,7 @@ fn closest<'a>(word: &str, names: impl Iterator<Item = (&'a str, &'a str)>) -> V
     values
 }
 
-/// Returns the full names of the commands below `parent` that `word` can mean.
+/// Suggests commands below `parent` for `word`, by their full names.
 pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
     let names = walk(parent).into_iter().skip(1).flat_map(|command| {
         let synonyms =
@@ -51,24 +51,24 @@ pub(crate) fn commands<'a>(parent: &'a Command, word: &str) -> Vec<&'a str> {
     closest(word, names)
 }
 
-/// Returns the long option that `name` can mean. Both are without dashes.
+/// Suggests a long option for `name`. Neither includes the leading dashes.
 pub(crate) fn option<'a>(command: &'a Command, name: &str) -> Option<&'a str> {
     let names = command.get_arguments().filter_map(|arg| arg.get_long());
     closest(name, names.map(|name| (name, name))).first().copied()
 }
 
-/// Returns the directive that an unknown `name` can mean.
+/// Suggests a directive for an unknown `name`.
 pub(crate) fn directive(name: &str) -> Option<&'static str> {
     let mut names = vec!["include", "loadmodule", "rename-command", "user", "role"];
     names.extend(config::PARAMS.iter().flat_map(|param| param.alias.into_iter().chain([param.name])));
-    // An abbreviation is most likely that of the shortest name.
+    // For an abbreviation, prefer the shortest matching name.
     names.sort_by_key(|name| name.len());
     let name = name.to_lowercase();
     let names = names.into_iter().map(|name| (name, name));
     closest(&name.replace('_', "-"), names).first().copied().filter(|meant| *meant != name)
 }
 
-/// Returns advice for a word that the server has rejected as a directive. An argument has lost its leading `--`.
+/// Returns advice for an unknown directive. If `is_argument`, it came from the command line with its `--` stripped.
 /// The advice never repeats the word, which may contain a password.
 pub fn advice_for_directive(word: &str, is_argument: bool) -> Option<String> {
     let (name, dashes) = (word.split(['=', ':']).next()?, if is_argument { "--" } else { "" });

@@ -10,7 +10,7 @@ use survey::rules::sentinel::Findings;
 use survey::table::plural;
 use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
 
-/// The subject of the last line of the output.
+/// How the summary line refers to the group.
 pub(super) const SUBJECT: &str = "the deployment";
 
 pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {

@@ -1,4 +1,5 @@
-//! `failover` orders a failover. `failover-test` does so while two clients write, and reports how the clients notice it.
+//! `failover` requests a failover. `failover-test` does so while two clients are writing, and reports the impact on
+//! them.
 //!
 //! 1. Check that a failover is possible, and ask the user for confirmation.
 //! 2. Start the clients, and [order the failover](super::handover).

@@ -1,12 +1,12 @@
-//! Orders a planned failover, and waits until it is complete.
+//! Runs a planned failover and waits for it to complete.
 //!
 //! The planned failover is SENTINEL FAILOVER … COORDINATED: the master holds its writes, and hands its role over only when the
 //! replica has them all. The Sentinel completes or aborts it, whatever happens to this process.
 //!
-//! The Sentinels of Redis know only SENTINEL FAILOVER, after which the old master accepts writes for up to ten seconds. These
-//! are lost. It cannot be canceled, so this process takes over the master's part:
+//! Redis Sentinels support only plain SENTINEL FAILOVER, after which the old master accepts writes for up to ten
+//! seconds and then loses them. That failover cannot be canceled, so this process protects the writes itself:
 //!
-//! 1. CLIENT PAUSE lets the writes on the old master wait. Wait until the replicas have all earlier ones.
+//! 1. CLIENT PAUSE blocks new writes on the old master. Wait until the replicas have all earlier ones.
 //! 2. SENTINEL FAILOVER. Renew the pause until the Sentinel names the new master or gives up, also after Ctrl-C.
 //! 3. REPLICAOF makes the old master a replica immediately. The waiting writes get an error, and are not acknowledged.
 
@@ -32,14 +32,14 @@ const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MS: u64 = 10_000;
 /// The time for the replicas to get the writes from before the pause.
 const CATCH_UP_MS: u64 = 2000;
-/// How often a coordinated failover is ordered. A Sentinel can lose its election.
+/// The maximum number of coordinated failover attempts. Retries are needed because a Sentinel can lose its election.
 const ORDERS_MAX: usize = 3;
-/// A coordinated failover that ends sooner has not waited for a replica, so another order costs the clients little.
+/// An attempt that ends sooner than this has not waited for a replica, so retrying barely affects clients.
 const ELECTION_MS: u64 = 3000;
 
 /// How the master is replaced.
 pub(super) enum Method {
-    /// This Sentinel coordinates it.
+    /// The given Sentinel coordinates the failover.
     Coordinated { sentinel: Address, aborts_soon: bool },
     /// This process pauses the writes. The text says why no Sentinel can.
     Paused(String),
@@ -48,7 +48,7 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// Returns the safest one for a group with one master.
+    /// Returns the safest method available to a group with one master.
     pub(super) fn of(group: &SentinelGroup) -> Method {
         let able = group.answers().filter(|(_, answer)| answer.abilities.can_coordinate);
         let Some((sentinel, answer)) = able.min_by_key(|(_, answer)| !answer.abilities.aborts_soon) else {
@@ -61,7 +61,7 @@ impl Method {
         )
     }
 
-    /// Returns the line for the plan.
+    /// Returns the warning to show in the plan, if this method has risks.
     pub(super) fn warning(&self) -> Option<String> {
         if let Method::Coordinated { aborts_soon: false, .. } = self {
             let text = "Warning: no Sentinel runs Balas. If the replica stalls, writes wait until it recovers, which can \
@@ -95,7 +95,7 @@ pub(super) struct Done {
     pub complete_ms: u64,
 }
 
-/// What a Sentinel says about a failover that it has accepted.
+/// The outcome of a failover, as reported by the Sentinel that ran it.
 enum Outcome {
     Promoted(Address),
     Aborted,
@@ -145,7 +145,7 @@ impl Handover<'_> {
             {
                 return Ok(master);
             }
-            // If the replica has taken over in the last moment, the next order makes the Sentinel announce it.
+            // If the replica took over at the last moment, the next attempt makes the Sentinel announce it.
             if watch.elapsed_ms() >= ELECTION_MS && self.stays_master(interrupt)? {
                 break;
             }
@@ -173,7 +173,7 @@ impl Handover<'_> {
                 .and_then(|()| pause_writes(&mut old))
                 .and_then(|()| Ok(sentinel.request(&["SENTINEL", "FAILOVER", self.name])?));
         match ordered {
-            // Without a reply, the Sentinel may have the order.
+            // The Sentinel did not reply, but may still have received the request.
             Err(Error::Node(error))
                 if error.address == *sentinel.address() && error.cause.code().is_empty() => {}
             Err(error) => {
@@ -191,7 +191,8 @@ impl Handover<'_> {
         self.require_promotion(outcome, sentinel.address())
     }
 
-    /// Survives the loss of each connection, because writes must wait for as long as a replica can still be promoted.
+    /// Keeps writes paused until the failover ends. Reconnects as needed, because writes must stay paused for as long
+    /// as a replica can still be promoted.
     fn pause_until_outcome(
         &self,
         sentinel: &Address,
@@ -199,7 +200,7 @@ impl Handover<'_> {
         interrupt: &Interrupt,
     ) -> Result<Outcome, Error> {
         let (mut old, mut has_told) = (Some(old), false);
-        // Each question may take this long, and the pause must outlast it.
+        // Use short timeouts, so that the pause cannot expire during a request.
         let mut login = self.logins.sentinels.clone();
         login.socket.timeouts = Timeouts { connect: Some(QUESTION_TIMEOUT), io: Some(QUESTION_TIMEOUT) };
         wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
@@ -259,7 +260,7 @@ impl Handover<'_> {
     }
 }
 
-/// Fails before the failover if the login could not end it. Without the permission for ACL DRYRUN, it assumes the best.
+/// Checks up front that our user may run the commands that finish the failover. Passes if ACL DRYRUN itself is denied.
 fn require_permissions(old: &mut Client) -> Result<(), Error> {
     let Ok(user) = old.call(&["ACL", "WHOAMI"]).map(|user| user.text()) else { return Ok(()) };
     for command in [["REPLICAOF", "NO", "ONE"].as_slice(), &["CLIENT", "UNPAUSE"]] {

@@ -1,6 +1,6 @@
 //! `recover`: makes one server the master, whatever state its group is in, and lets the others copy it.
 //!
-//! It keeps no state, so running it again continues it.
+//! The command keeps no state, so it can be resumed by running it again.
 
 use super::check;
 use super::failover::select_master;
@@ -107,11 +107,11 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    /// Tells the Sentinels and the servers. One Sentinel is enough, because the others follow its config epoch.
+    /// Reconfigures the Sentinels and servers. One Sentinel is enough, because the others adopt its config epoch.
     fn order(&self) -> Result<(), Error> {
         let (host, port) = (self.winner.host.as_str(), &self.winner.port.to_string());
         let auth = &self.logins.servers;
-        // It may have stopped while the user was asked.
+        // The chosen server may have stopped while we were waiting for confirmation.
         Client::open(self.winner, auth)?.info()?;
         let mut is_appointed = false;
         for sentinel in &self.sentinels {
@@ -130,14 +130,15 @@ impl Recovery<'_> {
             return Err(Error::Unhealthy(text.into()));
         }
         match insist(self.winner, auth, &["FAILOVER", "RECOVER"]) {
-            // They also lack the option RECOVER.
+            // Redis, Valkey and older releases lack the RECOVER option.
             Err(error) if matches!(error.cause.code(), "ERR" | "NOPERM") => {
                 insist(self.winner, auth, &["REPLICAOF", "NO", "ONE"])?
             }
             result => result?,
         }
         save_role(self.winner, auth);
-        // Unlike that of a Sentinel, this command also overrules a replica that keeps its data. If it fails, the Sentinels send theirs.
+        // Unlike a Sentinel's REPLICAOF, ours also overrides a replica that is protecting its data. If it fails, the
+        // Sentinels send their own.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
             if insist(other, auth, &["REPLICAOF", host, port]).is_ok() {
                 save_role(other, auth);
@@ -173,7 +174,7 @@ fn save_role(server: &Address, auth: &Auth) {
     let _ = insist(server, auth, &["CONFIG", "REWRITE"]);
 }
 
-/// Sends a command until the server replies. Each Sentinel that sets the role of a server disconnects its clients.
+/// Retries a command until the server replies. Sentinels disconnect a server's clients whenever they change its role.
 fn insist(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
     let send = || Client::open(server, auth)?.request(words).map(drop);
     let is_unanswered =

@@ -34,8 +34,8 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
     problems::report(SUBJECT, &outages)
 }
 
-/// Returns a table of the master, its replicas and the Sentinels. The lag is that of now, and the rest is what the first
-/// Sentinel knows.
+/// Returns a table of the master, its replicas and the Sentinels. The lag comes from the servers, and everything else
+/// from the first Sentinel.
 pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
     let mut table = Table::new(&[
         ("address", Align::Left),

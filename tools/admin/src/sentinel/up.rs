@@ -19,7 +19,7 @@ use survey::sentinel::View;
 use survey::table::plural;
 use survey::{Error, Interrupt, Logins, SentinelGroup};
 
-/// Sentinels find each other by hello messages. They send them more often until they have.
+/// A short hello interval for startup, so that new Sentinels discover each other quickly.
 const FIRST_HELLOS_MS: u64 = 50;
 const USUAL_HELLOS_MS: u64 = 2000;
 
@@ -60,7 +60,7 @@ pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Er
     local.load_data().map(|()| group)
 }
 
-/// Changes only new Sentinels, because the others know each other.
+/// Sets the hello interval in a new deployment. Existing Sentinels already know each other.
 fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
     for sentinel in local.folder.with_role(Role::Sentinel).filter(|_| local.folder.is_new()) {
         let mut client = Client::open(&sentinel.address(), &local.auth)?;

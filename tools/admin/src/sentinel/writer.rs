@@ -1,5 +1,5 @@
-//! A client that writes all the time, finds the master through the Sentinels, and remembers which writes were
-//! confirmed.
+//! A client that writes continuously, finds the master through the Sentinels, and records which writes were
+//! acknowledged.
 
 use client::{Address, Client, ClientError};
 use std::collections::HashSet;
@@ -20,7 +20,7 @@ const KEY_SECONDS: &str = "3600";
 pub(super) enum Asks {
     /// Only after an error, like redis-py.
     AfterErrors,
-    /// All the time. Clients that subscribe to `+switch-master` hear of a new master nearly as early.
+    /// Continuously. This approximates clients that subscribe to `+switch-master`.
     Always,
 }
 
@@ -30,7 +30,7 @@ impl fmt::Display for Asks {
     }
 }
 
-/// Where and how to write.
+/// The Sentinels, master name and credentials that a writer uses.
 pub(super) struct Target<'a> {
     pub sentinels: &'a [Address],
     pub master: &'a str,
@@ -40,7 +40,7 @@ pub(super) struct Target<'a> {
 pub(super) struct Writer<'a> {
     target: &'a Target<'a>,
     pub asks: Asks,
-    /// A set with the numbers of the writes.
+    /// The key of a set that holds the sequence number of each write.
     key: String,
     connection: Option<Client>,
     sentinel: Option<Client>,
@@ -114,7 +114,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Connects to the master. As the documentation of Redis demands, checks that the server is one.
+    /// Connects to the master and verifies its role, as the Sentinel client specification requires.
     fn connect(&mut self) -> Result<Client, Error> {
         let address = self.ask()?;
         let mut client = Client::open(&address, &self.target.logins.servers)?;
@@ -149,7 +149,7 @@ impl<'a> Writer<'a> {
         master_address(client, self.target.master)
     }
 
-    /// Returns how many confirmed writes the present master does not have, and deletes the key.
+    /// Returns the number of acknowledged writes missing from the current master, and deletes the key.
     pub(super) fn count_lost(&mut self) -> Result<usize, Error> {
         let mut client = self.connect()?;
         let reply = client.request(&["SMEMBERS", &self.key])?;

@@ -9,7 +9,7 @@ use keyspace::compression::Estimator;
 use survey::Error;
 use survey::usage::{Compression, Key, Report, Tally};
 
-/// What an expiry time adds to an entry.
+/// The memory overhead of a key's expiration time.
 const EXPIRY_BYTES: u64 = 8;
 
 pub(super) fn measure(args: &Memory) -> Result<Report, Error> {

@@ -1,4 +1,4 @@
-//! `balas memory`: which keys fill the memory of nodes, or would fill it after a restore.
+//! `balas memory`: reports which keys use the most memory, on running nodes or after a restore.
 
 mod files;
 mod text;

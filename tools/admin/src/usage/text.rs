@@ -1,4 +1,4 @@
-//! Prints a report for a person.
+//! Prints the memory report in human-readable form.
 
 use common::print_line;
 use common::progress::counted;
@@ -6,7 +6,7 @@ use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
 use survey::usage::{Amount, Compression, Part, Prefix, Report};
 
-/// The most prefixes of one parent.
+/// The maximum number of prefixes shown under one parent.
 const PREFIXES_MAX: usize = 15;
 const KEYS_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 80;
@@ -56,7 +56,7 @@ fn cells(name: String, amount: &Amount, report: &Report) -> Vec<String> {
     cells
 }
 
-/// Inside another prefix, shows only those with a hundredth of all memory.
+/// Adds a row for each prefix. Nested prefixes are shown only if they use at least 1% of all memory.
 fn add_prefixes(table: &mut Table, prefixes: &[Prefix], depth: usize, report: &Report) {
     let is_shown = |prefix: &&Prefix| depth == 0 || prefix.amount.bytes >= report.total.bytes / 100;
     let (shown, rest) = prefixes.split_at(prefixes.iter().take(PREFIXES_MAX).take_while(is_shown).count());

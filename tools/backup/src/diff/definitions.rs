@@ -16,11 +16,11 @@ use survey::Error;
 struct Named {
     /// The content of each name. `None` if it cannot be read.
     contents: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Why there can be further names.
+    /// Why the list may be incomplete.
     gap: Option<String>,
 }
 
-/// Those of one node or file.
+/// The function libraries and search indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
 pub(super) struct Definitions {
     libraries: Named,
@@ -50,7 +50,7 @@ impl Definitions {
         Ok(all)
     }
 
-    /// For a file of a backup that was made without them.
+    /// Returns empty definitions for a backup that omitted libraries or indexes.
     pub(super) fn lacking(libraries: bool, indexes: bool) -> Definitions {
         let named = |lacks: bool| Named {
             gap: lacks.then(|| "the backup was made without them".into()),
@@ -81,7 +81,7 @@ impl Definitions {
     }
 }
 
-/// Compares those of all nodes or files of each side.
+/// Compares the definitions of all nodes or files on the two sides.
 pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
     let of = |part: fn(&Definitions) -> &Named| sides.map(|all| Vec::from_iter(all.iter().map(part)));
     report.libraries = Some(compare_named("function", "functions", of(|all| &all.libraries), report));

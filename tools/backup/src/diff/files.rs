@@ -14,13 +14,13 @@ use std::io::Read;
 use std::path::Path;
 use survey::Error;
 
-/// The progress moves after so many keys.
+/// Number of keys read between progress updates.
 const KEYS_PER_UPDATE: u64 = 4096;
 
 pub(super) struct Files {
     pub archive: Archive,
     pub description: String,
-    /// Those of each file, once it is read.
+    /// The definitions found in each file, filled in as the files are read.
     pub definitions: Vec<Definitions>,
 }
 
@@ -31,7 +31,7 @@ impl Files {
         let (mut sources, mut is_series) = (vec![location.clone()], false);
         if location.is_directory().map_err(failed)? {
             let Listing { files, directories } = location.list().map_err(failed)?;
-            // Its RDB files lack the latest writes.
+            // If the directory has an AOF, its RDB files lack the latest writes.
             let has_aof = files.keys().any(|name| name.ends_with(".aof") || name.ends_with(".aof.manifest"))
                 || directories.iter().any(|name| name == "appendonlydir");
             if has_aof && !files.contains_key(manifest::NAME) && !args.latest {

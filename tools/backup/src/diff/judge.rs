@@ -1,4 +1,4 @@
-//! Finds a verdict for each key that is not identical on both sides. It reads such a key again, because it may have changed.
+//! Rechecks keys that differ between the two sides, because they may have changed during the scan.
 
 use super::args::Args;
 use super::progress::Progress;
@@ -12,22 +12,22 @@ use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 use survey::table::plural;
 
-/// So many keys are rechecked together.
+/// The maximum number of keys rechecked in one batch.
 const SUSPECTS_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 8 << 20;
-/// After so many rechecks that have found no equality, the further keys get little time.
+/// After this many keys have failed their recheck, the remaining rechecks use a short time limit.
 const THOROUGH_MAX: u64 = 1000;
 const QUICK_MS: u64 = 200;
-/// Keys that change are read a few at a time, so that little time passes between their readings.
+/// Frequently changing keys are read in small batches, to minimize the time between reads.
 const HOT_KEYS_MAX: usize = 32;
-/// They wait so long for a replica, before the next ones get their turn.
+/// How long one batch waits for a lagging replica before the next batch is tried.
 const LAG_MS_MAX: u64 = 2000;
 const PAUSE_MS_MAX: u64 = 1000;
 
 pub(super) struct Judge<'j> {
     pub sides: &'j mut [Side; 2],
     pub report: &'j mut Report,
-    /// The only database of each side.
+    /// The database to compare on each side, or `None` for all databases.
     pub databases: Option<[u64; 2]>,
     pub args: &'j Args,
     pub progress: &'j Progress,
@@ -76,7 +76,7 @@ impl Judge<'_> {
         queue.suspects.push(Suspect::new(db, key.to_vec(), sides, is_file));
         queue.name_bytes += key.len();
         if queue.suspects.len() >= SUSPECTS_MAX || queue.name_bytes >= NAME_BYTES_MAX {
-            // Keys that change all the time stay until the end, when rounds are short.
+            // Leave constantly changing keys for the end, when rounds are short.
             self.decide(queue, queue.suspects.len() / 2)?;
         }
         Ok(())
@@ -130,7 +130,8 @@ impl Judge<'_> {
             if suspects.len() <= left {
                 break;
             }
-            // Slow rounds, as for large values, leave the nodes half of the time.
+            // Sleep as long as the round took, so that slow rounds (such as for large values) use only half of the
+            // nodes' time.
             sleep(watch.elapsed_ms().clamp(least_pause_ms, PAUSE_MS_MAX));
         }
         Ok(())

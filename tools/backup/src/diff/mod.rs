@@ -39,9 +39,9 @@ use survey::Error;
 
 /// The exit code after an error, or if something was not compared.
 pub const TROUBLE: u8 = 2;
-/// A clock that differs by this much from that of this machine gets a note.
+/// The clock skew relative to this machine at which a note is printed.
 const SKEW_MS_NOTED: u64 = 1000;
-/// The time that a new function or index gets to reach a replica.
+/// How long to wait for a new function or index to reach a replica.
 const DEFINITIONS_LAG_MS: u64 = 300;
 
 pub fn run(args: &Args) -> ExitCode {
@@ -121,7 +121,7 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
     Ok(report)
 }
 
-/// Returns the only database of each side. If one URI names a database, it counts for both.
+/// Returns the database to compare on each side, or `None` for all. A database in just one URI applies to both sides.
 fn databases(own: &[Option<Own>; 2], map: Option<DatabaseMap>) -> Result<Option<[u64; 2]>, Error> {
     let named = |own: &Option<Own>| {
         let db = own.as_ref().and_then(|own| own.access.database).map(u64::try_from).transpose();
@@ -147,7 +147,7 @@ fn open(own: [Option<Own>; 2], databases: Option<[u64; 2]>, args: &Args) -> Resu
     };
     let [a, b] = own;
     let mut sides = [open(a, &args.first)?, open(b, &args.second)?];
-    // Two nodes of one cluster can only be meant as themselves.
+    // If both addresses are in the same cluster, the user must mean the individual nodes.
     if let [Side::Servers(a), Side::Servers(b)] = &mut sides
         && databases.is_none_or(|[a, b]| a == b)
         && !a.retry(|a| a.members())?.is_disjoint(&b.retry(|b| b.members())?)
@@ -160,7 +160,7 @@ fn open(own: [Option<Own>; 2], databases: Option<[u64; 2]>, args: &Args) -> Resu
     for side in &mut sides {
         if let Side::Servers(servers) = side {
             servers.retry(|_| Ok(()))?;
-            // The user may want to stop here.
+            // Warn early, so that the user can still cancel.
             if let Some(node) = servers.nodes.iter().find(|node| node.disturbs_eviction()) {
                 print_error!("Warning: reading {} changes which keys it evicts next.", node.address());
             }
@@ -190,7 +190,7 @@ fn check_distinct(sides: &[Side; 2], databases: Option<[u64; 2]>) -> Result<(), 
     }
 }
 
-/// One node of a cluster, also behind a Sentinel, limits the comparison to its shard.
+/// Returns the slots to compare. A single cluster node, even one found through a Sentinel, limits them to its shard.
 fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
     let given = if args.slots.is_empty() { SlotSet::all() } else { SlotSet::of(args.slots.iter().copied()) };
     let servers = sides.iter().filter_map(Side::servers);

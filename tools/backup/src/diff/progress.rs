@@ -9,7 +9,7 @@ use survey::clock::Stopwatch;
 
 pub(super) struct Progress {
     pub bar: ProgressBar,
-    /// It is set when a side has failed for good.
+    /// Set when either side has failed permanently.
     pub abort: Abort,
     /// For `--progress`.
     watch: Option<Stopwatch>,

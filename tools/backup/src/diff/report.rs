@@ -16,7 +16,7 @@ pub(super) const NAMES: [&str; 2] = ["A", "B"];
 pub(super) enum Outcome {
     Equal,
     Different,
-    /// No difference was found, but not all was compared.
+    /// No differences were found, but some data could not be compared.
     Incomplete,
 }
 
@@ -44,10 +44,10 @@ struct Gap {
 pub(super) struct Report {
     /// A description of each side.
     pub sides: [String; 2],
-    /// The most differences in `listed`.
+    /// The maximum length of `listed`.
     pub limit: usize,
     pub equal_keys: u64,
-    /// The numbers of equal ones, unless they are left out.
+    /// The numbers of equal libraries and indexes, or `None` if they were skipped.
     pub libraries: Option<u64>,
     pub indexes: Option<u64>,
     expired_keys: u64,

@@ -19,13 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use survey::Error;
 
-/// How often the scan begins, if masters or slots change meanwhile.
+/// The maximum number of scan attempts. A scan restarts if masters or slots change.
 const SCANS_MAX: usize = 4;
 const RESCAN_PAUSE_MS: u64 = 1000;
 
 pub(super) struct Servers {
     pub deployment: Deployment,
-    /// The seed stands only for itself.
+    /// Whether to read only the seed, rather than its whole deployment.
     pub only_node: bool,
     /// Empty after an error.
     pub nodes: Vec<Node>,
@@ -99,7 +99,7 @@ impl Servers {
         std::mem::take(&mut self.evictions)
     }
 
-    /// Runs a step with the current masters. After a temporary error, finds them anew, and repeats it.
+    /// Runs `step` on the current masters. After a transient error, rediscovers them and retries.
     pub(super) fn retry<T>(
         &mut self,
         mut step: impl FnMut(&mut Servers) -> Result<T, Error>,
@@ -119,7 +119,7 @@ impl Servers {
         self.nodes.iter().fold(SlotSet::default(), |all, node| all.or(&node.slots))
     }
 
-    /// Returns how far the clock of a slot's node is ahead of that of this machine.
+    /// Returns how far the clock of the slot's owner is ahead of the local clock.
     pub(super) fn clock_offset_ms(&self, slot: Slot) -> i64 {
         self.nodes.iter().find(|node| node.slots.contains(slot)).map_or(0, |node| node.reader.clock_offset_ms)
     }

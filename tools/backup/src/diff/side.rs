@@ -26,7 +26,7 @@ impl Side {
         }
     }
 
-    /// Returns the slots whose keys the side can tell.
+    /// Returns the slots that this side covers.
     pub(super) fn slots(&self) -> SlotSet {
         match self {
             Side::Files(files) => files.archive.slots(),
@@ -50,7 +50,7 @@ impl Side {
     }
 }
 
-/// Returns the Unix time by the clock of each side. A file has the clock of the other side, as in a restore.
+/// Returns the Unix time on each side. A file uses the other side's clock, as it would in a restore.
 pub(super) fn clocks(sides: &[Side; 2], slot: Slot, unix_ms: i64) -> [i64; 2] {
     let [a, b] = sides.each_ref().map(|side| side.servers().map(|servers| servers.clock_offset_ms(slot)));
     [a.or(b), b.or(a)].map(|offset_ms| unix_ms + offset_ms.unwrap_or(0))

@@ -14,14 +14,14 @@ use survey::Error;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Tally {
     pub keys: u64,
-    /// Their memory, as far as the target tells it.
+    /// The keys' memory usage, if the target reports it.
     pub bytes: u64,
-    /// Their entries in the indexes of the target.
+    /// The number of entries that the keys have in the target's indexes.
     pub documents: u64,
 }
 
 pub(super) struct Census {
-    /// Stays empty if all keys are replaced, because INFO has their figures.
+    /// Totals per slot. Unused if all keys are replaced, because INFO then provides the totals.
     slots: Vec<Tally>,
     /// The number of keys in each database.
     pub databases: BTreeMap<u64, u64>,
@@ -60,7 +60,7 @@ impl Census {
         Ok(census.into_inner().expect("no thread panics"))
     }
 
-    /// `reply` answers the [`question`].
+    /// Counts a key, given the reply to the command from [`question`].
     fn add(&mut self, db: u64, key: &[u8], reply: &Value, indexes: &Indexes) {
         let Some(bytes @ 1..) = reply.integer() else { return };
         let documents = if db == 0 { indexes.present_for(key) } else { 0 };

@@ -22,7 +22,8 @@ impl Changes {
         Ok(Changes { census: Census::take(target, job, &indexes)?, libraries, indexes })
     }
 
-    /// A restore into an empty target can meet keys of clients when it is continued.
+    /// Returns what the restore does to existing keys. Even a target that started empty can have client keys when a
+    /// restore resumes.
     fn effect(&self, job: &Job) -> Option<Effect> {
         match job.mode {
             Mode::Refuse if self.census.databases.is_empty() => None,
@@ -51,7 +52,8 @@ impl Changes {
         plan
     }
 
-    /// `--replace` promises that no old key stays, so it asks for those in doubtful slots, too. The permit lacks them.
+    /// Lists the keys that will be lost. `--replace` guarantees that no old key remains, so this includes the doubtful
+    /// slots, which the permit does not cover.
     fn lost_keys(&self, target: &Target, job: &Job, effect: Effect) -> Vec<Loss> {
         let mut losses = Vec::new();
         for master in &target.masters {

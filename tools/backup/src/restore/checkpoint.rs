@@ -1,5 +1,6 @@
-//! How far a restore has come. The target keeps it, so it needs no writable backup, and is found from any machine. It is the
-//! note of RESTORE-STATE on each master that is restored, and a key if one of them lacks that command.
+//! Records the progress of a restore. The checkpoint is stored on the target, so the backup can be read-only and the
+//! restore can resume from any machine. It is the RESTORE-STATE note of each master, and also a key if any master lacks
+//! that command.
 
 use super::Job;
 use super::raised_limit::Limit;
@@ -20,13 +21,13 @@ pub(super) struct Checkpoint {
     /// See [`super::scope::Scope::id`].
     #[serde(default)]
     pub scope: String,
-    /// The run IDs of the masters that have got the keys.
+    /// The run IDs of the masters that received the keys.
     pub masters: Vec<String>,
-    /// The target has the keys up to and including this one.
+    /// The position of the last restored key.
     pub done: Position,
-    /// Their number.
+    /// The number of keys restored so far.
     pub keys: u64,
-    /// When that was, by the clock of the target.
+    /// When the checkpoint was written, according to the target's clock.
     pub unix_ms: i64,
     #[serde(default)]
     pub limits: Vec<Limit>,
@@ -41,14 +42,15 @@ impl Checkpoint {
         Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())
     }
 
-    /// A key with another content counts as an ordinary one.
+    /// Reads the checkpoint key. If its value is not a checkpoint, it is treated as an ordinary key.
     pub(super) fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
         // Unlike GET, MGET accepts every type.
         let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
     }
 
-    /// Returns what is still unfinished after a job, without its progress: its keys may have changed.
+    /// Returns the restores that remain unfinished after `job`. Their progress is reset, because their keys may have
+    /// changed.
     pub(super) fn left_by(&self, job: &Job) -> Option<Box<Checkpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
@@ -69,7 +71,8 @@ impl Checkpoint {
         serde_json::to_string(self).expect("the fields are texts and numbers")
     }
 
-    /// `run` sends a command to the master of the key. If that is full and refuses scripts, other shards are still restored.
+    /// Writes the checkpoint key, using `run` to reach its master. If that master is out of memory and rejects scripts,
+    /// the key is skipped, so that other shards can still be restored.
     pub(super) fn write_key(
         &self,
         mut run: impl FnMut(&[&[u8]]) -> Result<Value, Error>,
@@ -85,7 +88,8 @@ impl Checkpoint {
         }
     }
 
-    /// Removes the key, and each note that is claimed or `is_over`. Slots can have left a master since it got its note.
+    /// Removes the checkpoint key, the notes on claimed masters, and notes that satisfy `is_over`. A master may have
+    /// lost its slots since its note was written.
     pub(super) fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
         const END: [&str; 2] = ["RESTORE-STATE", "END"];
         if Checkpoint::in_key(target)?.is_some() {

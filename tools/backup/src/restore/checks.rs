@@ -1,4 +1,4 @@
-//! The reasons to refuse a restore before it changes anything.
+//! Checks that run before a restore changes anything.
 
 use super::target::{Master, Target};
 use super::{Job, Mode};
@@ -10,7 +10,8 @@ use protocol::Slot;
 use records::CHECKPOINT_KEY;
 use survey::{Error, InSync, InSyncStatus};
 
-/// `is_unfinished`: the keys are from a restore with other files or options.
+/// Fails if the target must be empty but has keys. `is_unfinished` means that they come from a restore with different
+/// files or options.
 pub(super) fn no_keys(
     target: &Target,
     db: Option<u64>,
@@ -50,7 +51,7 @@ pub(super) fn can_hold(target: &mut Target, job: &Job) -> Result<(), Error> {
     Ok(())
 }
 
-/// If one master refused writes, `--replace` would empty the others and then fail to fill them.
+/// Checks that the masters accept writes. Otherwise, `--replace` could empty some of them and then fail.
 pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     let may_refuse = |Master { info, .. }: &Master| {
         info.number("min_slaves_good_slaves").is_some()
@@ -67,7 +68,7 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
                 "rejects writes because it considers the cluster down",
             ));
         }
-        // This write needs neither a slot nor memory, and no library has an empty name.
+        // A harmless test write: it needs neither a slot nor memory, and no library has an empty name.
         if may_refuse(master)
             && let Err(error) = master.client.request(&["FUNCTION", "DELETE", ""])
             && (error.cause.code() == "NOREPLICAS" || error.cause.code() == "MISCONF")
@@ -78,7 +79,8 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
     Ok(())
 }
 
-/// A user who may not ask learns it from the first key that needs the command.
+/// Whether the master is known to lack a command. If COMMAND INFO is denied, the first key that needs the command fails
+/// instead.
 fn lacks_command(master: &mut Master, name: &str) -> bool {
     let known = master.client.request(&["COMMAND", "INFO", name]);
     known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty()))

@@ -1,4 +1,5 @@
-//! `--replace`: deletes the keys of the target that the files could have. The checkpoint stays, as a warning to backups.
+//! `--replace`: deletes the target's keys within the scope of the restore. The checkpoint is kept, so that backups can
+//! detect the unfinished restore.
 
 use super::Job;
 use super::checkpoint::Checkpoint;
@@ -12,7 +13,7 @@ use records::CHECKPOINT_KEY;
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 
-/// Other clients can keep a server freeing values.
+/// The maximum wait for lazy freeing, which other clients can keep busy indefinitely.
 const FREEING_MS_MAX: u64 = 600_000;
 
 pub(super) fn run(
@@ -47,7 +48,7 @@ fn flush(master: &mut Master, in_key: Option<&Checkpoint>) -> Result<bool, Error
     Ok(true)
 }
 
-/// The old and the new keys may not fit together.
+/// Waits for lazy freeing to finish, because the old and new keys may not fit in memory together.
 fn wait_until_freed(master: &mut Master) -> Result<(), Error> {
     let watch = Stopwatch::start();
     while watch.elapsed_ms() < FREEING_MS_MAX {

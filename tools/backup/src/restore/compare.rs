@@ -16,7 +16,7 @@ struct Absent {
     first_missing: Option<Vec<u8>>,
 }
 
-/// Looks for each key, unless the numbers show that all are there.
+/// Checks that every restored key exists, unless the key counts already prove it.
 pub(super) fn run(target: &mut Target, job: &Job, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
     let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
@@ -76,7 +76,7 @@ pub(super) fn ask_for_keys(
 ) -> Result<(), Error> {
     let bar = progress::of_keys(activity, job.contents.keys);
     let (mut batch, mut keys) = (Batch::default(), Vec::new());
-    // Each key comes with the time from which it may be gone.
+    // Each key is paired with the earliest time at which it may have expired.
     let mut ask = |batch: Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
         let replies = target.exchange(&batch)?;
         let now_ms = target.now_ms() + CLOCK_MARGIN_MS;

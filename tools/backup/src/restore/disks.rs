@@ -1,4 +1,4 @@
-//! The wait for the files of the masters at the end of a restore. After FLUSHALL, a dump is empty until the next save.
+//! Waits for the masters to persist the restored data. After FLUSHALL, the RDB file is empty until the next save.
 
 use super::target::{Master, Target};
 use crate::patience::sleep;
@@ -7,7 +7,8 @@ use common::print_error;
 use survey::Error;
 use survey::clock::POLL_MS;
 
-/// Stock masters save one after the other, because a machine may have memory for only one fork.
+/// Waits until every master has saved. Stock masters save one at a time, because a machine may have memory for only one
+/// fork.
 pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
     for master in target.claimed() {
         let saved = if master.has_state() {
@@ -35,7 +36,7 @@ fn save(master: &mut Master) -> Result<bool, Error> {
         return Ok(true);
     }
     wait_while(master, Info::has_snapshot)?;
-    // A save point can have been faster.
+    // A save point may already have started a snapshot.
     if let Err(error) = master.client.request(&["BGSAVE"])
         && master.client.info()?.text("rdb_bgsave_in_progress") != "1"
     {

@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use survey::Error;
 
-/// The memory of all samples.
+/// The memory limit for all sample indexes combined.
 const SAMPLES_BYTES_MAX: usize = 64 << 20;
-/// For an index without documents in the files.
+/// The assumed document size for an index that has no documents in the files.
 const USUAL_DOCUMENT_BYTES: u64 = 500;
 
-/// The first slot of a master, by which it is also found after a failover.
+/// Identifies a shard by its first slot, which survives a failover.
 type Shard = u16;
 
 /// Returns the memory that the indexes take on each master.
@@ -38,7 +38,7 @@ pub(super) fn measure(
     let shards: Vec<Shard> = Slot::all()
         .map(|slot| target.owner_of(slot).ok().and_then(|at| firsts[at]).unwrap_or(slot.get()))
         .collect();
-    // A new index also gets the documents that stay in the target. All saved ones stand in for these.
+    // A new index also covers documents that remain in the target. Use the saved documents as a sample of those.
     let new =
         definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
     let mut of_kept: Vec<Sample> = new.map(Sample::new).collect();
@@ -119,9 +119,9 @@ fn count_kept(
 struct Sample {
     definition: Arc<Definition>,
     index: Index,
-    /// How the index has grown: the bytes of its documents so far, and its memory. It begins at zero.
+    /// The growth curve: pairs of cumulative document bytes and index memory, starting at zero.
     growth: Vec<(u64, u64)>,
-    /// The number and the bytes of all documents, including those for which it had no room.
+    /// The count and total size of all documents, including those that did not fit in the sample.
     count: u64,
     bytes: u64,
 }
@@ -150,8 +150,9 @@ impl Sample {
         Ok(())
     }
 
-    /// Returns the memory of the index for so many bytes of documents. Beyond the sample, it grows as in the sample's second
-    /// half, because the first documents bring most of the words. Without a sample, it counts as large as its documents.
+    /// Estimates the index memory for `documents` bytes of documents. Extrapolates from the second half of the sample,
+    /// because the first documents contribute most of the vocabulary. Without a sample, assumes that the index is as
+    /// large as its documents.
     fn memory_for(&self, documents: u64) -> u64 {
         if let Some((_, memory)) = self.growth.iter().find(|(sampled, _)| *sampled >= documents) {
             return *memory;

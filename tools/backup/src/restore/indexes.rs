@@ -1,4 +1,5 @@
-//! Restores search indexes, with the commands that stock servers have too. In a cluster, one master tells the others.
+//! Restores search indexes, using commands that stock servers also support. In a cluster, one master propagates them to
+//! the others.
 
 use super::target::Target;
 use super::{Job, Mode};
@@ -61,7 +62,8 @@ impl Indexes {
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
             let outline = info.as_ref().and_then(|info| index_info::definition(name, info).ok());
-            // FT.INFO does not show TEMPORARY, EF_RUNTIME and PHONETIC. So `--replace` keeps only an index with the same words.
+            // FT.INFO omits TEMPORARY, EF_RUNTIME and PHONETIC, so `--replace` keeps an index only if its arguments are
+            // identical.
             let idle_max_ms =
                 match is_balas.then(|| call(target, &[b"FT._SHARD", b"TEMPORARY", name])).transpose()? {
                     Some(Ok(reply)) => reply.integer(),
@@ -109,7 +111,8 @@ impl Indexes {
         }
         let keeps_documents = job.may_keep_documents(target);
         for new in missing.into_values().flatten() {
-            // Without RESTORE-STATE, the target takes restored keys for new ones, also those that the index had skipped.
+            // Without RESTORE-STATE, the target treats restored keys as newly written, including those that the index
+            // had skipped.
             let may_widen = new.deletes_only_written_keys() && target.needs_key();
             if keeps_documents && new.idle_max_ms.is_some() || may_widen {
                 let name = printable(new.name());
@@ -158,7 +161,8 @@ impl Indexes {
         plan.losses.extend(self.losses.iter().cloned());
     }
 
-    /// Only reports a definition that the target refuses, because the keys matter more. See [`Indexes::check_created`].
+    /// Creates the indexes. A rejected definition is only reported, because the keys matter more. See
+    /// [`Indexes::check_created`].
     pub(super) fn create(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
         if !self.are_restored {
             return Ok(());
@@ -173,7 +177,7 @@ impl Indexes {
         for loss in &self.losses {
             if let Data::Index { name, .. } = &loss.data {
                 kept.remove(name.as_slice());
-                // A TEMPORARY index would take its keys along. Valkey has neither such indexes nor the option.
+                // Dropping a TEMPORARY index would delete its keys. Valkey has neither such indexes nor this option.
                 if call(target, &[b"FT.DROPINDEX", name, b"_FORCEKEEPDOCS"])?.is_err() {
                     let _ = call(target, &[b"FT.DROPINDEX", name])?;
                 }
@@ -227,9 +231,9 @@ impl Indexes {
             let saved = saved.filter(|_| replaces && target.masters[0].recipient == Recipient::Balas);
             let is_there = match call(target, &[b"FT.INFO", name])? {
                 Ok(info) => saved.is_none_or(|saved| index_info::describes(&info, &saved)),
-                // For a user who may not search, the target counts as one without search.
+                // If the user may not run search commands, treat the target as not supporting search.
                 Err(error) if is_forbidden(&error) => continue,
-                // FT.INFO also fails if the master cannot ask the other ones.
+                // FT.INFO also fails if this master cannot reach the other masters.
                 Err(_) => call(target, &[b"FT._LIST"])?
                     .is_ok_and(|names| names.items().iter().any(|own| own.bytes() == Some(name))),
             };
@@ -244,7 +248,7 @@ impl Indexes {
     }
 }
 
-/// Stands in for FT._LIST, which a user without `@admin` may not run.
+/// Returns the saved names that are indexes on the target. A fallback for FT._LIST, which requires `@admin`.
 fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
     for (name, _) in [Kind::Index, Kind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind)) {
@@ -253,7 +257,7 @@ fn saved_names_in_use(target: &mut Target, job: &Job) -> Result<Vec<Vec<u8>>, Er
     Ok(names)
 }
 
-/// Returns the aliases of the target whose names stand for something else in the files.
+/// Returns the target's aliases whose names refer to something else in the files.
 fn replaced_aliases(target: &mut Target, job: &Job) -> Result<Vec<Loss>, Error> {
     let mut losses = Vec::new();
     for kind in [Kind::Index, Kind::Alias] {
@@ -294,7 +298,7 @@ fn not_created(what: &str, name: &[u8], refusal: &Error) -> String {
     format!("The {what} '{}' was not created: {refusal}", printable(name))
 }
 
-/// Runs a command in database 0, which has all indexes. The inner error is a reply that another attempt would get, too.
+/// Runs a command in database 0, which holds all indexes. The inner error is a permanent error reply.
 fn call(target: &mut Target, command: &[&[u8]]) -> Result<Result<Value, Error>, Error> {
     let master = &mut target.masters[0];
     master.select(0)?;

@@ -14,7 +14,7 @@ use survey::Error;
 
 /// Fields that expire within this time may be missing when their collection is complete.
 const SENDING_MS_MAX: i64 = 600_000;
-/// A stream up to this size is kept in memory. In one piece, it is faster, and keeps the idle times of its consumers.
+/// Streams up to this size are buffered and sent whole, which is faster and preserves their consumers' idle times.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;
 
 type Way = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
@@ -50,7 +50,7 @@ fn unlink(master: &mut Master, raw: &RawKey<'_>) -> Result<(), ReadError> {
     Ok(master.client.request(&[&b"UNLINK"[..], &raw.key]).map(drop).map_err(Error::from)?)
 }
 
-/// Builds a collection with many short commands, so that the server goes on serving, and no limit for one command applies.
+/// Builds a collection with many small commands, which keeps the server responsive and avoids per-command size limits.
 fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
     unlink(master, raw)?;
     let (mut running, mut unreplicated_bytes) = (0, 0);
@@ -74,7 +74,8 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     Ok(())
 }
 
-/// A collection that is evicted between two parts would be created again, without its earlier elements.
+/// Verifies the element count. A collection that was evicted between two parts is recreated without its earlier
+/// elements.
 fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: usize) -> Result<(), Error> {
     let command = match of.map_or("", |of| of.name()) {
         "list" => "LLEN",
@@ -97,7 +98,7 @@ fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: u
     }
 }
 
-/// Reads the replies to so many commands, also after an error reply, so that none of them runs later.
+/// Reads `count` replies, continuing past error replies so that no command is left in flight.
 fn read_replies(master: &mut Master, count: usize) -> Result<(), Error> {
     let mut outcome = Ok(());
     for _ in 0..count {
@@ -138,7 +139,7 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     Ok(master.reply().map(drop)?)
 }
 
-/// Keeps the error of the connection apart from those of the file.
+/// A writer that records connection errors separately, to distinguish them from file errors.
 struct ToMaster<'m> {
     master: &'m mut Master,
     error: Option<Error>,

@@ -1,4 +1,4 @@
-//! Restores function libraries. All keys share them, so a restore of only some keys replaces none.
+//! Restores function libraries. They are global, so a partial restore never replaces one.
 
 use super::Job;
 use super::target::{Master, Target};
@@ -12,9 +12,9 @@ use survey::Error;
 pub(super) struct Libraries {
     /// The code of each library to load.
     codes: Vec<Vec<u8>>,
-    /// The masters of these slots get them.
+    /// The slots whose masters receive the libraries.
     slots: SlotSet,
-    /// The names of the libraries whose other version in the target stays.
+    /// The libraries for which the target keeps its own, different version.
     kept: Vec<Vec<u8>>,
     losses: Vec<Loss>,
 }
@@ -61,7 +61,7 @@ impl Libraries {
         }));
     }
 
-    /// Returns the number of libraries that the target has as they were saved.
+    /// Returns the number of libraries that match the backup after the restore.
     pub(super) fn restored(&self) -> u64 {
         (self.codes.len() - self.kept.len()) as u64
     }
@@ -69,7 +69,7 @@ impl Libraries {
     pub(super) fn load(&self, target: &mut Target, job: &Job, approval: &Approval) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
-        // They are replaced together, because a function can have moved from one to another.
+        // Replace all libraries together, because a function may have moved from one to another.
         let commands: Vec<Vec<&[u8]>> = if job.scope.is_whole && !self.codes.is_empty() {
             vec![vec![b"FUNCTION", b"RESTORE", &all, b"REPLACE"]]
         } else {

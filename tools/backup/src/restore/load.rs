@@ -12,7 +12,7 @@ use persistence::rdb::Body;
 use records::{Batch, Key, ReadError, Record};
 use survey::Error;
 
-/// The replicas get time to catch up after so many bytes.
+/// Number of bytes sent between waits for the replicas to catch up.
 pub(super) const UNREPLICATED_BYTES_MAX: usize = 32 << 20;
 
 struct Loader<'l> {
@@ -92,7 +92,7 @@ impl Loader<'_> {
         self.note_done(last, keys as u64, batch.bytes())
     }
 
-    /// Returns when the target has all keys so far.
+    /// Waits until the target has acknowledged all keys added so far.
     fn drain(&mut self) -> Result<(), Error> {
         self.send()?;
         self.complete()

@@ -18,9 +18,9 @@ use records::CHECKPOINT_KEY;
 use std::collections::BTreeMap;
 use survey::{Error, table};
 
-/// What a master needs for the commands that wait, and for its replicas and its AOF.
+/// The memory that a master needs for pending commands, replication and AOF buffers.
 const BUFFER_BYTES: u64 = 4 << 20;
-/// What the connection of the tool needs.
+/// The memory that a master needs for this tool's connection.
 const QUERY_BYTES: u64 = 256 << 10;
 /// MEMORY USAGE omits a key's share of its table.
 const TABLE_BYTES_PER_KEY: u64 = 18;
@@ -31,9 +31,10 @@ const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_
 /// How far the masters may exceed `maxmemory` during a restore.
 #[derive(Default)]
 pub(super) struct Room {
-    /// For the value that is on its way.
+    /// The allowance for the value in transit.
     value_bytes: u64,
-    /// The slots of the masters that keep no keys of their own, which an excess could evict afterwards.
+    /// The slots of masters that keep none of their existing keys, so that exceeding the limit cannot evict any of
+    /// those.
     emptied: SlotSet,
     is_unchecked: bool,
     /// A larger stream is sent in parts.
@@ -53,7 +54,8 @@ impl Room {
     }
 }
 
-/// The keys of a full server leave no room for the buffers through which they arrive.
+/// Returns how far `limit` may be exceeded. The keys of a full server leave no room for the buffers needed to load
+/// them.
 pub(super) fn overshoot_bytes(limit: u64) -> u64 {
     limit / 4 + BUFFER_BYTES
 }
@@ -96,7 +98,7 @@ fn find_room(
         let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
         let lost_keys = changes.census.of(master.slots.numbers()).keys;
         let keeps_keys = !job.empties(master) && master.info.keys() > lost_keys + checkpoints;
-        // Balas tells the freed memory of single keys without the rounding, so those that replace them count alike.
+        // Balas reports a key's memory without allocator rounding, so measure the replacement keys the same way.
         let is_rounded = !keeps_keys || lost_keys == 0 || master.recipient != Recipient::Balas;
         let slots = Vec::from_iter(master.slots.iter().map(|slot| &job.contents.slots[slot.index()]));
         let measured = room.measurements.of(master).cloned().unwrap_or_default();
@@ -117,7 +119,7 @@ fn find_room(
         };
         let (free, claimable) =
             (limit.saturating_add(freed).saturating_sub(used), master.claimable_bytes.unwrap_or(0));
-        // A value without parts arrives while the one that it overwrites is still there.
+        // A value that is sent whole briefly coexists with the value that it overwrites.
         let whole = slots.iter().map(|slot| slot.whole_bytes).max().unwrap_or(0);
         let arriving = if keeps_keys { whole.saturating_sub(claimable) } else { 0 };
         let needed = added.saturating_add(added.min(margin)).saturating_add(arriving);
@@ -161,7 +163,8 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the evicted keys of each master that lacks RESTORE-STATE, by its run ID. Only the estimate protects its keys.
+/// Returns the eviction count of each master without RESTORE-STATE, by run ID. Only our memory estimate prevents
+/// evictions there.
 pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
     let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
     masters
@@ -198,12 +201,13 @@ fn freed_bytes(master: &Master, changes: &Changes) -> u64 {
     lost.bytes.saturating_add(indexes).saturating_add(expiries + lost.keys * TABLE_BYTES_PER_KEY)
 }
 
-/// An index takes about an eighth more memory than it counts itself.
+/// Estimates the real memory usage of an index, which is about an eighth more than it reports.
 fn allocated(index_bytes: u64) -> u64 {
     index_bytes.saturating_add(index_bytes / 8)
 }
 
-/// Returns what a key, its expiry and an element of a large collection need beyond the bytes of an entry of Balas.
+/// Returns the overhead per key, per expiration time and per element of a large collection, on top of the size of a
+/// Balas entry.
 fn overheads(master: &Master) -> (u64, u64, u64) {
     match master.recipient {
         Recipient::Balas => (18, 12, 0),

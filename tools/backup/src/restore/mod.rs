@@ -46,11 +46,11 @@ use target::{Master, Target};
 
 pub use memory::usable_bytes;
 
-/// How often the keys are sent if masters are replaced meanwhile.
+/// The maximum number of passes. The keys are sent again if a master is replaced during a pass.
 const PASSES_MAX: usize = 3;
 const CHECKPOINT_AGE_MS_MAX: i64 = 600_000;
 
-/// What happens to the keys that the target has.
+/// How the target's existing keys are handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Refuse = 0,
@@ -69,7 +69,7 @@ struct Job {
 }
 
 impl Job {
-    /// Returns a text that is equal for two commands if one can continue the other.
+    /// Returns an ID that is equal for two invocations if one can resume the other.
     fn id(&self) -> String {
         let mut hash =
             Sha256::new().chain_update(self.contents.sha256s.concat()).chain_update([self.mode as u8]);
@@ -83,19 +83,19 @@ impl Job {
         hex(&hash.finalize())
     }
 
-    /// With `--merge`, the saved values must win, also over those that clients have written since an old checkpoint. With
-    /// `--replace`, no key of clients may stay at all.
+    /// Whether this job can resume from `checkpoint`. `--merge` needs a recent one, because saved values must overwrite
+    /// client writes made since. `--replace` never resumes, because no client keys may remain.
     fn continues(&self, checkpoint: &Checkpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
         checkpoint.job == self.id() && self.mode != Mode::Replace && (is_recent || self.mode == Mode::Refuse)
     }
 
-    /// Whether no key of the target stays.
+    /// Whether all of the target's keys are deleted.
     fn replaces_all(&self) -> bool {
         self.mode == Mode::Replace && self.scope.has_all_keys()
     }
 
-    /// Whether no key of this master stays.
+    /// Whether all of this master's keys are deleted.
     fn empties(&self, master: &Master) -> bool {
         self.mode == Mode::Replace
             && self.scope.pattern.is_none()
@@ -103,7 +103,7 @@ impl Job {
             && master.info.databases().all(|(db, _)| self.scope.has_db(db))
     }
 
-    /// Whether the scope has all keys that an index can have.
+    /// Whether the scope includes every key that an index could cover.
     fn has_all_documents(&self) -> bool {
         self.scope.pattern.is_none() && self.scope.with_doubtful().is_all() && self.scope.has_db(0)
     }
@@ -188,7 +188,7 @@ fn prepare(args: &Restore) -> Result<(Target, Job), Error> {
         (_, true) => Mode::Merge,
         _ => Mode::Refuse,
     };
-    // Verifying can take long.
+    // Check this first, because verification can take a long time.
     if Checkpoint::read(&mut target)?.is_empty() {
         checks::no_keys(&target, db, mode, false)?;
     }
@@ -226,7 +226,7 @@ pub fn run(args: &Restore) -> Result<(), Error> {
     let Some(approval) = changes.plan(&target, &job).approve(&changes.permit(&job), args.consent)? else {
         return Ok(());
     };
-    // The user can have taken long to answer.
+    // Check the target again, because the user may have been slow to answer.
     target.room = room;
     target.reconnect()?;
     target.retry(checks::accepts_writes)?;
@@ -310,7 +310,7 @@ impl Run {
         Err(Error::Unhealthy("the target's masters keep changing".into()))
     }
 
-    /// A master that has restarted or was replaced can have lost writes.
+    /// Whether the masters are unchanged since the checkpoint. A restarted or replaced master may have lost writes.
     fn has_same_masters(&self) -> bool {
         self.target.has_masters(&self.checkpoint.masters)
     }
@@ -327,9 +327,9 @@ impl Run {
                 print_line!("A master restarted or was replaced, so the restore is starting over.");
             }
             let masters = target.run_ids();
-            // The libraries come before the deletion, because a server can refuse them.
+            // Load the libraries before deleting anything, because a server may reject them.
             changes.libraries.load(target, job, approval)?;
-            // Without masters, the checkpoint is not continued.
+            // A checkpoint that lists no masters is never resumed.
             (checkpoint.masters, checkpoint.done, checkpoint.keys) = Default::default();
             checkpoint.write(target)?;
             if job.mode == Mode::Replace {
@@ -348,7 +348,8 @@ impl Run {
         replicas::wait_for_copies(target, &checkpoint.masters)
     }
 
-    /// [`Error::Unhealthy`] means that the result differs from the files, although all was written.
+    /// Verifies the result. [`Error::Unhealthy`] means that everything was written, but the target differs from the
+    /// files.
     fn compare(&mut self) -> Result<(), Error> {
         compare::run(&mut self.target, &self.job, self.changes.libraries.restored())?;
         self.target.retry(|target| self.changes.indexes.check_created(target, &self.job))?;

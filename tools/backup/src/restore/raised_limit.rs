@@ -1,4 +1,4 @@
-//! The tool of an earlier release raised `maxmemory`, and left it so if it was interrupted.
+//! Cleans up after older releases, which raised `maxmemory` during a restore and left it raised if interrupted.
 
 use super::memory::{overshoot_bytes, usable_bytes};
 use super::target::Target;
@@ -7,7 +7,7 @@ use client::Client;
 use serde::{Deserialize, Serialize};
 use survey::Error;
 
-/// The normal limit of a node, from the checkpoint of that tool.
+/// A node's original `maxmemory`, from an older release's checkpoint.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Limit {
     node: String,
@@ -15,7 +15,8 @@ pub(super) struct Limit {
     is_percentage: bool,
 }
 
-/// Clients can write a checkpoint. So a limit must belong to a node of the target, which must have exactly the raised value.
+/// Restores the original limits. Clients can forge a checkpoint, so this changes only target nodes that have exactly
+/// the raised value.
 pub(super) fn set_back(target: &Target, limits: &[Limit]) -> Result<(), Error> {
     let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {

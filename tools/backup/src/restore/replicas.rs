@@ -1,5 +1,5 @@
-//! The wait for the replicas at the end of a restore. A master that is cut off from the other nodes accepts keys for a while,
-//! and is then replaced by a replica that lacks them.
+//! Waits for the replicas at the end of a restore. A partitioned master accepts keys for a while, and is then replaced
+//! by a replica that lacks them.
 
 use super::target::{Master, Target};
 use crate::deployment::{Deployment, Kind};
@@ -47,7 +47,7 @@ fn check_copies(
 ) -> Result<(), Error> {
     let needed = match deployment.kind {
         Kind::Cluster => {
-            // A master that is cut off cannot mark a node as failed.
+            // A partitioned master cannot mark a node as failed.
             let view = view_of(&mut master.client)?;
             let replicas = view.myself().into_iter().flat_map(|myself| view.replicas_of(&myself.id));
             replicas.filter(|replica| !replica.is("fail") && !replica.is("nofailover")).count()

@@ -1,4 +1,4 @@
-//! The part of a target that the files stand for, and that the options select. A restore changes no key outside of it.
+//! The part of the target that the files cover and the options select. A restore changes no keys outside this scope.
 
 use super::target::Target;
 use crate::archive::Archive;
@@ -12,7 +12,8 @@ use protocol::slot_set::SlotSet;
 use records::Selection;
 use sha2::{Digest, Sha256};
 
-/// A range without keys is no accident if it is so many times as long as the mean distance of the used slots.
+/// An empty slot range is considered significant if its length is at least this multiple of the mean gap between used
+/// slots.
 const GAP_FACTOR: usize = 20;
 
 pub(super) struct Scope {
@@ -20,11 +21,11 @@ pub(super) struct Scope {
     pub db: Option<u64>,
     pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
-    /// The slots that are left out because the files seem to be of other shards, although they do not say so.
+    /// Slots that are excluded because the files appear to come from other shards, although no manifest says so.
     pub doubtful: SlotSet,
-    /// The files stand for the whole target, and so for its functions, which all slots and databases share.
+    /// Whether the files cover the whole target, including its functions, which all slots and databases share.
     pub is_whole: bool,
-    /// They do, or they would without the doubtful slots.
+    /// Like `is_whole`, but assuming that the files also cover the doubtful slots.
     pub may_be_whole: bool,
 }
 
@@ -48,12 +49,12 @@ impl Scope {
         let db = selection.db.or((had_only_db_0 && has_other_db(Some(0))).then_some(0));
         let (slots, pattern) = (claimed.without(&doubtful), selection.pattern.clone());
         let may_be_whole = claimed.is_all() && pattern.is_none() && !has_other_db(db);
-        // Only a merge goes on if doubtful slots have keys. A file without keys is restored for its functions.
+        // Only a merge proceeds if doubtful slots have keys. A file without keys is restored for its functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
         Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
     }
 
-    /// Returns a text that is equal for two scopes with the same keys.
+    /// Returns an ID that is equal for two scopes with the same keys.
     pub(super) fn id(&self) -> String {
         hex(&Sha256::digest(format!("{:?}", (self.db, &self.pattern, Vec::from_iter(self.slots.numbers())))))
     }
@@ -76,7 +77,7 @@ impl Scope {
     }
 }
 
-/// Returns the slots that files with keys in `used` may never have had: whole shards and long ranges without a key.
+/// Guesses which slots the files do not cover: whole shards and long ranges without any slot in `used`.
 fn foreign_slots<'s>(used: &SlotSet, shards: impl Iterator<Item = &'s SlotSet>) -> SlotSet {
     let used_count = used.len();
     let mut ranges = SlotRange::join(SlotSet::all().without(used).numbers());

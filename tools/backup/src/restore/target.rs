@@ -21,25 +21,25 @@ use std::io::Write;
 use std::time::Duration;
 use survey::Error;
 
-/// A server can need long for a large value, or for FLUSHALL.
+/// The IO timeout. It is long because a large value or FLUSHALL can be slow.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REPLICA_WAIT_MS: &str = "5000";
-/// Allows for the error with which the clocks of the masters are known.
+/// The margin of error in our estimate of the masters' clocks.
 pub(super) const CLOCK_MARGIN_MS: i64 = 1000;
 
 pub(super) struct Master {
     pub client: Client,
-    /// As of the time of connecting.
+    /// The INFO reply from when the connection was opened.
     pub info: Info,
     pub slots: SlotSet,
     pub recipient: Recipient,
-    /// The restore writes to it.
+    /// Whether the restore writes to this master.
     pub is_claimed: bool,
     /// How far a restore may exceed its `maxmemory`. `None` if it lacks RESTORE-STATE, or the user may not run that.
     pub claimable_bytes: Option<u64>,
-    /// Its note at the time of connecting.
+    /// The master's RESTORE-STATE note from when the connection was opened.
     pub checkpoint: Option<Checkpoint>,
-    /// How far its clock is ahead of that of the tool.
+    /// How far the master's clock is ahead of the local clock.
     ahead_ms: i64,
     db: u64,
 }
@@ -51,7 +51,7 @@ impl Master {
         check_is_master(address, &info)?;
         let ahead_ms = client.time_us()?.map_or(0, |us| (us / 1000) as i64 - unix_ms());
         client.set_timeout(Some(TIMEOUT))?;
-        // A large value can exceed `maxmemory-clients`. The user may not be allowed to ask for this.
+        // A large value can exceed `maxmemory-clients`. Ignore error replies, because the user may lack permission.
         match client.request(&["CLIENT", "NO-EVICT", "ON"]).map_err(Error::from) {
             Err(error) if !error.is_reply() => return Err(error),
             _ => {}
@@ -93,7 +93,7 @@ impl Master {
         self.client.address()
     }
 
-    /// Returns the lowest limit for the length of a command, with its name. The user may not be allowed to ask.
+    /// Returns the lowest limit on command size and its directive, or `u64::MAX` if CONFIG GET is denied.
     pub(super) fn command_limit(&mut self) -> (u64, &'static str) {
         let limit = |name| {
             Some((Info::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?, name))
@@ -105,7 +105,7 @@ impl Master {
             .unwrap_or((u64::MAX, ""))
     }
 
-    /// Returns the Unix time by its clock.
+    /// Returns the Unix time according to the master's clock.
     pub(super) fn now_ms(&self) -> i64 {
         unix_ms() + self.ahead_ms
     }
@@ -119,7 +119,7 @@ impl Master {
         Ok(())
     }
 
-    /// Sends bytes directly. The queue of the connection would keep its largest size, for each master.
+    /// Writes directly to the socket. Each connection's output buffer would otherwise stay at its peak size.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let socket = self.client.connection().socket();
         let sent = socket.write_all(bytes).and_then(|()| socket.flush());
@@ -171,7 +171,7 @@ impl Master {
         }
     }
 
-    /// An error reply is an `Err`.
+    /// Reads one reply, converting an error reply to `Err`.
     pub(super) fn reply(&mut self) -> Result<Value, Error> {
         let reply = self.client.connection().reply();
         let reply =
@@ -197,27 +197,27 @@ fn recipient(address: &Address, info: &Info) -> Result<Recipient, Error> {
 
 /// A batch whose replies are not read yet.
 pub(super) struct Sent {
-    /// For each master, the numbers of its commands.
+    /// For each master, the indexes of the commands sent to it.
     commands: Result<Vec<Vec<usize>>, Error>,
 }
 
 pub(super) struct Target {
     pub deployment: Deployment,
     pub masters: Vec<Master>,
-    /// For each slot, the number of its master.
+    /// For each slot, its owner's index in `masters`.
     owners: Vec<Option<usize>>,
     pub patience: Patience,
-    /// The most replicas that a master has had since the start of the tool.
+    /// The highest replica count seen on any master during this run.
     pub replicas_seen: usize,
     pub without_slots: Vec<Address>,
-    /// Each new connection claims the masters of these slots, with this name and this room. A dry run has no name.
+    /// The slots whose masters are claimed on every reconnect, using `run` and `room`. `run` is `None` for a dry run.
     slots: SlotSet,
     run: Option<String>,
     pub room: Room,
 }
 
 impl Target {
-    /// Does not wait for a target that is not ready.
+    /// Connects to the masters. Fails immediately if the target is not ready.
     pub(super) fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
         let mut target = Target {
             deployment,
@@ -258,7 +258,8 @@ impl Target {
         self.masters.iter().any(|master| master.is_claimed && !master.has_state())
     }
 
-    /// The old connections keep the claims until the new ones have them, unless a server refuses a second connection.
+    /// Connects to the masters. The old connections stay open until the new ones hold the claims, unless a server
+    /// refuses a second connection.
     fn connect(&mut self) -> Result<(), Error> {
         match self.connect_beside() {
             Err(Error::Node(error)) if error.cause.code() == "ERR" && !self.masters.is_empty() => {
@@ -300,7 +301,7 @@ impl Target {
         Ok(())
     }
 
-    /// Returns the error if it cannot pass, or has lasted too long. Otherwise, waits and connects again.
+    /// Waits and reconnects after `error`. Fails if the error is permanent or has lasted too long.
     fn recover(&mut self, mut error: Error) -> Result<(), Error> {
         loop {
             self.patience.wait(error)?;
@@ -376,7 +377,7 @@ impl Target {
         self.retry(|target| in_parallel(&mut target.masters, Master::wait_for_replicas).map(drop))
     }
 
-    /// Runs the commands, and returns their replies. Fails at an error that cannot pass.
+    /// Runs the commands and returns their replies, retrying after transient errors.
     pub(super) fn exchange(&mut self, batch: &Batch) -> Result<Vec<Value>, Error> {
         let sent = self.send(batch);
         self.complete(batch, sent)
@@ -416,7 +417,7 @@ impl Target {
         Ok(replies.into_iter().flatten().collect())
     }
 
-    /// Reads all replies, unless there is an error that cannot pass or a connection fails.
+    /// Reads all replies. Stops early on a permanent error or a connection failure.
     fn receive(&mut self, commands: &[Vec<usize>], replies: &mut [Option<Value>]) -> Result<(), Error> {
         let mut outcome = Ok(());
         for (master, numbers) in self.masters.iter_mut().zip(commands) {

@@ -1,4 +1,4 @@
-//! The directory of a new backup. Its files get their names only when all are complete, and the manifest is the last.
+//! The directory of a new backup. Files get their final names only once all are complete, with the manifest last.
 
 use crate::manifest::{self, Manifest};
 use crate::patience;
@@ -52,7 +52,7 @@ impl Directory {
         check_is_free(location)?;
         let directory = Directory { location: location.clone(), exclusion };
         directory.remove_unfinished().map_err(|error| location.error("write to", error))?;
-        // Fails before the nodes do any work.
+        // Test write access before the nodes do any work.
         directory.create(manifest::NAME, 0)?;
         Ok(directory)
     }
@@ -107,7 +107,7 @@ impl Directory {
     }
 }
 
-/// Removes the files of a backup that was killed while it gave them their names. Its unfinished manifest lists them.
+/// Removes the files of a backup that was killed while renaming them. Its unfinished manifest lists them.
 fn remove_uncommitted(location: &Location) -> io::Result<()> {
     if location.is_local()
         && !location.path.join(manifest::NAME).try_exists()?

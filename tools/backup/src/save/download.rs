@@ -21,12 +21,12 @@ use survey::Error;
 
 /// A node sends a line feed every second until its snapshot is ready.
 const SILENCE_MS_MAX: u64 = 60_000;
-/// A thread that waits for its node looks this often whether it should go on.
+/// How often a thread that is waiting for its node checks for cancellation.
 const TICK: Duration = Duration::from_millis(20);
-/// The progress bar moves after so many bytes.
+/// Number of bytes between progress bar updates.
 const BYTES_PER_UPDATE: u64 = 64 << 10;
 
-/// What the downloads of one attempt share.
+/// State shared by all downloads in one attempt.
 pub(super) struct Transfers<'t> {
     directory: &'t Directory,
     bar: ProgressBar,
@@ -67,7 +67,7 @@ impl<'t> Transfers<'t> {
     }
 }
 
-/// A snapshot that has begun.
+/// A snapshot download in progress.
 pub(super) struct Download<'d> {
     link: Link<'d>,
     position: Position,
@@ -80,7 +80,7 @@ struct Link<'l> {
 }
 
 impl<'d> Download<'d> {
-    /// Returns when the node has fixed the moment of the snapshot.
+    /// Sends PSYNC, and waits until the node reports the snapshot's replication offset.
     pub(super) fn begin(
         source: Source,
         transfers: &'d Transfers<'d>,
@@ -151,7 +151,7 @@ impl Link<'_> {
     }
 }
 
-/// Reads a snapshot, and writes all that is read to the file.
+/// A reader that copies the snapshot to a file as it is read.
 struct Copying<'c> {
     link: Link<'c>,
     payload: Payload,
@@ -164,8 +164,8 @@ struct Copying<'c> {
 }
 
 impl Copying<'_> {
-    /// Copies the whole snapshot. Returns the numbers of keys inside and outside the slots, unless only newer servers know
-    /// its format, and whether one is the checkpoint of a restore.
+    /// Copies the whole snapshot. Returns the key counts inside and outside `slots` (`None` if the format is too new to
+    /// parse), and whether the snapshot contains a restore checkpoint.
     fn count_keys(&mut self, slots: SlotSet) -> Result<(Option<[u64; 2]>, bool), Error> {
         let mut has_checkpoint = false;
         let (transfers, mut keys, mut shown_keys, mut next_offset) = (self.link.transfers, 0, 0, 0);

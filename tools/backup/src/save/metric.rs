@@ -6,10 +6,11 @@ use client::{Address, Auth, Client};
 use common::parallel::in_parallel;
 use survey::Error;
 
-/// In place of a time, this says that backups are expected. So a series that never succeeds has a metric, too.
+/// A placeholder timestamp meaning that backups are expected, so that the metric exists even if none ever succeeds.
 pub(super) const EXPECTED: i64 = 0;
 
-/// Replicas are told too, so that the time outlasts a failover. Failures are ignored, because the alert needs only one node.
+/// Sends the backup time to all nodes, including replicas so that it survives a failover. Errors are ignored, because
+/// the alert needs only one node.
 pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
     let Ok(layout) = deployment.layout() else { return };
     // The backup of one shard must not silence the alert for its cluster.
@@ -22,7 +23,7 @@ pub(super) fn report(deployment: &mut Deployment, args: &Backup, unix_ms: i64) {
     });
 }
 
-/// Returns the replicas of the node.
+/// Sends the backup time to one node, and returns its replicas.
 fn tell(node: &Address, auth: &Auth, unix_ms: i64) -> Result<Vec<Address>, Error> {
     let mut client = Client::open(node, auth)?;
     let info = client.info()?;

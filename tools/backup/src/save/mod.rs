@@ -30,13 +30,13 @@ use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};
 use survey::{Error, aftermath};
 
-/// The most attempts that pause writes or begin snapshots.
+/// The maximum number of attempts that get as far as pausing writes or starting snapshots.
 const ATTEMPTS_MAX: usize = 4;
 
 enum Failure {
-    /// A node writes another snapshot, for which that of the backup would have to wait.
+    /// A node is writing another snapshot, which the backup would have to wait for.
     Busy(Address),
-    /// The attempt has cost the nodes nothing.
+    /// The attempt failed before it put any load on the nodes.
     Early(Error),
     Late(Error),
 }
@@ -153,7 +153,8 @@ pub(crate) fn run(args: &Backup, location: &Location) -> Result<(), Error> {
     Ok(())
 }
 
-/// Asks a cluster whether a restore is unfinished. The master of that key can be down, and the user may lack the right.
+/// Checks a cluster for an unfinished restore. Returns `None` if the checkpoint key's master is down or access is
+/// denied.
 fn has_checkpoint(deployment: &mut Deployment) -> Option<bool> {
     let (view, slot) = (deployment.layout().ok()?.view?, Slot::of(CHECKPOINT_KEY));
     let owner = view.nodes.iter().find(|node| SlotSet::of(node.slots.iter().copied()).contains(slot))?;

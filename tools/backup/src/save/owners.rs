@@ -10,7 +10,7 @@ use common::parallel::in_parallel;
 use operations::cluster::view_of;
 use survey::Error;
 
-/// The default checks nothing.
+/// A record of slot ownership, used to detect changes. The default value checks nothing.
 #[derive(Default)]
 pub(crate) struct Owners {
     auth: Auth,
@@ -27,7 +27,7 @@ pub(crate) struct Owners {
 #[derive(PartialEq)]
 struct Claim {
     run_id: String,
-    /// It shows a slot that has left and come back.
+    /// Reveals a slot that was migrated away and back.
     config_epoch: u64,
     can_pause: bool,
 }
@@ -85,7 +85,7 @@ impl Owners {
         })
     }
 
-    /// The target of a migration is the first to know that it has slots.
+    /// Fails if a supposedly empty master has slots. The target of a migration learns of its new slots first.
     fn check_masters_without_slots(&self) -> Result<(), Error> {
         let nodes = self.view.iter().flat_map(View::members);
         let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());

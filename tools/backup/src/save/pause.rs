@@ -1,4 +1,5 @@
-//! Pauses the writes of all masters, so that snapshots that begin meanwhile are of one moment. A pause ends with its connection.
+//! Pauses writes on all masters, so that their snapshots share one point in time. A pause ends when its connection
+//! closes.
 
 use super::source::{Deadline, Position};
 use crate::deployment::Shard;
@@ -12,7 +13,7 @@ pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
 
 pub(super) struct Pause {
     masters: Vec<Client>,
-    /// Where each master has stopped.
+    /// The replication position at which each master paused.
     pub positions: Vec<Position>,
     pub deadline: Deadline,
 }
@@ -34,7 +35,7 @@ impl Pause {
         Ok(Pause { masters, positions, deadline })
     }
 
-    /// Fails unless all pauses have lasted until now. Returns their time.
+    /// Resumes writes, and returns the pause duration in milliseconds. Fails if any pause expired early.
     pub(super) fn end(mut self) -> Result<u64, Error> {
         let deadline = self.deadline;
         in_parallel(&mut self.masters, |master| match master.request(&END)? {

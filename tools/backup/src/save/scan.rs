@@ -20,7 +20,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use survey::Error;
 
-/// Gets the number of further keys, and fails if the backup must end.
+/// A callback that receives the number of newly saved keys, and returns an error to cancel the backup.
 type Progress<'p> = &'p dyn Fn(u64) -> Result<(), Error>;
 
 /// A node with its function libraries.
@@ -34,7 +34,7 @@ fn layout(deployment: &mut Deployment, args: &Backup) -> Result<Layout, Error> {
     if args.only_node { owners::of_one_node(deployment) } else { deployment.layout() }
 }
 
-/// Also returns whether the nodes belong to a cluster.
+/// Makes one backup attempt. The returned flag says whether the nodes belong to a cluster.
 pub(super) fn attempt(
     deployment: &mut Deployment,
     directory: &Directory,

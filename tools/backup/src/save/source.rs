@@ -13,7 +13,7 @@ use std::time::Duration;
 use survey::Error;
 use survey::clock::Stopwatch;
 
-/// A replica is not used if it needs longer to get the writes that its master has.
+/// The maximum time that a replica may take to catch up and still be used as a source.
 const LAG_MS_MAX: u64 = 250;
 
 /// A point in a replication stream.
@@ -119,7 +119,7 @@ impl Choice {
         })
     }
 
-    /// With `is_paused`, the snapshot must be able to begin at once.
+    /// Chooses and connects to a shard's source. If `is_paused`, the node must be able to start a snapshot immediately.
     pub(super) fn source(&self, shard: &Shard, is_paused: bool) -> Result<Source, Error> {
         let mut master = Client::open(&shard.master, &self.auth)?;
         let info = master.info()?;
@@ -129,7 +129,7 @@ impl Choice {
         }
         let needed = Position::of(&info);
         let mut replicas = online_replicas(&info);
-        // Such a master refuses the backup. A replica of another version would not.
+        // If the master refuses backups, do not fall back to a replica of another version, which would allow one.
         replicas.retain(|_| self.uses_replicas && info.is_master() && !refuses_backups(&info));
         let replica =
             replicas.iter().find_map(|address| self.replica(address, &needed, is_paused).ok().flatten());
@@ -182,10 +182,10 @@ impl Source {
         self.info.has_snapshot()
     }
 
-    /// Asks for a snapshot without the writes after it.
+    /// Sends the REPLCONF options that request only a snapshot, without the replication stream.
     ///
-    /// It is streamed, although other servers first wait for `repl-diskless-sync-delay`. A file would replace their dump.rdb,
-    /// and if it could not be written, they would refuse writes.
+    /// The transfer is diskless, even though stock servers then wait for `repl-diskless-sync-delay`. A disk-based sync
+    /// would replace their dump.rdb, and they would refuse writes if saving it failed.
     fn introduce(&mut self, choice: &Choice) -> Result<(), Error> {
         // A replica without keys may never have reached its master.
         let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
@@ -195,7 +195,7 @@ impl Source {
         // A stock master lists this connection as a replica. Sentinels remember it for ever, unless its port is invalid.
         let is_listed = self.info.is_master() && !self.info.is_balas();
         let hides = is_listed && (choice.has_sentinel || self.may_have_sentinel());
-        // Without its own version, Valkey can choose an older format, which does not hold all keys.
+        // Announce Valkey's own version, or it may choose an older format that cannot represent all keys.
         let version = Some(self.info.text("valkey_version"));
         let version = version.filter(|version| !version.is_empty() && !self.info.is_balas());
         let options = [

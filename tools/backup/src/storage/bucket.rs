@@ -1,4 +1,4 @@
-//! Requests to a bucket of S3, for threads that wait for their results.
+//! A blocking interface to an S3 bucket.
 
 use super::retry::element;
 use super::{Listing, if_found, settings};
@@ -14,14 +14,14 @@ use std::time::Duration;
 use survey::Error;
 use tokio::runtime::{Builder, Handle};
 
-/// After a signal, a request gets this long to end, so that an upload that is just beginning can be aborted.
+/// How long a request may continue after a signal, so that an upload that is just starting can still be aborted.
 const GRACE: Duration = Duration::from_millis(500);
 /// The codes with which a bucket with Object Lock refuses data without a checksum.
 const CHECKSUM_CODES: [&str; 3] = ["InvalidArgument", "InvalidRequest", "MissingContentMD5"];
 /// The codes for an object that is archived, or whose key is disabled or gone.
 const DENIAL_CODES: [&str; 3] = ["InvalidObjectState", "KMS.DisabledException", "KMS.NotFoundException"];
 
-/// One thread moves the bytes of all requests.
+/// The async runtime. A single background thread does the IO for all requests.
 pub(super) static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().expect("the process can open files");
     let handle = runtime.handle().clone();
@@ -77,7 +77,7 @@ impl Object {
         self.bucket.with_checksums.get().unwrap_or(&self.bucket.plain)
     }
 
-    /// Turns checksums on if their lack can be the reason for a failed write. Returns whether another attempt makes sense.
+    /// Enables checksums if their absence may have caused `error`. Returns whether to retry.
     pub fn adapt_to(&self, error: &io::Error) -> bool {
         let settings = self.bucket.settings.clone().with_checksum_algorithm(Checksum::SHA256);
         error.kind() == ErrorKind::InvalidInput
@@ -124,7 +124,7 @@ impl Object {
         })
     }
 
-    /// Fails if the object exists with another content.
+    /// Creates the object. Fails if it already exists with different content.
     pub fn put_new(&self, content: &[u8]) -> io::Result<()> {
         let store = self.store();
         if self.wait(store.put_opts(&self.key, content.to_vec().into(), PutMode::Create.into())).is_ok() {

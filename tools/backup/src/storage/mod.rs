@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use survey::Error;
 use upload::Upload;
 
-/// Ends the name of a local file until it is published.
+/// The suffix of a local file that has not been published yet.
 pub(crate) const UNFINISHED: &str = ".partial";
 
 /// A file or a directory, which need not exist.
@@ -33,13 +33,13 @@ pub struct Location {
 pub struct Listing {
     /// The length of each file, by its name.
     pub files: BTreeMap<String, u64>,
-    /// Without symbolic links, through which a backup would count twice.
+    /// The subdirectories. Symbolic links are excluded, so that no backup is counted twice.
     pub directories: Vec<String>,
 }
 
 impl Location {
-    /// Sends no request. Refuses other URLs than `s3://`, which the file system would take for a directory such as `gs:`.
-    /// Requests that fail are repeated for `wait_s` seconds.
+    /// Parses a path or `s3://` URL, without sending a request. Rejects other URLs, which would be mistaken for a
+    /// directory such as `gs:`. Failed requests are retried for `wait_s` seconds.
     pub fn parse(path: &Path, storage: Storage, wait_s: u32) -> Result<Location, Error> {
         let text = path.to_string_lossy();
         let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
@@ -68,7 +68,7 @@ impl Location {
         Location { path: self.path.join(name), object: self.object.as_ref().map(|object| object.join(name)) }
     }
 
-    /// Returns the directory and the name of a file, after symbolic links.
+    /// Returns a file's directory and name, resolving symbolic links.
     pub fn split(&self) -> Option<(Location, String)> {
         let (path, object) = match &self.object {
             Some(object) => (self.path.clone(), Some(object.parent()?)),
@@ -81,12 +81,12 @@ impl Location {
         Error::file(action, &self.path, error)
     }
 
-    /// Returns whether a write that has failed with this error can succeed from now on.
+    /// Adjusts the S3 settings after a failed write. Returns whether a retry may now succeed.
     pub fn adapt_to(&self, error: &Error) -> bool {
         matches!((&self.object, error), (Some(object), Error::File { source, .. }) if object.adapt_to(source))
     }
 
-    /// In a bucket, all that is no file is a directory.
+    /// Whether this is a directory. In a bucket, anything that is not a file counts as one.
     pub fn is_directory(&self) -> io::Result<bool> {
         let Some(object) = &self.object else { return Ok(self.path.is_dir()) };
         Ok(!object.list()?.files.is_empty()
@@ -130,7 +130,7 @@ impl Location {
         Ok(content)
     }
 
-    /// Begins a file of about this length. Only its owner can read a local one.
+    /// Creates a file of roughly `expected_bytes`. A local file is readable only by its owner.
     pub fn create(&self, expected_bytes: u64) -> io::Result<NewFile> {
         if let Some(object) = &self.object {
             return Ok(NewFile::Object(Upload::begin(object.clone(), expected_bytes)?));
@@ -141,7 +141,7 @@ impl Location {
         Ok(NewFile::Local(file, self.path.clone()))
     }
 
-    /// Writes a small new file, which appears whole, and only after `step` has succeeded.
+    /// Writes a small new file, which appears atomically and only after `step` has succeeded.
     pub fn write_after(&self, step: impl FnOnce() -> io::Result<()>, content: &[u8]) -> io::Result<()> {
         if let Some(object) = &self.object {
             return step().and_then(|()| object.put_new(content));
@@ -162,12 +162,12 @@ impl Location {
         }
     }
 
-    /// Succeeds also if the file is missing.
+    /// Removes the file if it exists.
     pub fn remove(&self) -> io::Result<()> {
         if_found(self.object.as_ref().map_or_else(|| fs::remove_file(&self.path), Object::delete)).map(drop)
     }
 
-    /// A bucket has no empty directories.
+    /// Removes a local directory if it is empty. Buckets have no empty directories.
     pub fn remove_if_empty(&self) {
         if self.is_local() {
             let _ = fs::remove_dir(&self.path);
@@ -200,7 +200,7 @@ fn unfinished(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// One version of a file. Its readers never get the bytes of a file that has replaced it.
+/// An open file, pinned to one version: readers never see data from a file that replaces it.
 pub struct OpenFile {
     pub bytes: u64,
     handle: Handle,
@@ -208,7 +208,7 @@ pub struct OpenFile {
 
 enum Handle {
     Local(File),
-    /// With its ETag.
+    /// An S3 object and its ETag.
     Object(Object, Option<String>),
 }
 
@@ -242,7 +242,7 @@ impl Read for LocalReader<'_> {
     }
 }
 
-/// A file that does not have its name yet.
+/// A file that is being written, and is not yet visible under its final name.
 pub enum NewFile {
     Local(File, PathBuf),
     Object(Upload),
@@ -256,7 +256,7 @@ impl NewFile {
         }
     }
 
-    /// Returns when all bytes are stored.
+    /// Blocks until all bytes are stored.
     pub fn finish(&mut self) -> io::Result<()> {
         match self {
             NewFile::Local(file, _) => file.sync_all(),
@@ -264,7 +264,7 @@ impl NewFile {
         }
     }
 
-    /// Gives the file its name. Requires: it is finished.
+    /// Makes the file visible under its final name. Requires: `finish` has succeeded.
     pub fn publish(self) -> io::Result<()> {
         match self {
             NewFile::Local(_, path) => fs::rename(unfinished(&path), path),

@@ -1,4 +1,5 @@
-//! Reads an object in blocks. Each is a request of its own, so it is repeated on its own, and a slow reader meets no timeout.
+//! Reads an object in blocks. Each block is a separate request, so it can be retried alone and a slow reader never
+//! times out.
 
 use super::bucket::{Object, RUNTIME};
 use bytes::{Buf, Bytes};
@@ -14,7 +15,7 @@ const REQUESTS_MAX: usize = 4;
 pub(super) struct Reader<'o> {
     object: &'o Object,
     e_tag: Option<&'o str>,
-    /// The rest of the present block.
+    /// The unread part of the current block.
     block: Bytes,
     /// The following blocks, each with its length.
     requests: VecDeque<(u64, JoinHandle<object_store::Result<Bytes>>)>,

@@ -1,6 +1,6 @@
-//! The one policy that repeats requests. It lies below `object_store`, so it sees each request, and each reply to its end.
+//! The retry policy for S3. It sits below `object_store`, so it sees every request and every complete response.
 //!
-//! **Invariant:** the callers send only requests that the store may carry out twice.
+//! **Invariant:** callers send only requests that are safe to repeat.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
@@ -11,22 +11,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use survey::clock::{POLL_MS, Stopwatch};
 
-/// The time for repetitions until a store has sent any reply. Most likely, its address is wrong.
+/// How long to retry if the store has never responded. This is short because the endpoint is probably wrong.
 const FIRST_WAIT_S: u32 = 5;
 const PAUSE_MS_MAX: u64 = 2000;
-/// More than a block of a file or a page of a listing has.
+/// The size limit for a response, larger than any file block or listing page.
 const REPLY_BYTES_MAX: usize = 16 << 20;
-/// The codes of passing faults that can come with the status 200, 400 or 409.
+/// The codes of transient errors that can arrive with HTTP status 200, 400 or 409.
 #[rustfmt::skip]
 const TEMPORARY_CODES: [&str; 9] = [
     "BadDigest", "ConditionalRequestConflict", "IncompleteBody", "InternalError", "OperationAborted", "RequestTimeout",
     "ServiceUnavailable", "SlowDown", "XAmzContentSHA256Mismatch",
 ];
 
-/// All locations of a command have the same endpoint.
+/// Whether the store has ever responded. This is global because a command uses only one endpoint.
 static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
 
-/// Repeats a request for `wait_s` seconds after its first failure.
+/// An HTTP layer that retries a request for `wait_s` seconds after its first failure.
 #[derive(Debug)]
 pub(super) struct Repeating<T> {
     pub inner: T,
@@ -67,7 +67,7 @@ async fn attempt(client: &HttpClient, request: HttpRequest) -> Result<(HttpRespo
 fn is_temporary(reply: &HttpResponse, body: &[u8]) -> bool {
     match reply.status().as_u16() {
         408 | 429 | 500 | 502.. => true,
-        // A block of a file can contain any text.
+        // File data could contain text that looks like an error code.
         _ if reply.headers().contains_key("content-range") => false,
         _ => element(&String::from_utf8_lossy(body), "<Code>")
             .is_some_and(|code| TEMPORARY_CODES.contains(&code)),

@@ -13,7 +13,7 @@ use std::io;
 use std::time::Duration;
 use survey::Error;
 
-/// A request that hangs is repeated before a node gives up its snapshot.
+/// Short enough that a hung request is retried before the node aborts its snapshot transfer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3Builder, Error> {
@@ -44,7 +44,7 @@ pub(super) fn from_environment(storage: Storage, wait_s: u32) -> Result<AmazonS3
         ));
     }
     if endpoint(&settings).is_some_and(|url| url.starts_with("http://")) {
-        // The machine need not have any certificates then.
+        // Plain HTTP must work even if the machine has no CA certificates.
         let key = Key::Client(ClientConfigKey::NoSystemCertificates);
         settings = settings.with_allow_http(true).with_config(key, (!has_web_identity).to_string());
     }
@@ -78,7 +78,8 @@ fn key_of(variable: &str) -> Option<Key> {
     }
 }
 
-/// Describes a valid value, if this is none. `object_store` panics if it cannot put a value into a request.
+/// If `value` is invalid, describes the expected format. `object_store` panics on values that it cannot put in a
+/// request.
 fn unmet_form(key: Key, value: &str) -> Option<&'static str> {
     let is_url = || {
         ["http://", "https://"]

@@ -1,7 +1,7 @@
-//! Writes an object as a multipart upload, which nobody sees until it is completed.
+//! Writes an object as a multipart upload, which is invisible until it is completed.
 //!
-//! **Invariant:** the parts of all uploads share one budget of memory. An upload that waits for its turn holds no unsent
-//! part, so the uploads cannot block each other for ever.
+//! **Invariant:** all uploads share one memory budget. An upload holds no unsent part while it waits for memory, so
+//! uploads cannot deadlock.
 
 use super::bucket::{Object, RUNTIME};
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
@@ -13,10 +13,10 @@ use tokio::task::JoinSet;
 /// The limits of S3.
 const PART_BYTES_MIN: u64 = 5 << 20;
 const PARTS_MAX: u64 = 10_000;
-/// A file may become so many times as long as expected.
+/// The factor by which a file may exceed its expected size.
 const GROWTH_MAX: u64 = 2;
 const BUDGET_BYTES: usize = 30 << 20;
-/// A part consists of blocks of this size, which the allocator can use again at once.
+/// Parts are built from blocks of this size, which the allocator can reuse immediately.
 const BLOCK_BYTES: usize = 64 << 10;
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -92,7 +92,7 @@ impl Upload {
 
     /// Requires: no other upload has this key.
     pub fn publish(mut self) -> io::Result<()> {
-        // After a lost reply, the store refuses the repeated request. So the object itself is the proof.
+        // If a response is lost, the store rejects the retry, so check the object itself to confirm success.
         let completed = self.object.wait(self.parts.complete());
         let stored = self.object.head().map_err(|error| completed.err().unwrap_or(error))?;
         self.is_published = true;

@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Block(Vec<Argument>),
 }
 
-/// How far some arguments match the first words of a line.
+/// The result of matching arguments against the leading words of a line.
 struct Match {
     words: usize,
     /// The syntax of what can follow within these arguments. It is empty if they are complete.
@@ -50,7 +50,7 @@ fn match_sequence(arguments: &[Argument], words: &[Vec<u8>]) -> Option<Match> {
             options => match_options(options, rest),
         };
         used += found.words;
-        // A further word closes this group.
+        // Once a later word has been typed, this group no longer contributes to the hint.
         if used == words.len() {
             hints.push(found.hint);
         }
@@ -58,7 +58,7 @@ fn match_sequence(arguments: &[Argument], words: &[Vec<u8>]) -> Option<Match> {
     Some(Match { words: used, hint: join(hints, " ") })
 }
 
-/// Matches optional arguments that stand next to each other. They can be typed in any order.
+/// Matches consecutive optional arguments, which may be typed in any order.
 fn match_options(options: &[Argument], words: &[Vec<u8>]) -> Match {
     let mut unused: Vec<&Argument> = options.iter().collect();
     let mut last = Match { words: 0, hint: String::new() };

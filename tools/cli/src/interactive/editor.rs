@@ -94,7 +94,7 @@ struct Assistant {
     masks_line: bool,
 }
 
-/// A hint that is only shown. No key inserts it into the line.
+/// A display-only hint, which cannot be accepted as a completion.
 struct Syntax(String);
 
 impl Hint for Syntax {
@@ -117,7 +117,7 @@ impl Hinter for Assistant {
     }
 }
 
-/// Cuts a hint that would fill the screen, such as that of FT.CREATE. `help` shows all of it.
+/// Truncates a hint that would fill the screen, such as FT.CREATE's. `help` shows the full syntax.
 fn shortened(hint: String) -> String {
     const BYTES_MAX: usize = 320;
     match hint.match_indices(' ').find(|&(at, _)| at >= BYTES_MAX) {

@@ -12,7 +12,7 @@ const OWNER_ONLY: u32 = 0o600;
 /// Commands that always name a user or a password.
 const SECRET_COMMANDS: &[&str] = &["auth", "acl setuser", "acl getuser", "acl deluser"];
 
-/// Commands, and the words in them that a user or a password follows.
+/// Commands and their keywords that are followed by a username or password.
 #[rustfmt::skip]
 const SECRET_OPTIONS: &[(&str, &[&str])] = &[
     ("hello", &["auth"]),

@@ -1,4 +1,4 @@
-//! Where lines come from: the line editor on a terminal, and otherwise standard input as it is.
+//! Line input: from the line editor on a terminal, and otherwise directly from standard input.
 
 use super::editor::{self, LineEditor};
 use crate::docs::Docs;
@@ -59,7 +59,7 @@ impl Input {
     }
 }
 
-/// Reads a line without showing it. Leaves what follows it in standard input.
+/// Reads one line without echoing it, and without consuming any further input.
 pub(crate) fn ask_password(prompt: &str) -> Result<Option<Vec<u8>>> {
     if io::stdin().is_terminal() {
         return Ok(editor::read_masked(prompt).map_err(Error::local(CONTEXT))?.map(String::into_bytes));

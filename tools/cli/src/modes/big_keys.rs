@@ -95,7 +95,7 @@ impl Totals {
         self.types.len() - 1
     }
 
-    /// Adds the type if it is unknown.
+    /// Returns a type's index in `types`, adding the type if it is new.
     pub(crate) fn index_of(&mut self, name: &str) -> usize {
         let known = self.types.iter().position(|of_type| of_type.name == name);
         let module = MODULE_TYPES.into_iter().find(|(other, ..)| *other == name);

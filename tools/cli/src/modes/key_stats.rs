@@ -18,13 +18,13 @@ const INTRODUCTION: &str = "
 #   --cursor N   resumes a scan that Ctrl-C has interrupted
 ";
 
-/// The significant bits of a size in the distribution, for a precision of 0.01 %. They limit its memory.
+/// The number of significant bits kept per size. This bounds the histogram's memory, at a precision of 0.01%.
 const SIZE_BITS: u32 = 15;
 
-/// Names are counted in classes of up to so many bytes, and longer ones in a further class.
+/// The upper bounds of the key name length buckets. Longer names go into one extra bucket.
 const NAME_CLASSES: [u64; 7] = [32, 256, 64 << 10, 1 << 20, 16 << 20, 128 << 20, 512 << 20];
 
-/// A terminal shows the progress after so many pages.
+/// Number of SCAN pages between progress updates on a terminal.
 const PAGES_PER_PROGRESS: u64 = 200;
 
 struct Stats {
@@ -83,7 +83,7 @@ impl Stats {
         }
     }
 
-    /// A type has the same index in both totals, because they get their types in the same order.
+    /// Measures a page of keys. Types are added to both totals in the same order, so their indexes match.
     fn measure(
         &mut self,
         connection: &mut Connection,
@@ -156,7 +156,7 @@ impl Stats {
         lines
     }
 
-    /// Has a row for the smallest size, and then for each size that halves the number of larger keys.
+    /// Formats the size distribution: a row for the smallest size, then one each time the number of larger keys halves.
     fn sizes(&self) -> Vec<String> {
         if self.keys == 0 {
             return vec!["No key size samples collected".into()];

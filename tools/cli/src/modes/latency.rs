@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const SECOND: Duration = Duration::from_secs(1);
 const HISTORY_PERIOD: Duration = Duration::from_secs(15);
 
-/// Colours of a 256-colour terminal, for a share from 0 to 100%.
+/// The 256-color palette for shares from 0 to 100%.
 const COLORS: &[u8] =
     &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 144, 143, 142, 184, 226, 214, 208, 202, 196];
 const GREYS: &[u8] = &[0, 233, 234, 235, 237, 239, 241, 243, 245, 247, 249, 251, 253];
@@ -42,7 +42,7 @@ K to Q    up to 1, 2, 4, 8, 16, 30 and 60 s
 From 0 to 100%: ";
 const LINES_PER_LEGEND: usize = 20;
 
-/// The times of PING in one period.
+/// PING latency statistics for one period.
 #[derive(Default)]
 struct Times {
     min: Option<Duration>,
@@ -61,7 +61,7 @@ impl Times {
 
     /// Prints milliseconds. The standard format replaces the previous result on the same line.
     fn print(&self, console: &mut Console, format: Format) -> Result {
-        // With these bounds, the average lies between them although they are whole numbers.
+        // Round outward, so that the average always lies between the integer minimum and maximum.
         let (min, max) = (self.min.unwrap_or_default().as_millis(), self.max.as_micros().div_ceil(1000));
         let (avg, count) = (self.total.as_secs_f64() * 1000.0 / self.count as f64, self.count);
         if format == Format::Standard {

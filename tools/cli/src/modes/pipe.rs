@@ -57,7 +57,7 @@ fn time_left(timeout: Duration, since: Instant) -> Duration {
     timeout.saturating_sub(clock::now() - since)
 }
 
-/// Waits until something can go on. Returns whether standard input is readable.
+/// Waits until the socket or standard input is ready. Returns whether standard input is readable.
 fn wait(
     connection: &mut Connection,
     wants_room: bool,

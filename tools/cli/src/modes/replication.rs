@@ -46,7 +46,8 @@ pub(crate) fn save(
     Ok(())
 }
 
-/// An earlier snapshot at `path` survives a transfer that fails, if a second file can be created beside it.
+/// Writes the snapshot through a temporary file if possible, so that an existing file at `path` survives a failed
+/// transfer.
 fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> Result<u64> {
     let earlier = fs::symlink_metadata(path).ok().filter(Metadata::is_file);
     let beside = |_| NamedTempFile::new_in(path.parent()?).ok();
@@ -54,7 +55,7 @@ fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> R
         return write_file(connection, payload, path);
     };
     let len = write_file(connection, payload, new.path())?;
-    // Only root can keep another owner.
+    // Best effort: only root can preserve another user's ownership.
     let _ = fchown(&new, Some(earlier.uid()), Some(earlier.gid()));
     let failed = || Error::local("Error writing data to file");
     new.as_file().set_permissions(earlier.permissions()).map_err(failed())?;
@@ -71,7 +72,7 @@ fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Res
     let mut file = opened.map_err(failed("Error opening"))?;
     let write = |bytes: &[u8]| file.write_all(bytes).map_err(Error::local("Error writing data to file"));
     let len = transfer(connection, payload, write)?;
-    // Pipes and devices cannot be synchronized.
+    // Pipes and devices do not support fsync.
     if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
         file.sync_all().map_err(failed("Fail to fsync"))?;
     }

@@ -1,4 +1,4 @@
-//! Commands of the modes that watch a server through its restarts.
+//! Runs commands for the monitoring modes, which keep going across server restarts.
 
 use crate::clock;
 use crate::error::{Error, Result};

@@ -1,4 +1,4 @@
-//! `--scan`, and the walk through all keys that the other modes for keys share.
+//! `--scan`, and the keyspace scan shared by the other key modes.
 
 use crate::error::{Error, Result};
 use crate::interrupt::StopRequest;
@@ -53,7 +53,7 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// From now on, Ctrl-C ends the walk.
+    /// Creates a scan, and installs a Ctrl-C handler that stops it.
     pub(crate) fn new(options: &Options, pages_per_pause: u64) -> Result<Scan> {
         let mut command: Vec<Vec<u8>> = vec!["SCAN".into(), options.scan.cursor.to_string().into()];
         if let Some(pattern) = &options.scan.pattern {
@@ -110,7 +110,7 @@ impl Scan {
     }
 }
 
-/// A walk through all keys that prints its progress, and ends with a summary.
+/// A keyspace scan that prints its progress and a final summary.
 pub(crate) struct KeySearch {
     pub scan: Scan,
     total_keys: u64,

@@ -164,7 +164,7 @@ impl Parser {
         Err(self.args.unknown())
     }
 
-    // Each group returns whether it knows the option.
+    // Each of the following methods handles one group of options, and returns whether it recognized `option`.
 
     fn server(&mut self, option: &str) -> Result<bool> {
         let (server, access, args) = (&mut self.options.server, &mut self.access, &mut self.args);

@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use std::env;
 use std::io::{self, IsTerminal, Write};
 
-/// Output is written when so much has gathered.
+/// The buffer size at which output is flushed.
 const BUFFER_LEN: usize = 64 * 1024;
 
 /// Returns whether standard output is a terminal, or FAKETTY says to behave as if it were one.

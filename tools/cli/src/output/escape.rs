@@ -1,4 +1,4 @@
-//! The ways to write bytes as text.
+//! Quoting and escaping of bytes for display.
 
 use std::io::Write;
 
@@ -71,7 +71,8 @@ impl Notation {
     }
 }
 
-/// Appends `bytes`, and escapes what a terminal would obey: all control characters but tabs and line ends.
+/// Appends `bytes`, escaping all control characters except tabs and line endings, so that a terminal cannot interpret
+/// them.
 ///
 /// This includes the codes from 0x80 to 0x9f, both in UTF-8 and as single bytes.
 pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {

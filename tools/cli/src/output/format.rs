@@ -18,9 +18,9 @@ pub(crate) enum Format {
 #[derive(Clone, Debug)]
 pub(crate) struct Style {
     pub format: Format,
-    /// Stands between the elements of a raw reply.
+    /// The separator between the elements of a raw reply.
     pub element_delimiter: Vec<u8>,
-    /// Stands after a raw reply.
+    /// The terminator after a raw reply.
     pub reply_delimiter: Vec<u8>,
 }
 
@@ -97,7 +97,7 @@ fn integer(out: &mut Vec<u8>, number: i64) {
     out.extend(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Appends a value without a final line end. Its first line starts at the column `indent` already.
+/// Appends a value without a trailing newline. The output must already be at column `indent`.
 fn standard(out: &mut Vec<u8>, value: &Value, indent: usize) {
     match value {
         Value::Null => out.extend(b"(nil)"),

@@ -9,7 +9,7 @@ use protocol::Value;
 
 const END: &[u8] = b"<endsession>";
 
-/// The attributes of the lines that contain a tag. The first one that fits counts.
+/// The terminal attributes for lines that contain each tag. The first match wins.
 const TAGS: [(&str, &str); 7] = [
     ("<retval>", "0;35"),
     ("<value>", "0;35"),
@@ -51,7 +51,7 @@ impl Session<'_> {
         matches!(self.debugger, Debugger::Running(_))
     }
 
-    /// Makes the next EVAL start the debugger. Fails if the server refuses, because the script would run in earnest.
+    /// Makes the next EVAL start the debugger. Fails if the server refuses, because the script would then run for real.
     pub(crate) fn arm_debugger(&mut self, mode: Debugging) -> Result {
         let word = if mode == Debugging::Sync { "sync" } else { "yes" };
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
@@ -100,7 +100,7 @@ impl Session<'_> {
         }
         let undone = if is_sync { "" } else { " -- dataset changes rolled back" };
         self.console.println(format!("\n(Lua debugging session ended{undone})\n"))?;
-        // The server closes the connection of a session.
+        // The server closes the connection when a debugging session ends.
         self.connect()
     }
 }

@@ -76,7 +76,7 @@ impl Session<'_> {
     }
 }
 
-/// While this exists, a terminal passes each key on at once, and does not show it.
+/// A guard that disables the terminal's line buffering and echo until it is dropped.
 struct SingleKeys {
     before: Termios,
 }

@@ -1,4 +1,4 @@
-//! Follows what the user's commands change in the state of the connection.
+//! Tracks how the user's commands change the connection state.
 
 use crate::error::Result;
 use crate::link::{Link, State};
@@ -48,7 +48,7 @@ fn set_database(link: &mut Link, database: i64) {
     link.wanted_database = database;
 }
 
-/// A SELECT in the transaction has had no effect.
+/// Ends a transaction that did not run, reverting any SELECT queued in it.
 fn abort_transaction(link: &mut Link) {
     if let Some(database) = link.state.transaction.take() {
         set_database(link, database);

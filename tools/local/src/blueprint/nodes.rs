@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use survey::Error;
 use survey::table::plural;
 
-/// The first server has the given values of these directives, and the others have the following ports.
+/// The port directives. The first server uses the configured values, and the others use the ports after them.
 const PORTS: [&str; 6] = [
     "port",
     "tls-port",
@@ -89,7 +89,7 @@ impl Blueprint<'_> {
         if self.uses_tls { "tls-port" } else { "port" }
     }
 
-    /// Returns the ports of the first server, beside the one that names it.
+    /// Returns the first server's ports other than its main client port.
     fn further_ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
         // `cluster up` opens the HTTP ports later, so that a node starts even if its port is taken.
         let opens_http = (self.options.starter, self.options.shape) == (Starter::Up, Shape::Cluster);
@@ -108,7 +108,7 @@ impl Blueprint<'_> {
         (1..u16::MAX).find(|&step| !collides(step)).unwrap_or(1)
     }
 
-    /// A Sentinel has the password and the certificates of the servers.
+    /// Builds a Sentinel, which shares the servers' password and certificates.
     fn sentinel(&self, port: u16, master: u16) -> NewNode {
         let mut conf = conf::of_sentinels(self.options.starter, master, self.counts.sentinels / 2 + 1);
         if let Some(password) = self.servers.value("requirepass") {

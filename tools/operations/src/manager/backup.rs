@@ -40,7 +40,7 @@ fn save(session: &Session, cluster: &mut Cluster, folder: &Path, problems: usize
     for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
         let Node { address, id, .. } = &member.node;
         session.console.step(format_args!("Node {} -> Saving RDB...", At(address)));
-        // The host and the ID come from a node.
+        // Sanitize the file name, because the host and ID come from a node.
         let path =
             folder.join(format!("redis-node-{}-{}-{id}.rdb", address.host, address.port).replace('/', "_"));
         write_file(&path, |file| download(member, file, &path))?;

@@ -1,4 +1,4 @@
-//! Prints in the colours and forms of `redis-cli`.
+//! Console output with the same colors and formats as `redis-cli`.
 
 use super::session::Failure;
 use crate::event::Event;
@@ -24,7 +24,7 @@ pub(super) struct Console {
 }
 
 impl Console {
-    /// As in `redis-cli`, `TERM` alone decides about colours.
+    /// As in `redis-cli`, only `TERM` determines whether colors are used.
     pub(super) fn from_environment() -> Console {
         let has_colours = std::env::var("TERM").is_ok_and(|term| term.contains("xterm"));
         Console { has_colours, is_terminal: io::stdout().is_terminal() }
@@ -37,7 +37,7 @@ impl Console {
         let _ = stdout.write_all(text.as_ref()).and_then(|()| stdout.flush());
     }
 
-    /// Prints keys or values: as they are for a program, and without control sequences for a terminal.
+    /// Prints keys or values verbatim, except that control sequences are escaped on a terminal.
     pub(super) fn write_data(self, data: &[u8]) {
         if self.is_terminal { self.write(printable_lines(data)) } else { self.write(data) }
     }

@@ -15,7 +15,7 @@ use survey::clock::wait_for;
 use survey::machines::MASTERS_MIN;
 use survey::{Error, Interrupt, prompt};
 
-/// The time to wait for all nodes to agree and to accept commands. The subcommand succeeds without that, too.
+/// How long to wait for all nodes to agree and accept commands. A timeout is not an error.
 const READY_TIMEOUT_MS: u64 = 10_000;
 /// The interval of the hint that a bus port may be closed.
 const HINT_SECONDS: u64 = 20;
@@ -146,7 +146,8 @@ pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
     }
 }
 
-/// Waits until all nodes know all roles and slots, have their links, and accept commands. Scripts use the cluster at once.
+/// Waits until all nodes agree on roles and slots, are connected, and accept commands, because scripts use the cluster
+/// immediately.
 pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
     let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
         cluster.refresh()?;

@@ -88,7 +88,7 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
     Ok(keys)
 }
 
-/// Prints the moves of a plan that has been carried out. No move has had more than `moved` keys.
+/// Prints the moves of a completed repair. `moved` is an upper bound on the keys in each move.
 fn print_moves(
     cluster: &Cluster,
     slot: u16,
@@ -147,7 +147,7 @@ fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[Hold
     print("importing", |holder| !holder.claims && !holder.is_migrating() && holder.receives());
 }
 
-/// Describes a plan with the numbers that `redis-cli` has for its cases.
+/// Describes a repair using `redis-cli`'s case numbers.
 fn print_case(console: Console, cluster: &Cluster, slot: u16, plan: &Repair) {
     let owner = at(cluster, plan.owner);
     if plan.is_new_owner {
@@ -179,7 +179,8 @@ const COVERAGE_TEXTS: [(&str, &str, &str); 3] = [
     ("keys in multiple nodes", "moving keys into a single node", "moving keys to"),
 ];
 
-/// Gives slots an owner. Fails if the user agrees to no repair. `--cluster-yes` does not answer these questions.
+/// Assigns owners to uncovered slots. Fails if the user declines every repair. `--cluster-yes` does not skip these
+/// prompts.
 fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome {
     let console = session.console;
     console.step("Fixing slots coverage...");
@@ -212,7 +213,7 @@ fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome
     outcome
 }
 
-/// Fails if a node with keys of the slots has returned while the user was asked.
+/// Fails if a node with keys in these slots came back while we were waiting for confirmation.
 fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error> {
     let current = &mut Cluster::load(&cluster.node(0).address, &cluster.auth)?;
     let claims = current.claims();

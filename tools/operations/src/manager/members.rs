@@ -53,7 +53,7 @@ fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure>
         return master
             .ok_or_else(|| session.console.fail(format_args!("[ERR] No such master ID {}", printable(id))));
     }
-    // A new master without slots is about to get some.
+    // Include masters without slots, because a new master is about to receive some.
     let master = cluster
         .masters()
         .into_iter()

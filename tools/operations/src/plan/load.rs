@@ -3,8 +3,9 @@
 //! A slot is *large* if its load exceeds the tolerance of an average master. The plan has three steps:
 //!
 //! 1. A large slot stays if it fits into the share of its master, or if no other master has more room for it.
-//! 2. The master with the largest surplus gives to that with the largest deficit, until all are within the tolerance:
-//!    large slots one by one, and then the shortest run of other slots. A run adds only one range to CLUSTER SLOTS.
+//! 2. Slots move from the master with the largest surplus to the one with the largest deficit, until all are within the
+//!    tolerance: first large slots individually, then the shortest run of small ones. A run adds only one range to
+//!    CLUSTER SLOTS.
 //! 3. Masters with the weight 0 give away the rest.
 //!
 //! No slot moves twice, and the other masters keep one of their slots, because they could otherwise become replicas.
@@ -27,8 +28,8 @@ pub fn sum(slots: &[u16], loads: &[u64]) -> u64 {
     slots.iter().map(|&slot| loads[usize::from(slot)]).fold(0, u64::saturating_add)
 }
 
-/// `masters` has the ascending slots of each master, and `loads` the load of each slot. `tolerance` is the part of its
-/// share by which a master may differ from it.
+/// Plans transfers that balance the load. `masters` has each master's slots in ascending order, and `loads` has each
+/// slot's load. `tolerance` is the fraction by which a master may deviate from its share.
 ///
 /// Requires: no weight is negative, and one is positive.
 pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance: f64) -> Plan {
@@ -41,7 +42,7 @@ pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance:
 }
 
 struct Master {
-    /// Its own slots that have not moved.
+    /// The master's original slots that have not been moved.
     slots: Vec<u16>,
     load: f64,
     weight: f64,
@@ -54,7 +55,7 @@ struct Planner<'a> {
     tolerance: f64,
     /// A slot with a greater load is large.
     small_load_max: f64,
-    /// By source and target.
+    /// The slots moved so far, keyed by source and target.
     moved: BTreeMap<(usize, usize), Vec<u16>>,
 }
 
@@ -90,7 +91,7 @@ impl<'a> Planner<'a> {
         self.masters[master].share * (1.0 + self.tolerance)
     }
 
-    /// Returns the masters with a weight.
+    /// Returns the masters with a nonzero weight.
     fn takers(&self) -> impl Iterator<Item = usize> {
         (0..self.masters.len()).filter(|&master| self.masters[master].weight > 0.0)
     }
@@ -120,7 +121,7 @@ impl<'a> Planner<'a> {
         let mut large: Vec<(u16, usize)> = owned.filter(|&(slot, _)| self.is_large(slot)).collect();
         large.sort_by_key(|&(slot, _)| Reverse(self.loads[usize::from(slot)]));
         let mut placed = vec![0.0; self.masters.len()];
-        // The slots that fit where they are take their room first, so that none of them has to make way.
+        // First place the slots that fit on their current owner, so that none of them is displaced.
         large.retain(|&(slot, owner)| {
             let fits = placed[owner] + self.load(slot) <= self.limit(owner)
                 || (placed[owner] == 0.0 && self.fits_nowhere(slot, owner));
@@ -137,13 +138,14 @@ impl<'a> Planner<'a> {
         placed
     }
 
-    /// Whether no master has a greater share than the owner of a slot that exceeds it.
+    /// Whether `slot` exceeds its owner's limit, and no other master has a larger share than that limit.
     fn fits_nowhere(&self, slot: u16, owner: usize) -> bool {
         self.load(slot) > self.limit(owner)
             && self.takers().all(|other| self.masters[other].share <= self.limit(owner))
     }
 
-    /// Returns the master for a large slot that does not fit on its owner, where `placed` is on each master already.
+    /// Chooses a master for a large slot that does not fit on its owner. `placed` is the load already placed on each
+    /// master.
     fn place_of(&self, slot: u16, owner: usize, placed: &[f64]) -> usize {
         let load = self.load(slot);
         let room = |master: usize| self.masters[master].share - self.masters[master].load;

@@ -28,7 +28,8 @@ pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
     owners
 }
 
-/// Returns a sentence that points to `recover`, if the masters that answer cannot elect a replica that answers.
+/// Returns advice to run `recover` if a lost master has a reachable replica, but too few masters are reachable to elect
+/// it.
 pub fn advice(view: &View, answers: impl Fn(&Node) -> bool) -> Option<String> {
     let (running, lost): (Vec<&Node>, Vec<&Node>) =
         owners([view]).into_iter().partition(|master| answers(master));
@@ -52,7 +53,7 @@ pub enum Link {
     Down {
         for_s: u64,
     },
-    /// The replica has had none since its start.
+    /// The replica has not connected to its master since it started.
     NeverUp,
 }
 
@@ -75,7 +76,7 @@ impl Link {
 /// What a replica knows about the in-sync set of its shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KnownSet {
-    /// It is in the set, and has not lost data in a restart.
+    /// Whether the replica is in the set and has not lost data in a restart.
     pub is_member: bool,
     /// The IDs of the replicas in the set.
     pub ids: Vec<String>,
@@ -115,13 +116,13 @@ impl Candidate {
         }
     }
 
-    /// Whether it has received nothing of its shard, or has lost it. `master_offset` is the last one that is known. A
-    /// replica of Redis without data has the offset 1.
+    /// Whether the replica has no data from its shard. `master_offset` is the master's last known offset. An empty
+    /// Redis replica reports offset 1.
     pub fn is_blank(&self, master_offset: u64) -> bool {
         self.keys == 0 && self.offset <= 1 && (self.link == Link::NeverUp || master_offset > 1)
     }
 
-    /// Whether it is in the in-sync set. A replica with more data can know that it has been dropped.
+    /// Whether this replica is in the in-sync set. A replica with newer data may know that this one has been dropped.
     pub fn is_member(&self, all: &[Candidate]) -> bool {
         let has_seen_drop = |other: &Candidate| {
             other.is_ahead_of(self) && other.set.as_ref().is_some_and(|set| !set.ids.contains(&self.id))
@@ -129,7 +130,8 @@ impl Candidate {
         self.set.as_ref().is_some_and(|set| set.is_member) && !all.iter().any(has_seen_drop)
     }
 
-    /// Offsets of different histories say nothing about each other.
+    /// Whether this replica has newer data. Compares lineages, because offsets from different histories are not
+    /// comparable.
     pub fn is_ahead_of(&self, other: &Candidate) -> bool {
         self.lineage.compare(&other.lineage) == Relation::Ahead
     }

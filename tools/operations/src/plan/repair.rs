@@ -1,11 +1,11 @@
 //! Plans the repair of a slot that is open, has no owner or several, or has keys on a master that does not own it.
 //!
-//! A master that alone claims a slot is its owner, however few keys it has: clients use it, and it would delete its keys
-//! if another master took the slot.
+//! If only one master claims a slot, it is the owner no matter how few keys it has: clients use it, and it would delete
+//! its keys if another master took the slot.
 
 use std::cmp::Reverse;
 
-/// What one master has to do with a slot.
+/// One master's state for a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Holder {
     pub node: usize,
@@ -46,7 +46,7 @@ pub struct Repair {
     pub owner: usize,
     /// The owner must take the slot with a new config epoch.
     pub is_new_owner: bool,
-    /// The target of a migration that is finished. It owns the slot afterwards.
+    /// The target of a migration to complete. It owns the slot afterward.
     pub finish_to: Option<usize>,
     /// The masters whose keys move to the owner.
     pub gather_from: Vec<usize>,

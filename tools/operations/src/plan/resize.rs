@@ -11,9 +11,9 @@ pub struct Facts(pub Vec<NodeFacts>);
 pub struct NodeFacts {
     pub node: Node,
     pub standing: Standing,
-    /// The number of replicas that it needs to accept writes as a master.
+    /// The number of replicas that the node needs to accept writes as a master.
     pub needed_replicas: usize,
-    /// It is a master that refuses writes, because it has too few replicas.
+    /// Whether the node is a master that rejects writes because it has too few replicas.
     pub lacks_replicas: bool,
 }
 
@@ -21,16 +21,16 @@ pub struct NodeFacts {
 pub enum Standing {
     Member,
     Absent,
-    /// It joins as an empty master, whatever its present role is.
+    /// The node will join as an empty master, regardless of its current role.
     New,
 }
 
 /// A step for the node that is added or removed.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Give it the users and directives of the others. The later steps are planned for these directives.
+    /// Copy the other nodes' users and directives to the node. Later steps are planned with these directives.
     Align,
-    /// Make it an empty master of the cluster. `master` is given if it becomes a replica afterwards.
+    /// Add the node as an empty master. `master` is set if it then becomes a replica.
     Join {
         master: Option<usize>,
     },
@@ -45,7 +45,7 @@ pub enum Step {
         masters: Vec<usize>,
         transfers: Vec<Transfer>,
     },
-    /// Give its replicas other masters, and make it and the cluster forget each other.
+    /// Reassign the node's replicas, and make the node and the cluster forget each other.
     Leave,
     /// Tell the user of a consequence.
     Note(String),
@@ -65,7 +65,7 @@ impl Facts {
         (0..self.0.len()).filter(is_master).collect()
     }
 
-    /// Includes those that are absent.
+    /// Returns a master's replicas, including unreachable ones.
     fn replicas_of(&self, master: usize) -> impl Iterator<Item = usize> {
         (0..self.0.len()).filter(move |&at| self.node(at).master.as_ref() == Some(&self.node(master).id))
     }
@@ -95,13 +95,14 @@ impl Facts {
         self.joining(None).chain(share).collect()
     }
 
-    /// A node that an earlier run has added is aligned already.
+    /// Returns the steps for joining. A node added by an earlier run already has the cluster's settings.
     fn joining(&self, master: Option<usize>) -> impl Iterator<Item = Step> {
         let is_new = self.0.iter().any(|node| node.standing == Standing::New);
         is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
     }
 
-    /// With `may_move_slots`, a master that has waited for this replica gets its share.
+    /// Plans adding a replica. If `may_move_slots`, a master that was waiting for this replica then gets its share of
+    /// slots.
     pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<Step> {
         let mut steps = Vec::from_iter(self.joining(Some(master)).chain([Step::Replicate { master }]));
         for other in self.masters_in_need(&self.node(new).id).into_iter().filter(|&other| other != master) {

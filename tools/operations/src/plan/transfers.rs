@@ -1,6 +1,6 @@
 //! Plans which slots move between which masters.
 //!
-//! The functions get the ascending slots of each master. In their results, a master is an index into that list.
+//! The functions take each master's slots in ascending order, and identify masters by their index in that list.
 
 use protocol::SLOT_COUNT;
 use std::cmp::Reverse;
@@ -22,7 +22,7 @@ pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: us
     let mut left = count;
     let mut transfers = Vec::new();
     for (rank, source) in sources.into_iter().enumerate() {
-        // With more precision, the result would differ from that of redis-cli.
+        // Use `f32` to match redis-cli's rounding.
         let part = count as f32 / total as f32 * masters[source].len() as f32;
         let part = if rank == 0 { part.ceil() } else { part.floor() } as usize;
         let slots: Vec<u16> = masters[source].iter().copied().take(part.min(left)).collect();
@@ -95,8 +95,8 @@ pub fn shares_with(masters: &[Vec<u16>], new: usize) -> Vec<usize> {
     shares
 }
 
-/// Returns how many slots each master has after the smallest ones have got those of `old`. Returns `None` if there
-/// is no other master.
+/// Returns each master's slot count after the slots of `old` have gone to the smallest masters, or `None` if there is
+/// no other master.
 pub fn shares_without(masters: &[Vec<u16>], old: usize) -> Option<Vec<usize>> {
     let mut shares: Vec<usize> = masters.iter().map(Vec::len).collect();
     let count = std::mem::take(&mut shares[old]);
@@ -123,7 +123,7 @@ fn fill(mut shares: Vec<usize>, count: usize, except: Option<usize>) -> Option<V
     Some(shares)
 }
 
-/// Returns how many slots each master has too many, beginning with the master that lacks the most.
+/// Returns each master's slot surplus, sorted with the largest deficit first.
 pub fn surpluses(masters: &[Vec<u16>], shares: &[usize]) -> Vec<(usize, isize)> {
     let surpluses = masters.iter().zip(shares).map(|(slots, &share)| slots.len() as isize - share as isize);
     let mut surpluses: Vec<(usize, isize)> = surpluses.enumerate().collect();

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(super) struct Cluster {
     /// The view that is shown.
     chosen: Option<Arc<ClusterView>>,
-    /// By the ID of the master. A replaced master stays in its shard until it has become a replica.
+    /// Each master's last known shard, by node ID. A replaced master stays in its shard until it becomes a replica.
     former_shards: HashMap<String, FormerShard>,
 }
 
@@ -60,8 +60,8 @@ impl Cluster {
         }
     }
 
-    /// Chooses the view that most nodes have. A node that has left the cluster, or a stranger at the address of a
-    /// member, counts only if no member answers.
+    /// Chooses the most common view. A node that has left the cluster, or an unrelated node at a member's address,
+    /// counts only if no member answers.
     fn choose(&mut self, targets: &Targets) {
         let mut views: Vec<&Arc<ClusterView>> =
             targets.values().filter_map(|target| target.current()?.view.as_ref()).collect();
@@ -100,7 +100,7 @@ impl Cluster {
         }
     }
 
-    /// The node that answers at `seed` is asked there, and not at the address that it announces.
+    /// Groups the nodes into shards. The seed is queried at `seed`, not at the address that it announces.
     fn shards(&self, chosen: &ClusterView, seed: Option<&Address>, targets: &Targets) -> Vec<Shard<Member>> {
         let mut shards: BTreeMap<(u16, &Address, &str), Shard<Member>> = BTreeMap::new();
         let view = &chosen.view;
@@ -137,7 +137,7 @@ impl Cluster {
         let Some(former) = self.former_shards.get(&head.id).filter(|_| head.slots.is_empty()) else {
             return head;
         };
-        // Otherwise, its slots were moved to another shard.
+        // Distinguish a failover from a migration of the slots to another shard.
         let has_replaced =
             |heir: &&Node| former.replicas.contains(&heir.id) || !agreeing.contains(head.id.as_str());
         view.nodes.iter().find(|node| node.owns(former.slot)).filter(has_replaced).unwrap_or(head)

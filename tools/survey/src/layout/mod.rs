@@ -1,4 +1,4 @@
-//! Finds the shards, the roles and the addresses of a deployment in the answers of its nodes.
+//! Derives a deployment's shards, roles and addresses from its nodes' replies.
 
 mod cluster;
 mod replication;
@@ -16,14 +16,14 @@ use std::sync::Arc;
 pub(crate) use crate::table::listed;
 use sentinel::SentinelGroup;
 
-/// The most nodes that are asked. Clients can announce replicas and Sentinels that do not exist.
+/// The maximum number of nodes to query. Clients can announce replicas and Sentinels that do not exist.
 const NODES_MAX: usize = 2000;
 
-/// The least time between two CLUSTER NODES, for each node of the cluster. The reply grows with the cluster, and so does
-/// the number of nodes that send it.
+/// The minimum CLUSTER NODES interval, multiplied by the node count. Both the reply size and the number of replies grow
+/// with the cluster.
 const VIEW_PAUSE_PER_NODE_MS: u64 = 50;
 
-/// The least time between two CLUSTER NODES while nothing changes.
+/// The minimum CLUSTER NODES interval while the cluster is stable.
 const VIEW_PAUSE_AT_REST_MS: u64 = 5000;
 
 #[derive(Default)]
@@ -31,9 +31,9 @@ pub struct Layout {
     pub kind: Kind,
     pub shards: Vec<Shard<Member>>,
     pub sentinels: Vec<Member>,
-    /// The CLUSTER NODES from which the shards come. Empty outside a cluster.
+    /// The CLUSTER NODES output that `shards` was derived from. Empty outside a cluster.
     pub view: Arc<ClusterView>,
-    /// The answers from which the shards come, if a Sentinel answers.
+    /// The Sentinel replies that `shards` was derived from, if any Sentinel answered.
     pub sentinel_group: Option<SentinelGroup>,
     /// Why the layout is incomplete or outdated.
     pub doubt: Option<Problem>,
@@ -46,7 +46,7 @@ impl Layout {
         self.shards.iter().flat_map(|shard| &shard.nodes).chain(&self.sentinels)
     }
 
-    /// Returns for how long the CLUSTER NODES of a node is kept.
+    /// Returns how long a node's CLUSTER NODES reply is cached.
     pub fn view_pause_ms(&self) -> u64 {
         let least_ms = if self.is_changing { 0 } else { VIEW_PAUSE_AT_REST_MS };
         least_ms.max(self.members().count() as u64 * VIEW_PAUSE_PER_NODE_MS)
@@ -65,23 +65,23 @@ impl Layout {
 pub struct Member {
     pub id: String,
     pub address: Address,
-    /// Where the node is asked. For the seed, this can differ from the address that it announces.
+    /// The address to query. For the seed, this can differ from its announced address.
     pub target: Option<Address>,
     pub role: Role,
-    /// Why the answers of `target` are not those of this node.
+    /// Why replies from `target` cannot be attributed to this node.
     pub fault: Option<String>,
     /// The cluster or the Sentinels regard the node as failed.
     pub has_failed: bool,
     /// The cluster has a link to the node, and does not suspect it.
     pub is_linked: bool,
-    /// What its master says about a replica that is not asked.
+    /// The master's report on a replica that is not queried directly.
     pub report: Option<ReplicaReport>,
 }
 
 #[derive(Clone, Copy)]
 pub struct ReplicaReport {
     pub is_online: bool,
-    /// A replica confirms its offset once a second.
+    /// The lag, based on the offset that the replica acknowledges once per second.
     pub lag_bytes: Option<u64>,
 }
 
@@ -158,7 +158,7 @@ impl Discovery {
     }
 }
 
-/// Returns each text once, with the [`listed`] addresses of the nodes that have it.
+/// Groups identical messages, each with the [`listed`] addresses of its nodes.
 pub fn by_text<T: Ord>(found: Vec<(T, impl ToString)>) -> impl Iterator<Item = (T, String)> {
     let mut addresses: BTreeMap<T, Vec<String>> = BTreeMap::new();
     found

@@ -6,27 +6,27 @@ use crate::target::Targets;
 use client::{Address, ConnectedReplica, Info, ServerRole};
 use std::collections::BTreeMap;
 
-/// How long a node is shown that does not answer, and that no other node names.
+/// How long an unreachable node is still shown after other nodes stop listing it.
 const FORGET_MS: u64 = 5 * 60_000;
 
 #[derive(Default)]
 struct Known {
-    /// When the node has last answered, or another one has named it.
+    /// When the node last answered or was listed by another node.
     seen_ms: u64,
-    /// The last node that has named it as its replica.
+    /// The last node that listed this one as its replica.
     named_by: Option<Address>,
-    /// The address at which this replica reaches its master, and the one at which the survey does. The first can be
-    /// unknown here, or mean another server, as `127.0.0.1` does.
+    /// The master's address as configured on this replica, and as used by the survey. The former may be unreachable
+    /// from here, or refer to a different server, as `127.0.0.1` does.
     master: Option<(Address, Address)>,
     report: Option<ReplicaReport>,
 }
 
 #[derive(Default)]
 pub(super) struct Replication {
-    /// Only the replicas of the seed are shown, and they are not asked.
+    /// Whether to show only the seed's replicas, without connecting to them.
     pub distrusts_replicas: bool,
     nodes: BTreeMap<Address, Known>,
-    /// Further addresses of nodes, with the address that is asked and the run ID that both have reported.
+    /// Maps each alias of a node to the address that is queried, and the run ID that both reported.
     aliases: BTreeMap<Address, (Address, String)>,
 }
 
@@ -72,7 +72,7 @@ impl Replication {
             let at = if head == *address { 0 } else { members.len() };
             let mut member = Member::at(address, if is_replica { Role::Replica } else { Role::Master });
             let known = &self.nodes[address];
-            // An address that is asked already is the master of the seed, or was.
+            // An address that is already being queried belongs to the seed's current or former master.
             if self.distrusts_replicas
                 && known.named_by.is_some()
                 && address != seed

@@ -1,4 +1,4 @@
-//! The links of the cluster bus whose nodes have not proved their identity. Balas nodes report them in `INFO bus`.
+//! Finds unauthenticated cluster bus links, which Balas nodes report in `INFO bus`.
 
 use crate::cluster_view::ClusterView;
 use client::attribute;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// A link between two nodes, as one of them reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Link {
-    /// The ID of the node that reports the link, and that of the other one.
+    /// The IDs of the reporting node and its peer.
     nodes: [String; 2],
     is_authenticated: bool,
     has_tls: bool,
@@ -64,8 +64,8 @@ fn describe(links: &[Link], nodes: &[Node]) -> Option<String> {
     ))
 }
 
-/// Returns the nodes that are the reason for links without authentication: those with no other links. If both nodes of
-/// a link have others, it is the one that did not report it.
+/// Returns the nodes responsible for unauthenticated links: those with no authenticated link. If that does not single
+/// out one end of a link, the reporter's peer is blamed.
 fn unauthenticated(links: &[Link]) -> BTreeSet<&str> {
     let proved: BTreeSet<&str> = links
         .iter()

@@ -1,4 +1,4 @@
-//! The problems in the views of the nodes of a cluster, and what `balas cluster check` makes of all problems.
+//! Finds problems in the nodes' cluster views, and classifies all problems for `balas cluster check`.
 
 use super::{bus_links, slots};
 use crate::layout::{Layout, listed};
@@ -52,7 +52,7 @@ fn uncovered_slots(view: &View) -> Vec<SlotRange> {
     SlotRange::join((0..).zip(view.owners()).filter(|(_, owner)| owner.is_none()).map(|(slot, _)| slot))
 }
 
-/// Returns the problems that the states of the nodes do not show. A lost shard explains why the cluster is down.
+/// Returns the cluster-wide problems. If `has_lost_shard`, that already explains why the cluster is down.
 pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) -> Vec<Problem> {
     let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
@@ -70,7 +70,7 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
         let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.is_loading();
         down.extend((is_down(sample) && !is_explained).then(address));
         suspects.extend(node.is("fail?").then(address));
-        // Views of different times are compared when the next poll has renewed them.
+        // Views taken at different times are not compared until the next poll refreshes them.
         let is_comparable = own.at_ms.abs_diff(shown.at_ms) <= layout.view_pause_ms() + SAME_POLL_MS;
         disagreeing.extend((own.signature != shown.signature && is_comparable).then(address));
         let open = own.view.myself().map_or(&[][..], |myself| &myself.open_slots);

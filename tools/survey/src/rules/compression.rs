@@ -1,4 +1,4 @@
-//! Nodes that would need the uncompressed size of a dataset that is compressed.
+//! Finds nodes that would have to store a compressed dataset without compression.
 
 use crate::layout::{Layout, Member};
 use crate::overview::Role;
@@ -41,7 +41,7 @@ fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
             "{text}, but has {} ({name}): after a failover or a restart, it loses keys or rejects writes",
             bytes(limit)
         )),
-        // Where the directive exists, its difference is reported.
+        // If the node supports the directive, another rule reports the mismatch.
         None => (node.number("compression_enabled").is_none()
             && master.number("compression_enabled") == Some(1))
         .then_some(text),

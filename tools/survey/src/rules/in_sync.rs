@@ -10,7 +10,7 @@ use crate::target::Targets;
 use client::{Address, Info};
 use protocol::restart_wait::RestartWait;
 
-/// Texts for the user.
+/// User-facing messages about synchronous replication, grouped by severity.
 #[derive(Default, Debug)]
 pub struct Findings {
     /// Clients get errors, or no answer.
@@ -19,9 +19,9 @@ pub struct Findings {
     refusals: Vec<String>,
     /// Replicas that should be in the set, and are not. The tools wait for them.
     outsiders: Vec<String>,
-    /// Why acknowledged writes can be lost. A deployment can stay like this.
+    /// Reasons why acknowledged writes could be lost. These conditions may be permanent.
     pub warnings: Vec<String>,
-    /// The same, if only the kind of the deployment is the reason.
+    /// Like `warnings`, but inherent to this kind of deployment.
     pub notes: Vec<String>,
 }
 
@@ -227,9 +227,9 @@ fn different_modes(answers: &Answers<'_>) -> Option<String> {
     })
 }
 
-/// Returns the warnings of the nodes as they are. Nodes with the same one share a sentence.
+/// Returns the nodes' own warnings verbatim, grouping identical ones.
 fn own_warnings<'a>(nodes: impl Iterator<Item = &'a Answer<'a>>) -> impl Iterator<Item = String> {
-    // The rules for restarts explain that wait, and name the one command that ends it.
+    // Skip nodes that are waiting after a restart: the restart rules explain that, and suggest the fix.
     let wait = |node: &Answer<'_>| RestartWait::parse(node.info.text(RestartWait::FIELD));
     let nodes = nodes.filter(move |node| matches!(wait(node), None | Some(RestartWait::Masters)));
     let found = nodes.filter_map(|node| Some((node.in_sync.warning.as_ref()?, &node.address)));

@@ -1,6 +1,7 @@
 //! The rules that find problems in the answers of nodes. They send nothing.
 //!
-//! **Invariant:** one cause is one problem. Its text has the effects, and rules leave out what another rule explains.
+//! **Invariant:** each cause is reported as one problem, whose text includes its effects. A rule omits anything that
+//! another rule explains.
 
 mod slots;
 mod bus_links;

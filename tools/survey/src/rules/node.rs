@@ -1,4 +1,4 @@
-//! What the clients of a node suffer although it answers, in any deployment.
+//! Finds problems that affect the clients of a reachable node, in any kind of deployment.
 //!
 //! The state in INFO shows some causes before a client is refused. The recent error replies show all of them.
 
@@ -10,14 +10,15 @@ use crate::probe::Sample;
 use client::{Address, RestoreState, attribute, printable};
 use std::collections::BTreeMap;
 
-/// From this share of `maxmemory` or `maxclients` on, there is a warning.
+/// The fraction of `maxmemory` or `maxclients` that triggers a warning.
 pub const NEARLY_FULL: f64 = 0.9;
 
-/// A cache is meant to evict. It is a storm from this many keys per second on, if that is this share of all per minute.
+/// Evictions are normal in a cache. They count as a storm only at this rate, and if they also reach the following
+/// fraction of all keys per minute.
 const STORM_PER_S: f64 = 100.0;
 const STORM_SHARE_PER_MINUTE: f64 = 0.1;
 
-/// Errors that clients cause are a problem from this number on, if they are this share of the commands.
+/// Client errors are reported only if they reach both this count and the following fraction of all commands.
 const ERRORS_MIN: u64 = 10;
 const ERRORS_SHARE: f64 = 0.05;
 
@@ -37,7 +38,7 @@ const EXPLAINED_CODES: [&str; 10] = [
 
 const REFUSED: &str = "writes are rejected";
 
-/// Nodes with the same finding share a problem.
+/// A problem on one node. Identical findings from several nodes are merged.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Finding {
     severity: Severity,
@@ -54,7 +55,7 @@ fn finding(severity: Severity, effect: &'static str, cause: &str) -> Rated {
     (Finding { severity, effect, cause: cause.to_owned(), unit: String::new() }, 0.0)
 }
 
-/// With `has_outage`, another problem explains why the cluster is down.
+/// Returns the nodes' problems. If `has_outage`, another problem already explains why the cluster is down.
 pub(super) fn problems<'a>(
     samples: impl Iterator<Item = (&'a Address, &'a Sample)>,
     has_outage: bool,
@@ -263,7 +264,7 @@ impl Sample {
             .errors
             .iter()
             .filter(move |(code, count)| **count >= least && !EXPLAINED_CODES.contains(&code.as_str()))
-            // Outside a cluster, it is the error of a master that waits after its restart.
+            // Outside a cluster, TRYAGAIN comes from a master that is waiting after a restart.
             .filter(|(code, _)| *code != "TRYAGAIN" || self.info.is_in_cluster());
         errors.map(|(code, _)| {
             let cause = match code.as_str() {

@@ -1,4 +1,4 @@
-//! The nodes that are not up, in any deployment. A master that is gone is one problem, with all that follows from it.
+//! Finds nodes that are not up. A lost master and all of its consequences are reported as one problem.
 
 use super::{cluster, in_sync, slots};
 use crate::layout::{Layout, listed};
@@ -8,7 +8,7 @@ use crate::target::Targets;
 use client::topology::SlotRange;
 use std::collections::BTreeMap;
 
-/// From this lag on, there is a warning.
+/// The replication lag that triggers a warning.
 const LAG_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
@@ -26,7 +26,7 @@ pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) 
         let is_outage = serves_clients && node.state != State::Refused && !is_cut_off(node);
         let severity = if is_outage { Severity::Critical } else { Severity::Warning };
         let own = layout.view.view.by_id(&node.id);
-        // Another node has taken its address, and the cluster does not miss it.
+        // Another node has taken over this node's address, and the cluster does not consider it failed.
         let is_forgotten = own.is_some_and(|own| own.is("noaddr") && !own.is_suspected());
         let verdict =
             if node.state == State::Up || is_forgotten { Verdict::Passes } else { Verdict::Unsettled };
@@ -67,7 +67,7 @@ pub(super) fn is_lost(shard: &Shard, kind: Kind) -> bool {
         && shard.nodes.first().is_some_and(|master| master.role == Role::Master && is_gone(master))
 }
 
-/// Whether the problem of the master of a shard includes that of `node`.
+/// Whether `node`'s problem is already covered by its master's problem.
 fn is_explained(node: &Node, shard: &Shard, kind: Kind) -> bool {
     match node.state {
         State::NoLink => is_lost(shard, kind) || shard.nodes[0].state == State::Loading,
@@ -84,7 +84,7 @@ fn role(node: &Node, kind: Kind) -> &'static str {
     }
 }
 
-/// Returns what is wrong with a node, for one node and for several.
+/// Describes what is wrong with a node, in singular and plural forms.
 fn predicate(node: &Node) -> Option<[&'static str; 2]> {
     Some(match node.state {
         _ if is_cut_off(node) => ["cannot be reached from here, but the cluster sees no failure"; 2],
@@ -171,7 +171,7 @@ fn lost_master(shard: &Shard, kind: Kind) -> String {
     format!("{} {} {predicate}{reason}{successor}", role(master, kind), master.address)
 }
 
-/// A cluster in which no master has a replica is meant to be so.
+/// Reports masters without a replica. A cluster with no replicas at all is assumed to be intentional.
 fn without_replica(overview: &Overview) -> Option<Problem> {
     let is_replicated = overview.servers().any(|node| node.role == Role::Replica);
     let is_alone =

@@ -1,4 +1,5 @@
-//! The redirects that clients cannot follow. The cluster bus has addresses of its own, so no node notices them.
+//! Finds redirects that clients cannot follow. Nodes do not notice these, because the cluster bus uses separate
+//! addresses.
 
 use crate::cluster_view::{ClusterView, NO_HOSTNAME};
 use crate::layout::{Layout, listed};
@@ -19,7 +20,7 @@ pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
 }
 
 fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
-    // For each master, the nodes that give each of its addresses.
+    // For each master, the addresses reported for it and the nodes that report each.
     let mut given: HashMap<&str, BTreeMap<Address, Vec<&Address>>> = HashMap::new();
     for (witness, own) in witnesses {
         for master in own.view.members().filter(|node| !node.slots.is_empty()) {
@@ -64,7 +65,8 @@ fn find(shown: &ClusterView, witnesses: &[Witness<'_>]) -> Vec<Problem> {
     problems
 }
 
-/// Clients in another network may know the names.
+/// Reports hostnames that do not resolve here. This is only a warning, because clients on another network may resolve
+/// them.
 fn unresolved(witnesses: &[Witness<'_>]) -> Option<Problem> {
     let masters =
         witnesses.iter().filter(|(_, own)| own.view.myself().is_some_and(|myself| !myself.slots.is_empty()));

@@ -6,12 +6,12 @@ use crate::needs::{Need, Needs, Obstacle};
 use crate::sentinel::View;
 use client::Address;
 
-/// Texts for the user.
+/// User-facing messages about failover commands that would be rejected.
 #[derive(Default)]
 pub struct Refusals {
-    /// These make each failover fail.
+    /// Rejections that break every failover.
     pub problems: Vec<String>,
-    /// These make only SENTINEL FAILOVER … COORDINATED fail.
+    /// Rejections that break only SENTINEL FAILOVER … COORDINATED.
     pub of_handover: Vec<String>,
     /// What could not be verified.
     pub doubts: Vec<String>,

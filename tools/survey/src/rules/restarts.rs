@@ -12,7 +12,8 @@ pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
     problems(&infos.collect(), Some(&group.seed))
 }
 
-/// A node has no INFO if it does not answer. `sentinel` is one that monitors these nodes.
+/// Reports nodes that are waiting after a restart. Unreachable nodes have no INFO. `sentinel` is any Sentinel that
+/// monitors them.
 pub(super) fn problems(
     nodes: &BTreeMap<&Address, Option<&Info>>,
     sentinel: Option<&Address>,
@@ -71,7 +72,7 @@ fn stuck_replica(
         return Some(format!("keeps its data because its master {master} does not have it"));
     }
     let is_absent = |node: &Address| nodes.get(node).is_some_and(Option::is_none);
-    // Under Sentinel, it may not have been pointed to the successor of that master yet.
+    // Under Sentinel, the replica may simply not have been pointed to the new master yet.
     let has_master = !info.is_in_cluster() && nodes.values().flatten().any(|other| other.is_master());
     (is_absent(&master) && !has_master && info.text("master_link_down_since_seconds") == "-1")
         .then(|| format!("has restarted and is waiting for its master {master}, which may have newer data"))

@@ -13,11 +13,11 @@ use client::{Address, Info, MasterLink, printable};
 /// With fewer Sentinels, the failure of one can prevent a failover.
 pub const SENTINELS_MIN: usize = 3;
 
-/// Texts for the user.
+/// User-facing messages about a Sentinel group.
 #[derive(Default)]
 pub struct Findings {
     pub problems: Vec<String>,
-    /// Settings that are correct for some users.
+    /// Unusual settings that may be intentional.
     pub notes: Vec<String>,
 }
 
@@ -30,7 +30,8 @@ impl Findings {
         findings
     }
 
-    /// Leaves out synchronous replication, which an overview checks in the same way for all deployments.
+    /// Runs the failover checks. Excludes synchronous replication, which an overview checks for all kinds of
+    /// deployment.
     fn of_failover(group: &SentinelGroup) -> Findings {
         let mut findings = Findings::default();
         findings.problems.extend(no_master(group));
@@ -58,7 +59,7 @@ impl Findings {
         const FORGET: &str = "if it no longer exists, send SENTINEL RESET to the others, one at a time";
         for other in &group.others {
             match &other.answer {
-                // It exists, but we cannot log in, or it is another program.
+                // Something is listening, but it rejects our credentials or is not a Sentinel.
                 Err(error) if error.is_reply() || matches!(error, Error::Refused { .. }) => {
                     self.problem(format!("Sentinel {error}"));
                 }
@@ -217,7 +218,7 @@ impl Findings {
         }
     }
 
-    /// A master without `masterauth` works until a failover makes it a replica.
+    /// Checks for a missing `masterauth`, which goes unnoticed until a failover makes the master a replica.
     fn check_password(&mut self, name: &str, address: &Address, answer: &Sample) {
         let has_password = answer.config.get("requirepass").is_some_and(|password| !password.is_empty());
         let uses_own_password = answer.info.text("sentinel_watch").contains("early_failover=1");

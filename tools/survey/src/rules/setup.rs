@@ -1,4 +1,4 @@
-//! What works now, but not after a failover, a restart or a lost connection. These are only warnings.
+//! Warns about configuration that works now, but would break after a failover, restart or reconnect.
 
 use crate::layout::{Layout, Member};
 use crate::overview::{Kind, Problem, Severity};

@@ -1,8 +1,8 @@
-//! Names slots in the text of a problem.
+//! Formats slot ranges for problem messages.
 
 use client::topology::SlotRange;
 
-/// More ranges are only counted.
+/// The maximum number of ranges to list. Beyond this, only counts are shown.
 const RANGES_MAX: usize = 4;
 
 /// Returns `slot 7`, `slots 0-99, 200`, or `900 slots in 5 ranges`.

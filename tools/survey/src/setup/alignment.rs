@@ -1,4 +1,4 @@
-//! Gives one node the users, roles and directives that other nodes have.
+//! Computes the users, roles and directives that a node needs to match other nodes.
 
 use super::differences::{self, Nodes};
 use super::{Command, Setup, Topic, command, rules};
@@ -7,7 +7,7 @@ use client::printable;
 /// The directives that only a restart changes.
 const IMMUTABLE: [&[u8]; 2] = [b"databases", b"cluster-databases"];
 
-/// A value that a node lacks.
+/// A setting that is missing or different on a node.
 pub struct Gap<'a> {
     pub topic: Topic,
     pub name: &'a [u8],
@@ -15,7 +15,7 @@ pub struct Gap<'a> {
     pub wanted: &'a [u8],
 }
 
-/// Returns what most of the `models` have, and `node` has not.
+/// Returns the settings in which `node` differs from most of the reference nodes in `models`.
 pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
     let gap = |(topic, name): (Topic, &'a [u8])| {
         let (own, wanted) = (node.get(topic, name), differences::variants(models, topic, name).first()?.0?);
@@ -36,13 +36,14 @@ pub fn gaps<'a>(node: &'a Setup, models: &Nodes<'a>) -> Vec<Gap<'a>> {
     differences::items(models).into_iter().filter_map(gap).collect()
 }
 
-/// Returns the percentage from which a model has this `maxmemory`. The bytes may not fit another machine.
+/// Returns the percentage that a reference node's `maxmemory` was configured as. An absolute value may not suit another
+/// machine.
 fn percentage_of<'a>(models: &Nodes<'a>, bytes: &[u8]) -> Option<&'a [u8]> {
     let (_, model) = models.iter().find(|(_, one)| one.get(Topic::Directive, b"maxmemory") == Some(bytes))?;
     Some(model.report.text("maxmemory_percentage").as_bytes()).filter(|text| !text.is_empty())
 }
 
-/// Returns the users that `node` has, and none of the `models`.
+/// Returns the users that exist on `node` but on none of the `models`.
 pub fn extra_users<'a>(node: &'a Setup, models: &Nodes<'_>) -> Vec<&'a Vec<u8>> {
     let names = node.topics.get(&Topic::User).into_iter().flat_map(|users| users.keys());
     names.filter(|name| matches!(differences::variants(models, Topic::User, name)[..], [(None, _)])).collect()

@@ -1,4 +1,4 @@
-//! Compares the setups of nodes. No text contains a password or its hash.
+//! Compares node configurations. Messages never contain a password or its hash.
 
 use super::rules::{self, Credentials};
 use super::{Setup, Topic};
@@ -32,14 +32,14 @@ pub fn variants<'a>(nodes: &Nodes<'a>, topic: Topic, name: &[u8]) -> Vec<Variant
     all
 }
 
-/// Returns each key once, with its addresses.
+/// Groups addresses by key.
 pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTreeMap<K, Vec<String>> {
     let mut groups = BTreeMap::<K, Vec<String>>::new();
     found.for_each(|(key, address)| groups.entry(key).or_default().push(address.to_string()));
     groups
 }
 
-/// Items that differ in the same way share a finding.
+/// Returns the differences between nodes. Items that differ in the same way share one finding.
 pub fn between(nodes: &Nodes<'_>) -> Vec<Finding> {
     let mut found = BTreeMap::<(Topic, Finding), Vec<&[u8]>>::new();
     // The rules of synchronous replication report its mode.
@@ -85,7 +85,8 @@ pub fn unsaved(nodes: &Nodes<'_>) -> Vec<Finding> {
     found.into_iter().map(finding).collect()
 }
 
-/// Finds the links that could not be made again. `directives` names the place of their credentials.
+/// Finds connections between nodes that could not be reestablished. `directives` names the settings that hold their
+/// credentials.
 pub fn refused_links(nodes: &Nodes<'_>, directives: &str) -> Vec<Finding> {
     let finding = |(link, callers): (&Credentials, Vec<String>)| {
         let forbids = |setup: &Setup| setup.forbids_replication && setup.link.as_ref() == Some(link);

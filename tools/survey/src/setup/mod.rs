@@ -21,7 +21,7 @@ const SHARED_DIRECTIVES: &[&str] = &[
     "client-output-buffer-limit", "busy-reply-threshold", "acl-pubsub-default", "search-default-dialect",
 ];
 
-/// The directives that are read besides.
+/// Additional directives to read.
 const OTHER_DIRECTIVES: &[&str] =
     &["databases", "aclfile", "masteruser", "masterauth", "tls-auth-clients-user"];
 
@@ -32,7 +32,7 @@ pub fn command(words: &[&dyn AsRef<[u8]>]) -> Command {
     words.iter().map(|word| word.as_ref().to_vec()).collect()
 }
 
-/// Roles come first, because users name them.
+/// A category of node configuration. Roles sort first, because users refer to them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Topic {
     Role,
@@ -40,7 +40,7 @@ pub enum Topic {
     Directive,
     Library,
     Index,
-    /// The definition of an index with its aliases, which only Balas tells.
+    /// An index's definition and aliases, which only Balas reports.
     Definition,
 }
 
@@ -62,18 +62,19 @@ impl Topic {
     }
 }
 
-/// Values by their names: [rules], the value of a directive, the digest of a library or a definition, and nothing for an index.
+/// Maps names to values: ACL [rules], a directive's value, the digest of a library or definition, or an empty value for
+/// an index.
 pub type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Sends a command. Returns `None` for an error reply.
 pub type Ask<'a> = &'a mut dyn FnMut(&[&str]) -> Result<Option<Value>, ClientError>;
 
-/// Contains no password, only hashes.
+/// A node's configuration. It contains password hashes, but no passwords.
 #[derive(Default)]
 pub struct Setup {
-    /// Without the topics that the node does not tell.
+    /// The items in each category that the node reports.
     pub topics: BTreeMap<Topic, Items>,
-    /// With these, a server logs in to other servers, and a Sentinel to other Sentinels.
+    /// The credentials that a server uses for other servers, or a Sentinel for other Sentinels.
     pub link: Option<Credentials>,
     /// The user of `link` may not run PSYNC on this node.
     pub forbids_replication: bool,
@@ -105,7 +106,7 @@ impl Setup {
             setup.topics.insert(Topic::User, rules::parse_list(&list, "user"));
         }
         if info.number("sentinel_masters").is_some() {
-            // Without sentinel-pass, a Sentinel uses its requirepass, which it does not tell.
+            // Without sentinel-pass, a Sentinel uses its requirepass, which it does not reveal.
             let reply = ask(&["SENTINEL", "CONFIG", "GET", "sentinel-*"])?;
             let link = reply.map(|reply| credentials(&reply, "sentinel-user", "sentinel-pass"));
             setup.link = link.filter(|link| link.hash.is_some());
@@ -144,7 +145,8 @@ impl Setup {
         Ok(())
     }
 
-    /// Asks only for what INFO shows, because a node counts an unknown command as an error.
+    /// Reads libraries and indexes, but only if INFO shows that they exist, because a node counts unknown commands as
+    /// errors.
     fn read_dataset(&mut self, info: &Info, ask: Ask<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
@@ -184,7 +186,7 @@ impl Setup {
         self.report.prefixed("unsaved_").next().is_some()
     }
 
-    /// Names the changes that a restart would lose: all, or `only` that of one user or directive.
+    /// Lists the changes that a restart would lose. `only` restricts this to one user or directive.
     pub fn unsaved(&self, only: Option<&str>) -> Option<String> {
         // `balas cluster up` opens the HTTP port after each start.
         let is_wanted = |name: &str| only.map_or(name != "http-port", |only| name == only);
@@ -203,7 +205,8 @@ impl Setup {
         !self.is_balas && !self.has_acl_file && !self.save_commands(topics).is_empty()
     }
 
-    /// Returns the commands with which a server saves these topics. The others are a part of its dataset.
+    /// Returns the commands that persist these categories. Libraries and indexes need none, because they are part of
+    /// the dataset.
     pub fn save_commands(&self, topics: &[Topic]) -> Vec<Command> {
         let has_users = topics.contains(&Topic::User) || topics.contains(&Topic::Role);
         let users = (has_users && self.has_acl_file).then(|| command(&[&"ACL", &"SAVE"]));
@@ -212,7 +215,7 @@ impl Setup {
     }
 }
 
-/// Redis and Valkey do not tell whether their file includes others.
+/// Returns a warning about `include`, because Redis and Valkey do not report whether their config file uses it.
 pub fn include_warning(nodes: &str) -> String {
     format!(
         "Warning: CONFIG REWRITE writes all users to the main file of {nodes}. If a file under 'include' also \
@@ -225,7 +228,7 @@ pub fn digest(bytes: &[u8]) -> Vec<u8> {
     Sha256::digest(bytes).iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect()
 }
 
-/// Returns a value of an array of names and values, or nothing.
+/// Looks up `name` in an array of alternating names and values. Returns an empty slice if it is missing.
 pub fn bytes_of<'a>(pairs: &'a Value, name: &str) -> &'a [u8] {
     field(pairs, name).and_then(Value::bytes).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The ACL rules of users and roles, as words with spaces between them.
+//! Helpers for the ACL rules of users and roles, stored as space-separated words.
 
 use super::{Command, Items, command, digest};
 use client::{Value, printable};
@@ -98,7 +98,7 @@ pub fn parse_list(list: &Value, keyword: &str) -> Items {
     list.items().iter().filter_map(entry).collect()
 }
 
-/// Leaves out the defaults that only some servers list, and sorts the neighbours whose order has no effect.
+/// Normalizes rules: drops defaults that only some servers list, and sorts adjacent rules whose order does not matter.
 fn canonical(rules: &[u8]) -> Vec<u8> {
     let all = Vec::from_iter(words(rules));
     // A selector ends with a rule for commands, which has no parenthesis of its own.

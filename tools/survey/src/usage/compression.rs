@@ -1,12 +1,12 @@
-//! Estimates what `value-compression` would save on running nodes, by reading some of the strings that were drawn.
+//! Estimates what `value-compression` would save on running nodes, by reading some of the sampled strings.
 
 use super::sums::Key;
 use client::{Address, Auth, Client, ClientError, Info, Value};
 use keyspace::compression::{Estimator, LENGTHS, SampledString};
 
-/// A key with more memory cannot have one of the [`LENGTHS`].
+/// A key that uses more memory than this cannot have a length within [`LENGTHS`].
 const MAX_KEY_BYTES: u64 = 2 * *LENGTHS.end() as u64;
-/// The name of a longer key may be cut off.
+/// Key names longer than this may have been truncated.
 const MAX_NAME_BYTES: usize = 1000;
 /// The limit for the strings that are requested at once, unless there is only one. Redis has a fixed reply buffer of 16 KB, and
 /// would evict keys for longer replies before it runs the next command of a pipeline.
@@ -36,8 +36,8 @@ impl Strings {
         self.0.add((database, key.name), string, drawn);
     }
 
-    /// Returns the further memory that Balas would save if all `nodes` compressed. Adds to `hits` what this adds to
-    /// `keyspace_hits`.
+    /// Returns the additional memory that Balas would save if all `nodes` used compression. Adds the `keyspace_hits`
+    /// caused by our reads to `hits`.
     pub(super) fn saving(
         &self,
         nodes: &[(&Address, Info)],
@@ -66,7 +66,7 @@ fn can_peek(info: &Info) -> bool {
     info.number("compression_enabled").is_some()
 }
 
-/// Returns a connection whose reads are no uses of keys, as far as the server allows.
+/// Opens a connection whose reads do not count as key accesses, if the server supports that.
 fn connect(address: &Address, auth: &Auth, info: &Info) -> Result<Client, ClientError> {
     let mut client = Client::connect(address, auth)?;
     if info.is_in_cluster() && !info.is_master() {
@@ -109,7 +109,7 @@ fn read(
     keys: &[(usize, &Drawn)],
     take: &mut dyn FnMut(usize, &[u8]),
 ) -> Result<(), ClientError> {
-    // One byte more shows that a string is too long.
+    // Read one extra byte to detect strings that are too long.
     let (connection, last) = (client.connection(), LENGTHS.end().to_string());
     keys.iter().for_each(|(_, key)| connection.queue(&[&b"GETRANGE"[..], &key.name, b"0", last.as_bytes()]));
     connection.flush()?;

@@ -45,7 +45,8 @@ impl Default for Options {
     }
 }
 
-/// Uses only the calling thread. `progress` gets the number of keys that are done, and can end the measurement with an error.
+/// Measures key memory on the calling thread. `progress` receives the number of keys processed, and can cancel by
+/// returning an error.
 ///
 /// A node that fails is in [`Report::errors`], unless nothing at all was measured.
 pub fn measure(
@@ -120,7 +121,8 @@ pub fn measure(
     Ok(report)
 }
 
-/// Returns the master of each shard, or else a replica with data, and why the other shards have none.
+/// Chooses one node per shard: the master, or else a replica with data. Also returns an error message for each shard
+/// that has neither.
 fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
     for shard in &overview.shards {

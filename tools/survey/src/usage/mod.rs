@@ -1,4 +1,5 @@
-//! `balas memory` and the view of the dashboard: which keys fill the memory. `docs/internals/memory-usage.md` has the reasons.
+//! Finds which keys use the most memory, for `balas memory` and the dashboard. See `docs/internals/memory-usage.md` for
+//! the design.
 //!
 //! ```text
 //!  nodes ──▶ reader ──▶ live ──┐

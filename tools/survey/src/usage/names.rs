@@ -1,8 +1,8 @@
 //! Splits the names of keys into segments, and replaces their variable parts with `*`.
 
-/// A name with more segments ends with `*`.
+/// The maximum number of segments. The rest of a name becomes `*`.
 const SEGMENTS_MAX: usize = 8;
-/// Of a longer segment, only the first word is kept.
+/// Segments longer than this are reduced to their first word.
 const SEGMENT_BYTES_MAX: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,7 +13,7 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Stands for any rest of a name.
+    /// Returns a wildcard that matches the rest of a name.
     pub(super) fn rest() -> Segment {
         Segment { text: b"*".to_vec(), separator: None }
     }
@@ -49,7 +49,7 @@ impl Segment {
     }
 }
 
-/// The last segment has no ID, because that would make a prefix of each key.
+/// Splits a key name into segments. IDs in the last segment are replaced, or every key would become its own prefix.
 pub(super) fn segments<'n>(name: &'n [u8], separators: &'n [u8]) -> impl Iterator<Item = Segment> + 'n {
     let mut end = 0;
     name.splitn(SEGMENTS_MAX + 1, |byte| separators.contains(byte)).enumerate().map(move |(depth, text)| {

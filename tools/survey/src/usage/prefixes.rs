@@ -1,7 +1,7 @@
-//! A tree of the prefixes of names, which stays small for any number of them.
+//! A tree of key prefixes whose size stays small for any number of keys.
 //!
-//! Whenever it has grown by some nodes, small siblings are merged under a name with `*`. As in lossy counting, a prefix
-//! loses at most [`PRECISION`] of all memory to such a sibling, in whatever order the keys come.
+//! As the tree grows, small siblings are periodically merged under a wildcard name. As in lossy counting, a prefix is
+//! undercounted by at most [`PRECISION`] of all memory, regardless of key order.
 
 use super::names::Segment;
 use super::report::Prefix;
@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 
 const PRECISION: f64 = 0.001;
 const NEW_NODES_MAX: usize = 8000;
-/// So many similar siblings keep their names, however small they are.
+/// Up to this many similar siblings keep their names, however small they are.
 const SIBLINGS_KEPT: usize = 32;
 
 type Generalize = fn(&Segment) -> Segment;
 
-/// The ways to merge siblings, each with the share of the parent from which a node keeps its name in the result.
+/// The merge strategies, each with the fraction of its parent's size that a node needs to keep its name in the result.
 const MERGES: [(Generalize, f64); 3] =
     [(Segment::without_id, 0.05), (Segment::first_word, 0.005), (Segment::any, 0.005)];
 
@@ -25,14 +25,14 @@ const MERGES: [(Generalize, f64); 3] =
 pub(super) struct Tree {
     root: Node,
     new_nodes: usize,
-    /// Nodes of up to this size were merged the last time.
+    /// The size threshold used in the last merge.
     small_bytes: f64,
 }
 
 #[derive(Default)]
 struct Node {
     by_type: Breakdown,
-    /// The most that earlier nodes of this name can have had when they were merged.
+    /// An upper bound on the bytes lost when earlier nodes with this name were merged away.
     lost_bytes: f64,
     children: BTreeMap<Segment, Box<Node>>,
 }
@@ -54,7 +54,7 @@ impl Tree {
         }
     }
 
-    /// Returns the prefix of all keys, with at least one other in it if there are keys.
+    /// Returns the root prefix, which has at least one child if there are any keys.
     pub(super) fn finish(mut self, type_name: &dyn Fn(u64) -> String) -> Prefix {
         let small_bytes = self.root.bytes() * PRECISION;
         self.root.compact(&|node, kept_bytes| node.bytes() < small_bytes.max(kept_bytes));
@@ -75,7 +75,7 @@ impl Node {
         }
     }
 
-    /// `is_small` also gets the size from which a node would keep its name in the result.
+    /// Merges small nodes. `is_small` receives a node and the size that it would need to keep its name in the result.
     fn compact(&mut self, is_small: &dyn Fn(&Node, f64) -> bool) {
         if self.children.len() > 1 && is_small(self, 0.0) {
             let rest = Node { by_type: self.by_type.clone(), ..Node::default() };

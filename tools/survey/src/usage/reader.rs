@@ -1,4 +1,5 @@
-//! Draws the sample of one node, in short rounds. Sending and receiving are separate, so one thread keeps many nodes busy.
+//! Samples one node's keys in short rounds. Sending and receiving are separate steps, so one thread can keep many nodes
+//! busy.
 
 use super::sums::Key;
 use super::tally::Tally;
@@ -7,24 +8,24 @@ use std::collections::BTreeSet;
 
 /// The keys that one SCAN with USAGE visits.
 const VISITED_PER_ROUND: u64 = 1000;
-/// The keys that a round asks about with three commands each.
+/// The number of keys queried per round, with three commands each.
 const NAMES_PER_ROUND: u64 = 100;
-/// From so many elements, Redis and Valkey estimate the size of a collection.
+/// The number of elements that Redis and Valkey sample to estimate a collection's size.
 const ELEMENTS: &[u8] = b"32";
 /// A small database gets a sample of this size, however large the others are.
 const DATABASE_SAMPLES_MIN: u64 = 1000;
 
-/// How many keys are drawn.
+/// The sampling rate.
 #[derive(Clone, Copy)]
 pub(super) struct Rate {
     pub one_in: u64,
-    /// With [`Method::Usage`], each key of this size is drawn.
+    /// With [`Method::Usage`], every key of at least this size is sampled.
     pub certain_bytes: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Method {
-    /// The node visits all keys, and draws them by their sizes.
+    /// The node visits all keys, and samples them according to their size.
     Usage,
     /// The first keys of SCAN. They are a fair sample only if one table has all keys.
     Scan,
@@ -42,7 +43,7 @@ struct Pass {
     wanted: u64,
     /// The names that the next round asks about.
     names: Vec<Vec<u8>>,
-    /// The drawn keys that are too large to stand for others.
+    /// Sampled keys that are too large to be representative.
     outliers: BTreeSet<Vec<u8>>,
 }
 
@@ -50,11 +51,11 @@ pub(super) struct Reader {
     client: Client,
     pub source: String,
     pub info: Info,
-    /// Each key of this size has been drawn. `None` if there is no such size.
+    /// Every key of at least this size has been sampled. `None` if there is no such guarantee.
     pub certain_bytes: Option<u64>,
     rate: Rate,
     method: Method,
-    /// The databases that have not begun, with their numbers of keys.
+    /// The databases still to be sampled, with their key counts.
     databases: std::vec::IntoIter<(u64, u64)>,
     pass: Option<Pass>,
 }
@@ -85,7 +86,7 @@ impl Reader {
         }
         let (Some(pass), connection) = (&self.pass, self.client.connection()) else { return Ok(false) };
         for name in &pass.names {
-            // None of these counts as a use of the key. Only PTTL needs the right to read it.
+            // None of these commands counts as an access. Only PTTL needs read permission for the key.
             connection.queue(&[&b"MEMORY"[..], b"USAGE", name, b"SAMPLES", ELEMENTS]);
             connection.queue(&[&b"TYPE"[..], name]);
             connection.queue(&[&b"PTTL"[..], name]);
@@ -129,7 +130,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// Ends a round. Returns the number of keys that it stands for.
+    /// Reads a round's replies. Returns the number of keys that they represent.
     pub(super) fn receive(&mut self, tally: &mut Tally) -> Result<u64, ClientError> {
         let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
         let (database, source, weight) = (pass.database, source.as_str(), pass.one_in as f64);
@@ -164,13 +165,13 @@ impl Pass {
                 Some(error) => return Err(error),
                 None => {}
             }
-            // A key that is gone has the time -2.
+            // PTTL returns -2 for a key that no longer exists.
             let [Value::Integer(bytes @ 0..), type_name, Value::Integer(ttl @ -1..)] = replies else {
                 continue;
             };
             tally.hits += 2;
             let (bytes, type_name) = (bytes as u64, type_name.text());
-            // One giant key that is drawn by chance must not be multiplied.
+            // Do not extrapolate from a huge key that was sampled by chance.
             let is_outlier = bytes.saturating_mul(self.one_in) > used_bytes / 4;
             if type_name != "none" && (!is_outlier || self.outliers.insert(name.clone())) {
                 let weight = if is_outlier { 1.0 } else { blank.weight };
@@ -224,7 +225,7 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut Tally) {
 fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
     if info.is_balas() {
         return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
-            // Earlier releases lack the option. They keep keys by slot also outside a cluster.
+            // Older releases lack this option. They store keys by slot even outside a cluster.
             Err(error) if error.code() == "ERR" => Ok(Method::Random),
             Err(error) if !is_hidden(&error) => Err(error),
             _ => Ok(Method::Usage),
@@ -235,7 +236,7 @@ fn method_for(client: &mut Client, info: &Info) -> Result<Method, ClientError> {
     Ok(if is_old || !info.is_in_cluster() { Method::Scan } else { Method::Random })
 }
 
-/// Whether the user lacks the right to a key or a database, and not to a command. These replies have the same code.
+/// Whether access was denied to a key or database, rather than to a command. Both use the code NOPERM.
 fn is_hidden(error: &ClientError) -> bool {
     error.code() == "NOPERM" && !error.to_string().contains(" to run the '")
 }

@@ -1,8 +1,8 @@
-//! The result, as `--json` and the dashboard get it. Names have no control characters, but are not escaped for HTML.
+//! The memory report for `--json` and the dashboard. Names contain no control characters, but are not escaped for HTML.
 
 use serde::Serialize;
 
-/// In all lists, the item with the most memory comes first.
+/// A memory report. All lists are sorted by memory usage in descending order.
 #[derive(Default, Serialize)]
 pub struct Report {
     /// Every key was counted.
@@ -16,7 +16,7 @@ pub struct Report {
     pub types: Vec<Part>,
     pub databases: Vec<Part>,
     pub largest_keys: Vec<LargeKey>,
-    /// About how many keys the user may not read. They are in no other figure.
+    /// The approximate number of keys that the user may not read. They are excluded from all other totals.
     pub hidden_keys: u64,
     /// `None` for files, and if some keys were left out.
     pub balance: Option<Balance>,
@@ -30,7 +30,7 @@ pub struct Report {
 /// The memory that `value-compression` saves.
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Compression {
-    /// On the measured nodes, as their INFO says.
+    /// The current savings on the measured nodes, according to INFO.
     pub saved_bytes: u64,
     /// What Balas would save for the keys of files, and of nodes that do not compress. `None` if it was not estimated.
     pub possible_saving_bytes: Option<u64>,
@@ -39,7 +39,7 @@ pub struct Compression {
 #[derive(Clone, Copy, Default, Serialize)]
 pub struct Amount {
     pub bytes: u64,
-    /// With a probability of 95 % or more, the true number of bytes differs by at most this.
+    /// The margin of error for `bytes`, at a confidence of at least 95%.
     pub margin_bytes: u64,
     pub keys: u64,
     pub bytes_without_expiry: u64,
@@ -60,7 +60,7 @@ pub struct Prefix {
     #[serde(flatten)]
     pub amount: Amount,
     pub types: Vec<Part>,
-    /// If there are any, they add up to this prefix.
+    /// The nested prefixes. If there are any, they add up to this prefix.
     pub prefixes: Vec<Prefix>,
 }
 
@@ -76,12 +76,12 @@ pub struct LargeKey {
     pub source: String,
 }
 
-/// What INFO of the measured nodes says, compared with the keys.
+/// Reconciles the memory that INFO reports with the memory measured for keys.
 #[derive(Default, Serialize)]
 pub struct Balance {
     pub used_bytes: u64,
-    /// The empty server, buffers, scripts and search indexes.
+    /// The memory used by an empty server, plus buffers, scripts and search indexes.
     pub overhead_bytes: u64,
-    /// The rest, less the keys: the tables that hold the keys, and what the sample has missed.
+    /// What remains after subtracting overhead and keys: the hash tables, and anything that the sample missed.
     pub unexplained_bytes: u64,
 }

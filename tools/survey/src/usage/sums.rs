@@ -1,9 +1,9 @@
-//! Estimates sums from a sample in which each key stands for a known number of keys (Horvitz-Thompson).
+//! Estimates totals from a sample in which each key represents a known number of keys (Horvitz-Thompson).
 
 use super::report::{Amount, Part};
 use std::cmp::Reverse;
 
-/// A normal distribution has 95 % of its values within so many standard deviations.
+/// The z-score for a 95% confidence interval.
 const DEVIATIONS: f64 = 1.96;
 
 /// A key of the sample.
@@ -14,7 +14,7 @@ pub struct Key<'k> {
     pub has_expiry: bool,
     pub database: u64,
     pub source: &'k str,
-    /// The number of keys that it stands for.
+    /// The number of keys that this one represents.
     pub weight: f64,
 }
 
@@ -57,7 +57,7 @@ impl Sums {
     }
 }
 
-/// Sums by the number of a type or a database, in the order of these numbers.
+/// Totals per type or database, sorted by type or database number.
 #[derive(Clone, Default)]
 pub(super) struct Breakdown(Vec<(u64, Sums)>);
 

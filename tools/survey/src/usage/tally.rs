@@ -1,4 +1,4 @@
-//! Adds keys up, from nodes or from files.
+//! Accumulates the memory usage of keys from nodes or files.
 
 use super::compression::Strings;
 use super::names::segments;
@@ -8,7 +8,7 @@ use super::sums::{Breakdown, Key, Sums};
 use client::printable;
 
 const LARGEST_KEYS: usize = 50;
-/// A name of this length is cut off, as by SCAN with USAGE.
+/// The length to which key names are truncated, as in SCAN with USAGE.
 const NAME_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub struct Tally {
     pub moved_keys: f64,
     /// What the measurement has added to `keyspace_hits`.
     pub hits: u64,
-    /// Only if strings are read afterwards.
+    /// The string sample, collected only if compression will be estimated.
     pub(super) strings: Option<Strings>,
 }
 
@@ -55,7 +55,7 @@ impl Tally {
                 database: key.database,
                 source: key.source.to_owned(),
             };
-            // A key can be drawn twice.
+            // A key can be sampled twice.
             if !self.largest.contains(&large) {
                 self.largest.insert(rank, large);
                 self.largest.truncate(LARGEST_KEYS);
@@ -63,7 +63,7 @@ impl Tally {
         }
     }
 
-    /// `certain_bytes` is that of [`Report`].
+    /// Builds the report. See [`Report`] for the meaning of `certain_bytes`.
     pub fn finish(self, certain_bytes: Option<u64>) -> Report {
         let all = self.tree.finish(&|number| printable(&self.type_names[number as usize]));
         Report {

@@ -6,7 +6,8 @@ use survey::{Overview, Part};
 
 const NODE: Column = Column::text("NODE").cut_to(21);
 
-/// `row` returns the address of the node, if the row has one, and the cells. `none` explains a table without rows.
+/// Builds a details table. `row` returns a row's node address, if any, and its cells. `none` is the message for an
+/// empty table.
 fn table<T, const N: usize>(
     part: &Option<Part<T>>,
     none: &str,

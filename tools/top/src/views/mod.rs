@@ -1,4 +1,4 @@
-//! Makes the table of each view, and the lines above it.
+//! Builds each view's table, and the summary lines above it.
 
 mod details;
 mod nodes;
@@ -20,7 +20,7 @@ pub(crate) const VIEWS: [(View, &str); 7] = [
     (View::Problems, "Problems"),
 ];
 
-/// The last operations per second of each node, by its ID.
+/// The recent operations per second of each node, by node ID.
 pub(crate) type Trends = HashMap<String, VecDeque<Option<f64>>>;
 
 /// Where a table is shown.
@@ -34,7 +34,7 @@ pub(crate) enum Medium<'a> {
     Plain,
 }
 
-/// Returns what the nodes must be asked for a view. `node` is the ID of the only one to ask.
+/// Returns the survey request for a view. `node` optionally restricts it to one node ID.
 pub(crate) fn request(view: View, node: Option<String>) -> Request {
     Request {
         p99: true,

@@ -6,7 +6,7 @@ use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
 use survey::{Figures, InSyncStatus, Kind, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
 
-/// From this width on, the traffic has a column for each direction.
+/// The minimum width for separate inbound and outbound traffic columns.
 const WIDE: usize = 100;
 
 /// A shard with more ranges shows the number of its slots.
@@ -45,7 +45,7 @@ const COLUMNS: [Column; 26] = [
 /// The columns of synchronous replication.
 const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 
-/// The columns that give way to those, and to the figures of a problem, if the screen is narrow.
+/// The columns that a narrow screen drops in favor of the sync columns, or of columns that explain a problem.
 const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
 pub(super) fn table(overview: &Overview, medium: Medium) -> Table {
@@ -129,14 +129,14 @@ fn server_row(shard: &Shard, at: usize, medium: Medium) -> Row {
     Row { is_attached: at > 0, ..row(&shard.nodes[at], branch, (at == 0).then_some(shard), medium) }
 }
 
-/// `shard` is given for its first node.
+/// Builds a node's row. `shard` is set only for the first node of a shard.
 fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: Medium) -> Row {
     let role = match node.role {
         Role::Master => "master",
         Role::Replica => "replica",
         Role::Sentinel => "sentinel",
     };
-    // In plain text, each column has a word.
+    // Plain text has no empty cells, so that scripts can split on whitespace.
     let or_blank = |text: Option<String>| match text.filter(|text| !text.is_empty()) {
         Some(text) => Cell::text(&text),
         None => Cell::text(if matches!(medium, Medium::Plain) { "-" } else { "" }),
@@ -218,7 +218,7 @@ fn trend(node: &Node, medium: Medium) -> Cell {
     Cell::text(&bars).styled(Style::new().cyan()).sorted_as(node.figures.ops_per_s)
 }
 
-/// Returns the state in words, in the place of the figures that it makes meaningless.
+/// Returns a description of an abnormal state, which replaces the metrics that are meaningless in that state.
 fn banner(node: &Node) -> Option<(&'static str, Cell)> {
     let style = match node.state {
         State::Up => return None,

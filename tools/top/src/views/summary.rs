@@ -10,7 +10,7 @@ use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
 /// The width of the widest label of a problem.
 pub(crate) const LABEL_WIDTH: usize = "CRITICAL".len();
 
-/// Such as `cluster: 3 shards, 6 nodes`, or `standalone: 2 nodes, sync`.
+/// Describes the deployment, for example `cluster: 3 shards, 6 nodes` or `standalone: 2 nodes, sync`.
 pub(crate) fn deployment(overview: &Overview) -> String {
     let is_sync = |node: &Node| node.in_sync.as_ref().is_some_and(|own| own.mode == ReplicationMode::Sync);
     let answering = || overview.servers().filter(|node| node.figures.keys.is_some());
@@ -50,7 +50,7 @@ pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
         return Vec::new();
     }
     let totals = &overview.totals;
-    // Without a sign, a master that is down would look like lost data.
+    // Mark partial totals, or an unreachable master would look like data loss.
     let at_least = |sum: String| if totals.is_partial { format!("{sum}+?") } else { sum };
     let mut all = vec![
         ("ops/s", format::count(totals.master_ops_per_s())),

@@ -1,4 +1,4 @@
-//! What a test can do to the nodes. Each function returns when its change has happened.
+//! The actions that a test can perform on nodes. Each function blocks until its change has taken effect.
 
 use super::baseline::{PATIENCE_MS, impatient};
 use super::ready;
@@ -36,7 +36,7 @@ pub(super) fn pause(node: &NodeFolder, deployment: &Temporary<'_>) -> Result<(),
     })
 }
 
-/// Waits until the running replicas of a node have its writes, so that a test does not lose its last one by chance.
+/// Waits for a node's running replicas to catch up, so that a test does not randomly lose its last write.
 fn let_replicas_catch_up(node: &NodeFolder, deployment: &Temporary<'_>) {
     let auth = impatient(&deployment.local.auth);
     if State::of(node) == State::Running
@@ -94,14 +94,14 @@ pub(super) fn flush(deployment: &Temporary<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// While another node is away, the deployment may be unable to become ready.
+/// Waits for readiness only if all nodes are running, because otherwise the deployment may never become ready.
 fn wait_ready_if_complete(deployment: &Temporary<'_>) -> Result<(), Error> {
     let is_complete = running(&deployment.local).count() == deployment.local.folder.nodes.len();
     if is_complete { ready::wait(deployment, None) } else { Ok(()) }
 }
 
-/// Replaces a master without a loss of writes, and returns the port of the new one. In a cluster, `port` is that of
-/// the master or of the replica to promote.
+/// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies the master or
+/// the replica to promote.
 pub(super) fn failover(port: Option<u16>, deployment: &Temporary<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
         (Shape::Cluster, Some(port)) => promote(port, deployment),
@@ -142,8 +142,8 @@ fn order_failover(deployment: &Temporary<'_>) -> Result<u16, Error> {
     })
 }
 
-/// Returns the port of the new master, or else orders a failover unless one is in progress. A Sentinel refuses the
-/// order until it has asked a new replica for its state, and it can lose the election.
+/// Returns the new master's port, or requests a failover unless one is in progress. Must be retried: a Sentinel rejects
+/// the request until it has polled a new replica, and it can lose the election.
 fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
     let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     let port = address_of(&entry).port;
@@ -172,7 +172,7 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &Temporary<'_>
     let running_replicas = cluster.replicas_of(&goal.target).len() as u64;
     let client = &mut cluster.members[member].client;
     if client.info()?.number("connected_slaves") > Some(running_replicas) {
-        // The target would wait in vain until a paused replica confirms the keys.
+        // Otherwise the target would keep waiting for a paused replica to acknowledge the keys.
         client.request(&["CLIENT", "KILL", "TYPE", "replica"])?;
         ready::wait(deployment, None)?;
     }
@@ -194,7 +194,7 @@ fn ready_cluster(deployment: &Temporary<'_>) -> Result<Cluster, Error> {
     let mut cluster = ready::cluster(&deployment.local)?;
     cluster.is_disposable = true;
     if deployment.local.folder.nodes.iter().any(|node| State::of(node) == State::Paused) {
-        // Each reload of the cluster waits for that node.
+        // Use a short timeout, because every reload of the cluster waits for the paused node.
         cluster.auth = impatient(&cluster.auth);
     }
     Ok(cluster)

@@ -1,4 +1,4 @@
-//! Brings running nodes back to the state of their start, if a test has changed only what can be flushed.
+//! Resets running nodes to their initial state, provided that a test has changed only what can be flushed.
 //!
 //! Other changes are only detected, and the caller replaces the nodes. A node counts as changed if its connection is
 //! closed, if its [fingerprint](Link::fingerprint) differs, or if it has run a command of the category `@admin` that
@@ -16,10 +16,10 @@ use std::time::Duration;
 use survey::clock::wait_for;
 use survey::{Error, Interrupt};
 
-/// A node that is silent for this time counts as held by the test, with a script or CLIENT PAUSE.
+/// A node that does not reply within this time is assumed to be blocked by the test, with a script or CLIENT PAUSE.
 pub(super) const PATIENCE_MS: u64 = 2000;
 
-/// The commands of `@admin` that leave nothing behind.
+/// The `@admin` commands that have no lasting effects.
 #[rustfmt::skip]
 const HARMLESS: &[&str] = &[
     "acl|digest", "acl|dryrun", "acl|getrole", "acl|getuser", "acl|list", "acl|log", "acl|roles", "acl|users",
@@ -33,7 +33,7 @@ const HARMLESS: &[&str] = &[
 /// In a cluster, FLUSHALL keeps indexes and dictionaries.
 const LASTING_IN_CLUSTER: [&str; 2] = ["ft.create", "ft.dictadd"];
 
-/// Clears what is not replicated. The last command leaves [`MARK`].
+/// The commands that clear non-replicated state. The last one creates the [`MARK`] field.
 ///
 /// The script cache stays, because clients such as ioredis send each script only once per connection.
 const CLEAR: [&str; 7] = [
@@ -53,7 +53,7 @@ const CONNECTION_NAME: &str = "balas-control";
 
 pub(super) struct Baseline(Vec<Link>);
 
-/// A connection to a node, and the state of that node at its start.
+/// A connection to a node, and the node's initial state.
 struct Link {
     node: NodeFolder,
     auth: Auth,
@@ -65,10 +65,10 @@ struct Link {
     lasting: BTreeSet<String>,
 }
 
-/// A connection of the test, as CLIENT LIST shows it.
+/// One of the test's connections, parsed from CLIENT LIST.
 struct TestClient {
     id: String,
-    /// It is blocked, subscribed, monitoring, or in a transaction.
+    /// Whether the client is blocked, subscribed, monitoring or in a transaction.
     is_waiting: bool,
     has_input: bool,
 }
@@ -99,7 +99,7 @@ impl Baseline {
         in_parallel(&local.folder.nodes, |node| Link::open(node, &auth)).map(Baseline)
     }
 
-    /// Empties all nodes. Fails if that is not enough to restore their first state.
+    /// Empties all nodes. Fails if that is not enough to restore their initial state.
     pub(super) fn restore(&mut self) -> Result<(), Error> {
         let offsets = in_parallel(&mut self.0, |link| {
             link.release_clients()?;
@@ -201,14 +201,14 @@ impl Link {
         if is_changed { Err(Error::refused(&self.node.address(), "has changed")) } else { Ok(()) }
     }
 
-    /// Ends blocked commands with an error, because libraries repeat them after a closed connection. Then closes the
-    /// connections that are blocked again, subscribed, monitoring, or in a transaction.
+    /// Unblocks clients with an error, because client libraries would retry after a disconnect. Then closes the
+    /// connections that are still blocked, subscribed, monitoring or in a transaction.
     fn release_clients(&mut self) -> Result<(), Error> {
         if State::of(&self.node) != State::Running {
             return Err(Error::refused(&self.node.address(), "is not running"));
         }
-        // CLIENT LIST omits a connection that the node has not accepted. Connections are accepted in order, so after a
-        // reply on a new one, all those of the test are listed.
+        // CLIENT LIST omits connections that have not been accepted yet. They are accepted in order, so once a new
+        // connection gets a reply, all of the test's connections are listed.
         Client::open(&self.node.address(), &self.auth)?.request(&["PING"])?;
         let waiting = self.waiting_clients()?;
         if waiting.is_empty() {
@@ -235,7 +235,7 @@ impl Link {
         Ok(clients.into_iter().filter(|client| client.is_waiting).map(|client| client.id).collect())
     }
 
-    /// Returns the statistics of all commands, except those with which this process looks at the node.
+    /// Returns the command statistics, excluding the commands that this process uses to inspect the node.
     fn test_calls(&mut self) -> Result<BTreeMap<String, String>, Error> {
         let calls = self.info("commandstats")?;
         let others = calls.prefixed("cmdstat_").filter(|(name, _)| !["info", "client|list"].contains(name));

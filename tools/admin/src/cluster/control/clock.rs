@@ -1,4 +1,4 @@
-//! Advances the time that data sees on all servers, through their [clock files](config::test_clock).
+//! Advances the data clock (used for TTLs) on all servers, through their [clock files](config::test_clock).
 //!
 //! No connection is involved, so passwords, ACLs and CLIENT PAUSE do not interfere, and a node that is stopped or paused
 //! finds the offset when it returns. Sentinels have no data, and keep real time.
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use survey::Error;
 use survey::clock::{unix_ms, wait_for};
 
-/// The last request to the servers.
+/// The test clock, stored as the last request sent to the servers.
 #[derive(Default)]
 pub(super) struct Clock(Request);
 
@@ -22,7 +22,7 @@ pub(super) struct Clock(Request);
 type Reports = BTreeMap<u16, Report>;
 
 impl Clock {
-    /// Returns when no running server has expired keys.
+    /// Advances the clock by `ms`, and waits until the running servers have removed all expired keys.
     pub(super) fn advance(&mut self, ms: f64, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if ms < 0.0 {
             return Err(Error::Usage("time cannot move backward; a reset restarts the clock".into()));
@@ -41,12 +41,12 @@ impl Clock {
         if self.0.offset_ms == 0 {
             return Ok(());
         }
-        // While another node is away, a master may be unable to write.
+        // While another node is down, a master may be unable to write.
         let is_complete = running(local).count() == local.folder.nodes.len();
         if is_complete { self.settle(local) } else { self.send(local, |_| true).map(drop) }
     }
 
-    /// Removes the keys that expired while their shard had no master. Requires: each shard serves.
+    /// Removes the keys that expired while their shard had no master. Requires: every shard is available.
     pub(super) fn finish(&mut self, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if self.0.offset_ms == 0 { Ok(()) } else { self.settle(local) }
     }

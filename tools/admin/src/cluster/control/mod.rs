@@ -99,8 +99,8 @@ pub(super) fn run(args: &Control, interrupt: &Interrupt) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sends this process SIGTERM when its parent has ended. A fork of the parent can keep the input open, and the
-/// kernel's signal for this purpose would come at the end of one thread of the parent.
+/// Raises SIGTERM when the parent process exits. Watching stdin is not enough, because a fork of the parent can keep it
+/// open. The kernel's parent-death signal is unsuitable, because it fires when the spawning thread exits.
 fn end_with_parent() {
     let parent = Pid::parent();
     std::thread::spawn(move || {
@@ -120,9 +120,10 @@ struct InitialState {
 struct Session<'a> {
     initial: InitialState,
     deployment: Temporary<'a>,
-    /// `None` if the settings forbid one of its commands. Then each reset replaces the nodes.
+    /// `None` if the configuration forbids a command that the baseline needs. Every reset then replaces the nodes.
     baseline: Option<Baseline>,
-    /// A node has been paused since the last reset. It can look as before, although a failover is about to begin.
+    /// Whether a node has been paused since the last reset. Such a node can look unchanged even though a failover is
+    /// imminent.
     has_paused: bool,
     /// The size of each node's log at the last reset.
     log_starts: Vec<u64>,
@@ -172,7 +173,7 @@ impl<'a> Session<'a> {
         node.cloned().ok_or_else(|| Error::Usage(format!("no node in this deployment uses port {port}")))
     }
 
-    /// Returns the facts that never change.
+    /// Describes the deployment's fixed properties, such as its addresses.
     fn description(&self) -> Value {
         let folder = &self.deployment.local.folder;
         let describe = |node: &NodeFolder| json!({ "host": node.address().host, "port": node.port, "url": folder.url(node) });
@@ -249,7 +250,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Loads the initial data into emptied nodes. A new baseline forgets the commands that this has taken.
+    /// Reloads the initial data into the emptied nodes, then takes a new baseline so that the load does not count as a
+    /// change.
     fn refill(&mut self) -> Result<(), Error> {
         if self.initial.data.is_empty() {
             return Ok(());

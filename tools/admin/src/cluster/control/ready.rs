@@ -40,7 +40,7 @@ fn check_cluster(local: &LocalDeployment<'_>) -> Result<(), Error> {
     let ids: Vec<String> = cluster.nodes().map(|node| node.id.clone()).collect();
     for member in &mut cluster.members {
         member.view.nodes.retain(|node| ids.contains(&node.id));
-        // A slot that the test has opened is served, too.
+        // A slot that the test has left migrating or importing still counts as served.
         member.node.open_slots.clear();
     }
     handover::obstacle(&mut cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text)))

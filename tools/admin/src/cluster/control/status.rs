@@ -1,4 +1,5 @@
-//! The state and the role of each node. Unlike a survey, this knows the processes, and never waits for a paused one.
+//! The state and role of each node. Unlike a survey, this module checks the processes, so it never waits for a paused
+//! node.
 
 use super::baseline::impatient;
 use client::Client;
@@ -65,7 +66,7 @@ pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
     running(local).filter(|node| node.role != Role::Sentinel).map(ask).collect()
 }
 
-/// Returns the port that a new client should use: that of the first running master, or else of any running server.
+/// Returns the port for a new client: the first running master's, or failing that, any running server's.
 pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
     let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
     let auth = impatient(&local.auth);
