@@ -1,5 +1,8 @@
-//! Checks the order in which a thread takes locks. A wrong order panics at once, even if it does not lead to a deadlock in
-//! this run. Builds without debug assertions check nothing, and have no code for it.
+//! Checks the order in which a thread takes locks. A violation panics immediately, even if it would not deadlock in
+//! this run. The checks are compiled out without debug assertions.
+//!
+//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`Held`] while holding
+//! it.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -7,12 +10,12 @@ use std::marker::PhantomData;
 /// The kinds of locks, in the order in which a thread takes them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Level {
-    /// The lock of an IO thread, exclusive access, or the lock for background work. A thread has one of them at most.
+    /// An IO thread's lock, exclusive access, or the lock for background work. A thread may hold at most one of these.
     Gate,
-    /// The state of eviction.
+    /// The lock on the eviction state.
     Eviction,
     Slot,
-    /// The locks of the AOF, of replication and of the cluster's state machine.
+    /// A server component's lock: the AOF, replication or the cluster state machine.
     Part,
 }
 
@@ -34,7 +37,7 @@ pub fn before_waiting(level: Level) {
     }
 }
 
-/// Records that this thread holds a lock, until it is dropped.
+/// A token that records, until dropped, that this thread holds a lock.
 pub struct Held {
     #[cfg(debug_assertions)]
     level: Level,
@@ -62,7 +65,8 @@ impl Drop for Held {
     }
 }
 
-/// Runs `f` as if this thread held no lock, because its locks belong to a server that no other thread knows.
+/// Runs `f` as if this thread held no locks. Use it when `f` only locks a private server instance that no other thread
+/// can access.
 pub fn apart<R>(f: impl FnOnce() -> R) -> R {
     let before = HELD.with(|held| held.each_ref().map(Cell::take));
     let result = f();

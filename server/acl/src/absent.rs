@@ -1,11 +1,11 @@
-//! Commands and categories that Redis 8 or Valkey 9 has, and Balas has not.
+//! Commands and categories that exist in Redis 8 or Valkey 9 but not in Balas.
 //!
-//! Rules may name them, so that the files of these servers can be read. Such a rule allows and denies nothing, and is
-//! saved again, so that it is still there if the other server comes back.
+//! Rules may name them, so that ACL files from those servers can be loaded. Such a rule has no effect, but it is
+//! preserved when the file is saved, so it survives a rollback to the other server.
 
 use protocol::AbsentType;
 
-/// The parts before the dot in the commands of the modules that come with Redis 8 and Valkey.
+/// Command name prefixes (the part before the dot) of the modules that ship with Redis 8 and Valkey.
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 
 const CATEGORIES: &str = "@array @timeseries @cuckoo @cms @topk @tdigest @pathhash";
@@ -13,10 +13,10 @@ const CATEGORIES: &str = "@array @timeseries @cuckoo @cms @topk @tdigest @pathha
 /// Other commands, with all their subcommands.
 const COMMANDS: &str = "backup bless himport bitrangeintarray config|info";
 
-/// The start of the commands for path hashes.
+/// The name prefix of path hash commands.
 const PATH_HASHES: &[u8] = b"ph";
 
-/// Whether `name` is such a command, or such a category with its `@`.
+/// Whether `name` is one of the unsupported commands or categories. A category name includes its `@`.
 pub fn contains(name: &[u8]) -> bool {
     let is_in =
         |list: &str, name: &[u8]| list.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name));

@@ -1,4 +1,4 @@
-//! What a user may not run, and how it is told.
+//! The input to a permission check, and the error messages for denied commands.
 
 use crate::DatabaseScope;
 use crate::selector::DenialReason;
@@ -6,7 +6,7 @@ use command_table::{Command, KeyFlags};
 use protocol::{Argv, ReplyError};
 use std::cell::OnceCell;
 
-/// A command with its arguments, as selectors check it.
+/// A command invocation to check against a user's selectors.
 pub struct Call<'a> {
     pub(crate) command: &'a Command,
     pub(crate) argv: Argv<'a>,
@@ -27,7 +27,7 @@ impl<'a> Call<'a> {
             let found = command.spec.each_key(argv, |at, flags| {
                 keys.push((at, command.spec.flags_of_call(argv, flags)));
             });
-            // The key of MIGRATE is empty if further keys follow.
+            // With the KEYS option, MIGRATE's key argument is an empty placeholder.
             if keys.iter().any(|(_, flags)| flags.contains(KeyFlags::INCOMPLETE)) {
                 keys.retain(|&(at, _)| !argv.get(at).is_empty());
             }
@@ -69,7 +69,7 @@ pub fn no_perm(text: &[u8]) -> ReplyError {
     ReplyError::new([b"NOPERM ", text].concat())
 }
 
-/// The error of EXEC for a command that was allowed when it was queued.
+/// Returns EXEC's error for a command that was allowed when it was queued but is now denied.
 pub fn no_longer_permitted(denied: DenialReason) -> ReplyError {
     let reason = match denied {
         DenialReason::Database(_) => "no permission",

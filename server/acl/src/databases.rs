@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug)]
 pub struct DatabaseScope {
     pub selected: usize,
-    /// The number of databases. A command that names another one fails with its own error.
+    /// The number of databases. An out-of-range index passes the ACL check, and the handler reports the error.
     pub count: usize,
 }
 

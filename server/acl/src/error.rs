@@ -1,4 +1,4 @@
-//! The errors of ACL rules, with the texts of Redis where it has them.
+//! Errors in ACL rules. The messages match Redis' where Redis has the same error.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RuleError {

@@ -1,4 +1,4 @@
-//! Wrong passwords by address. The more there are from an address, the later it hears of the next one.
+//! Counts failed logins per address, and delays the error reply with exponential backoff.
 //!
 //! ```text
 //!  wrong password ──▶ count of its address + 1 ──▶ the first ones: no delay
@@ -9,22 +9,23 @@ use foldhash::HashMap;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 
-/// The number of wrong passwords that are answered at once: enough for typing errors, and for a client that tries again
-/// until its configuration is corrected.
+/// Number of failed logins that are answered without delay. This allows for typos, and for a client that retries until
+/// its configuration is corrected.
 const FREE_FAILURES: u32 = 10;
 /// The first delay. Each one after it is twice as long.
 const FIRST_DELAY_MS: u64 = 100;
-/// An address without wrong passwords is forgotten after this time, or after twice of it.
+/// The age at which a failed login starts a new generation. An address without failures in two consecutive generations
+/// is forgotten.
 const GENERATION_MS: i64 = 10 * 60 * 1000;
 /// The maximum number of addresses in each of the two generations.
 const ADDRESSES_MAX: usize = 4096;
 
-/// The number of wrong passwords since the last right one, by address.
+/// The number of failed logins per address since its last successful login.
 #[derive(Default)]
 pub struct Failures(Mutex<Generations>);
 
-/// Two tables. When the new one is full or old, it replaces the other one, whose addresses are forgotten. So the memory is
-/// limited, and the time for a login does not depend on the number of addresses.
+/// Two generations of failure counts. When `new` fills up or ages out, it replaces `old`, whose addresses are
+/// forgotten. This bounds memory usage, and keeps the cost of a login independent of the number of addresses.
 #[derive(Default)]
 struct Generations {
     new: HashMap<IpAddr, u32>,
@@ -33,8 +34,8 @@ struct Generations {
 }
 
 impl Failures {
-    /// Counts a wrong password. Returns the delay of the reply in milliseconds, at most `max_ms`. `now_ms` is the time of a
-    /// clock that cannot be set.
+    /// Records a failed login, and returns the reply delay in milliseconds, at most `max_ms`. `now_ms` must come from a
+    /// monotonic clock.
     pub fn add(&self, address: IpAddr, now_ms: i64, max_ms: u64) -> u64 {
         let address = network(address);
         let mut tables = self.0.lock();
@@ -56,12 +57,12 @@ impl Failures {
         }
     }
 
-    /// Forgets the wrong passwords of all addresses.
+    /// Clears the failure counts of all addresses.
     pub fn reset(&self) {
         *self.0.lock() = Generations::default();
     }
 
-    /// Forgets the wrong passwords of an address, because it has sent a right one.
+    /// Clears an address's failure count after a successful login.
     pub fn forget(&self, address: IpAddr) {
         let address = network(address);
         let mut tables = self.0.lock();
@@ -70,7 +71,8 @@ impl Failures {
     }
 }
 
-/// Returns what counts as one address. The owner of an IPv6 address usually has all 2^64 addresses of its network.
+/// Normalizes an address for per-address limits. An IPv6 address is reduced to its /64 prefix, because its owner
+/// usually controls that whole network.
 pub fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) if !address.is_loopback() => IpAddr::V6((address.to_bits() >> 64 << 64).into()),

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 impl Acl {
-    /// Loads the users and roles of the configuration: `lines` are the words of their lines in redis.conf.
-    /// The server cannot start if there is an error.
+    /// Loads the configured users and roles. `lines` are the `user` and `role` lines of redis.conf, split into words.
+    /// An error prevents startup.
     pub fn load_at_start(&self, settings: &Settings, lines: &[Vec<String>]) -> Result<(), String> {
         if !settings.aclfile.is_empty() && !lines.is_empty() {
             return Err(
@@ -110,7 +110,7 @@ impl Acl {
                 Err(error) => errors += &format!("{name}:{number}{error}. "),
             }
         }
-        // A role can come after its users.
+        // Resolve roles last, because a role may be declared after its users.
         for (number, _, rules) in &mut users {
             if let Err(error) = rules.find_roles(&roles) {
                 errors += &format!("{name}:{number}: {error}. ");
@@ -142,8 +142,8 @@ impl Acl {
         config::replace_file(path, &text).inspect(|()| *self.saved.write() = self.snapshot())
     }
 
-    /// Returns the lines for redis.conf or sentinel.conf: none if there is an ACL file. A user or role of an included file
-    /// gets a line only if it was changed. If it was deleted, the line takes all its rights.
+    /// Returns the ACL lines for redis.conf or sentinel.conf, or no lines if an ACL file is used. A user or role from
+    /// an included file gets a line only if it was changed. If it was deleted, the line revokes all its permissions.
     pub(crate) fn conf_lines(&self, config: &Config) -> Vec<String> {
         let settings = config.settings();
         if !settings.aclfile.is_empty() {
@@ -169,7 +169,7 @@ impl Acl {
 
 type Words = Vec<Vec<u8>>;
 
-/// A line of redis.conf: what it describes, the name, and the rules.
+/// A `user` or `role` line of redis.conf: its kind, name and rules.
 type Declaration<'a> = (Subject, &'a str, &'a [String]);
 
 /// Requires: the line begins with `user` or `role`, and a name.
@@ -179,7 +179,7 @@ fn split_declaration(line: &[String]) -> Declaration<'_> {
 
 /// Returns the words of a line in the ACL file.
 pub(crate) fn saved_words(subject: Subject, name: &[u8], rules: &Rules) -> Words {
-    // In a selector, quotes are interpreted, and a word that ends with a parenthesis is the last one.
+    // Inside a selector, quotes are interpreted, and a trailing parenthesis would close the selector.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
     let parts = rules.parts(
         subject,
@@ -198,8 +198,9 @@ fn quoted_if(is_needed: bool, word: &[u8]) -> Vec<u8> {
     if is_needed { bytes_of(&quoted(&text_of(word), true)).into_owned() } else { word.to_vec() }
 }
 
-/// Whether a name seems to be followed by rules, but with a no-break space between them. The user that was meant would
-/// keep its initial rules. Lines that the server has written are known by their flag for payloads.
+/// Whether a name appears to contain rules, separated by a no-break space instead of a normal one. The intended user
+/// would silently keep its initial rules. Lines written by the server, recognized by their `sanitize-payload` flag, are
+/// exempt.
 fn name_swallows_rules(name: &[u8], rules: &[&[u8]]) -> bool {
     text_of(name).contains(is_false_space)
         && !rules.iter().any(|rule| rule.ends_with(b"sanitize-payload"))
@@ -233,7 +234,7 @@ pub fn check_declaration(line: &[String]) -> Result<(), String> {
     }
 }
 
-/// Returns the rules of a user for logs and errors, without passwords. Selectors in several words are joined.
+/// Returns a user's rules with passwords redacted, for logs and errors. Multi-word selectors are joined.
 pub fn shown_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     let merged = merge_selectors(rules).unwrap_or_else(|_| rules.iter().map(|rule| rule.to_vec()).collect());
     merged.iter().map(|rule| shown_rule(rule).unwrap_or(REDACTED).to_vec()).collect()
@@ -271,14 +272,14 @@ fn first_invalid(
 /// The name and the rules of a user or role.
 type Line = (Subject, Box<[u8]>, Rules);
 
-/// Checks a line of ACL LIST. The error names the user or role, and no password.
+/// Validates a line of ACL LIST. The error names the user or role, and never contains a password.
 pub fn check_line(line: &str) -> Result<(), String> {
     let subject = line.split(' ').take(2).collect::<Vec<_>>().join(" ");
     read_line(line.as_bytes(), false).map(drop).map_err(|error| format!("{subject}{error}"))
 }
 
-/// Whether the user of a line of ACL LIST can log in and replicate. `all` has the lines of its roles. A line that cannot be
-/// parsed counts as allowed, because [`check_line`] reports it.
+/// Whether the user described by an ACL LIST line can log in and replicate. Its roles are looked up in `all`. A line
+/// that cannot be parsed counts as allowed, because [`check_line`] reports it.
 pub fn may_replicate(line: &str, all: &[String]) -> bool {
     let parse = |line: &str| read_line(line.as_bytes(), false).ok().flatten();
     let Some((_, name, rules)) = parse(line) else { return true };

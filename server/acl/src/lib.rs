@@ -5,10 +5,12 @@
 //!     └── RESTRICTED: not everything is allowed
 //! ```
 //!
-//! A flag of each session tells whether its user may do everything. So for most commands, the check is a test
-//! of this flag. Rules change with exclusive access, and then the flags of all sessions are updated
-//! (`apply_to_sessions`). Commands of blocked clients are run by other threads, which check the rules
-//! themselves.
+//! Start with [`Acl`], the registry of users and roles. Each [`User`] has [`Rules`], which allow a command if any
+//! [`Selector`] does, and a [`Usage`], which enforces the user's resource limits.
+//!
+//! Each session caches whether its user is restricted, so the permission check is usually a single flag test. Rules
+//! change only under exclusive access, and `apply_to_sessions` then updates the flag in every session. A blocked
+//! client's command may be run by another thread, which checks the rules directly.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod absent;
@@ -56,12 +58,12 @@ pub type Updated = Vec<(Arc<User>, Arc<Rules>)>;
 
 /// The users that ACL LOAD has kept or removed.
 pub struct Replaced {
-    /// The users that the file has, too.
+    /// The existing users that also appear in the file.
     pub kept: Updated,
     pub removed: Vec<Arc<User>>,
 }
 
-/// All users and roles, and the log of what was denied.
+/// All users and roles, and the ACL log.
 pub struct Acl {
     users: RwLock<BTreeMap<Box<[u8]>, Arc<User>>>,
     roles: RwLock<Roles>,
@@ -110,7 +112,7 @@ impl Acl {
         self.lines_with(|_| true).collect()
     }
 
-    /// Returns the reply of ACL DIGEST. It is that of Valkey 9.2, whose lines lack the flag `sanitize-payload`.
+    /// Returns the ACL DIGEST hash. It matches Valkey 9.2, whose lines lack the `sanitize-payload` flag.
     pub fn digest(&self) -> Hash {
         Hash::of_all(self.lines_with(|part| part != b"sanitize-payload"))
     }
@@ -182,7 +184,7 @@ impl Acl {
         self.default.replace(rules);
     }
 
-    /// Replaces the rules of all users. Without a `default` among the new ones, this user gets its initial rules.
+    /// Replaces the rules of all users. If `users` does not include `default`, that user is reset to its initial rules.
     fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, Rules)>) -> Replaced {
         let mut rules = BTreeMap::from([(DEFAULT.into(), initial_default(settings))]);
         rules.extend(users);
@@ -203,8 +205,8 @@ impl Acl {
     }
 }
 
-/// Returns the rules of the user `default` if no line describes it. With an ACL file, Redis ignores `requirepass` then, and
-/// lets everybody in.
+/// Returns the rules for the `default` user when no line declares it. They honor `requirepass` even with an ACL file,
+/// whereas Redis ignores it in that case and requires no password.
 fn initial_default(settings: &Settings) -> Rules {
     let mut rules = Rules::of_default();
     rules.require_password(&settings.requirepass);

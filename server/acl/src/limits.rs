@@ -3,7 +3,7 @@
 use crate::error::RuleError;
 use config::memory_bytes;
 
-/// What a limit is about.
+/// A resource whose use can be limited per user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString)]
 #[strum(serialize_all = "lowercase", ascii_case_insensitive)]
 pub enum Resource {
@@ -14,11 +14,11 @@ pub enum Resource {
     /// The memory of all connections, as `tot-mem` in CLIENT LIST.
     Memory,
     Connections,
-    /// The time of the IO threads, in percent of one thread.
+    /// IO thread time, as a percentage of one thread.
     Cpu,
 }
 
-/// No limit can be higher. All calculations with limits fit into 64 bits.
+/// The highest allowed limit, chosen so that all calculations fit in 64 bits.
 const LIMIT_MAX: u64 = 1 << 50;
 
 impl Resource {

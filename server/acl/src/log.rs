@@ -1,4 +1,4 @@
-//! ACL LOG: what was denied, the latest entry first. Repetitions are counted.
+//! ACL LOG: denied commands and logins, newest first. Repeated denials are merged into one entry with a count.
 
 use crate::selector::DenialReason;
 use parking_lot::Mutex;
@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use strum::EnumCount;
 
-/// The number of entries that are searched for a repetition.
+/// Number of recent entries searched for a matching denial.
 const SEARCHED: usize = 10;
-/// The maximum time between repetitions.
+/// The maximum time between two denials that are merged.
 const REPETITION_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumCount)]
@@ -94,7 +94,7 @@ impl Log {
         self.entries.lock().1.clear();
     }
 
-    /// Calls `show` with the latest entries, up to `count`, and their number.
+    /// Calls `show` with the length of, and an iterator over, up to `count` of the newest entries.
     pub fn show(&self, count: usize, mut show: impl FnMut(usize, &mut dyn Iterator<Item = &Entry>)) {
         let entries = &self.entries.lock().1;
         let count = count.min(entries.len());

@@ -1,7 +1,7 @@
 //! Roles: named selectors that users share, as in Valkey 9.2.
 //!
-//! A role is a [`Rules`] with nothing but selectors. The rules of a user contain those of its roles, so a check needs no
-//! lookup. A change of a role replaces the rules of its users.
+//! A role is a [`Rules`] value that has only selectors. A user's rules embed the rules of its roles, so a permission
+//! check needs no lookup. Changing a role therefore replaces the rules of all its users.
 
 use crate::{Acl, RuleError, Rules, Updated, User};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub(crate) type Roles = BTreeMap<Box<[u8]>, Arc<Rules>>;
 
-/// What a list of rules describes.
+/// Whether a list of rules belongs to a role or a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
     Role,
@@ -17,7 +17,7 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// Returns the first word of its line in a file.
+    /// Returns the keyword that starts a declaration in a file.
     pub(crate) fn keyword(self) -> &'static str {
         match self {
             Subject::Role => "role",
@@ -37,7 +37,7 @@ impl Subject {
     }
 }
 
-/// Refuses a name that could not be read again from a file or from a `role=` rule.
+/// Rejects a role name that could not be parsed back from a file or a `role=` rule.
 pub(crate) fn check_name(name: &[u8]) -> Result<(), &'static str> {
     match name {
         [] => Err("Role names can't be empty"),
@@ -89,7 +89,8 @@ impl Acl {
         Ok(self.users_with_role(name).into_iter().map(update).collect())
     }
 
-    /// Removes roles, and returns how many there were. If one has a user, removes none, and returns its name.
+    /// Removes roles, and returns how many existed. If any role is still assigned to a user, nothing is removed, and
+    /// the error is that role's name.
     pub fn remove_roles<'a>(&self, names: &[&'a [u8]]) -> Result<usize, &'a [u8]> {
         match names.iter().find(|name| !self.users_with_role(name).is_empty()) {
             Some(name) => Err(name),

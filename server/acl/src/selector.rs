@@ -1,5 +1,5 @@
-//! A selector: a set of permissions. Each user has a main selector, and can have others. A command is allowed
-//! if one of them allows all of it.
+//! A selector is a set of permissions. Each user has a root selector and may have others. A command is allowed if a
+//! single selector allows the command and all its keys, channels and databases.
 
 use crate::databases::Databases;
 use crate::error::RuleError;
@@ -42,8 +42,8 @@ struct KeyPattern {
     rights: KeyRights,
 }
 
-/// Why a command is denied, with the position of the argument. If the selectors give several reasons, the
-/// greatest one is reported.
+/// Why a command was denied, with the position of the offending argument. If selectors give different reasons, the
+/// greatest by `Ord` is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DenialReason {
     /// `None` if no argument names the database.
@@ -197,8 +197,8 @@ impl Selector {
         Ok(())
     }
 
-    /// Keeps a rule for a name that is not in the command table. A subcommand of a module, such as `json.debug|memory`,
-    /// can be a first argument here.
+    /// Records a rule for a name that is not in the command table. A stock module's subcommand, such as
+    /// `json.debug|memory`, may be a plain first argument in Balas.
     fn change_absent(&mut self, name: &[u8], allow: bool) {
         if let Some(bar) = name.iter().position(|&b| b == b'|')
             && let Some(command) = find(&name[..bar]).filter(|command| command.subcommands.is_empty())
@@ -228,7 +228,7 @@ impl Selector {
         let replaces_opposite = self.command_rules.contains(&(!allow, rule.clone()));
         self.note_rule(&rule, allow);
         if replaces_opposite {
-            // The rule that is gone may have covered more commands than this one.
+            // The replaced rule may have covered more commands than this one.
             return self.apply_command_rules_again();
         }
         for command in table().each() {
@@ -241,7 +241,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Allows the same commands as after ACL SAVE and ACL LOAD.
+    /// Recomputes the allowed commands from `command_rules`, with the same result as ACL SAVE followed by ACL LOAD.
     fn apply_command_rules_again(&mut self) -> Result<(), RuleError> {
         let rules = std::mem::take(&mut self.command_rules);
         self.set_all_commands(self.starts_with_all);
@@ -250,7 +250,7 @@ impl Selector {
         })
     }
 
-    /// Changes a command and all its subcommands.
+    /// Allows or denies a command and all its subcommands.
     fn change_command(&mut self, command: &Command, allow: bool) {
         self.first_args.remove(&command.id);
         self.change_bit(command.id, allow);
@@ -330,9 +330,9 @@ impl Selector {
         self.keys.iter().filter(|known| known.rights.contains(KeyRights::READ)).map(|known| &*known.pattern)
     }
 
-    /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends with a star shows this.
+    /// Whether all keys that begin with `prefix` are allowed. Only a pattern that ends in `*` can guarantee that.
     pub(crate) fn allows_prefix(&self, prefix: &[u8], flags: KeyFlags) -> bool {
-        // After these bytes, a star could stand for itself.
+        // After `[` or a backslash, the `*` could be a literal.
         let ends_with_star =
             |pattern: &[u8]| pattern.ends_with(b"*") && !pattern.iter().any(|byte| b"[\\".contains(byte));
         let covers =
@@ -372,7 +372,7 @@ impl Selector {
         patterns.collect::<Vec<_>>().join(&b' ')
     }
 
-    /// Returns the rules that create this selector again.
+    /// Returns rules that recreate this selector when parsed.
     pub fn saved_rules(&self) -> Vec<Vec<u8>> {
         // No pattern may follow `~*`.
         let saved =

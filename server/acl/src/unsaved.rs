@@ -1,4 +1,4 @@
-//! Remembers the users and roles that the next start would have, to tell which changes a restart would lose.
+//! Tracks the last saved users and roles, to report which changes a restart would lose.
 
 use crate::file::saved_words;
 use crate::role::Subject;

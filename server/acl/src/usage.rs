@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 const NANOS_PER_MS: i64 = 1_000_000;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const NANOS_PER_PERCENT: u64 = NANOS_PER_SECOND as u64 / 100;
-/// A user that has consumed less than its limit may catch up on this much time at once.
+/// The burst allowance: unused budget accumulates for at most this long.
 const SAVED_NANOS: i64 = NANOS_PER_SECOND;
 /// A user waits at most this long, even if a single command has consumed more.
 const DEBT_MAX_NANOS: i64 = 60 * NANOS_PER_SECOND;
 
-/// The budget of a rate. It is stored as the time at which everything that was spent is earned again. So it needs no
-/// timer, and threads can share it without a lock.
+/// A token bucket for one rate limit. It is stored as the time at which everything spent so far is paid off, so it
+/// needs no refill timer and threads can share it without a lock.
 #[derive(Default)]
 struct Budget {
     earned_at_nanos: AtomicI64,
@@ -40,19 +40,19 @@ impl Budget {
         let _ = self.earned_at_nanos.fetch_update(Relaxed, Relaxed, spent);
     }
 
-    /// Returns the time until there is something left to spend; 0 or less if there is.
+    /// Returns the time until budget is available again. Zero or less means that it is available now.
     fn wait_nanos(&self, now_nanos: i64) -> i64 {
         self.earned_at_nanos.load(Relaxed) - now_nanos
     }
 
-    /// Returns how much is left.
+    /// Returns the remaining budget.
     fn left(&self, per_second: u64, now_nanos: i64) -> u64 {
         let nanos = (-self.wait_nanos(now_nanos)).clamp(0, SAVED_NANOS);
         (nanos as u128 * u128::from(per_second) / NANOS_PER_SECOND as u128) as u64
     }
 }
 
-/// What a thread has done for a user.
+/// The resources that a thread has consumed on behalf of a user.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Work {
     pub commands: u64,
@@ -62,7 +62,7 @@ pub struct Work {
 }
 
 impl Work {
-    /// Returns what was done after `before`. CONFIG RESETSTAT can have set the counters to 0 since.
+    /// Returns the consumption since `before`. Saturates, because CONFIG RESETSTAT may have reset the counters.
     pub fn since(&self, before: &Work) -> Work {
         Work {
             commands: self.commands.saturating_sub(before.commands),
@@ -73,7 +73,7 @@ impl Work {
     }
 }
 
-/// What a user consumes.
+/// A user's resource usage, limits and budgets.
 #[derive(Default)]
 pub struct Usage {
     /// The user's limits, in the order of [`Resource::ALL`]. 0 means no limit.
@@ -85,12 +85,12 @@ pub struct Usage {
     search_nanos: AtomicU64,
     pub connections: AtomicU64,
     pub memory_bytes: AtomicU64,
-    /// The number of connections that are delayed at present.
+    /// The number of connections that are currently delayed.
     pub delayed: AtomicU64,
     pub totals: Totals,
 }
 
-/// The counters of a user since the start, or since CONFIG RESETSTAT.
+/// A user's cumulative counters since startup or CONFIG RESETSTAT.
 #[derive(Default)]
 pub struct Totals {
     pub commands: AtomicU64,
@@ -99,9 +99,9 @@ pub struct Totals {
     pub nanos: AtomicU64,
     /// How often a connection was delayed.
     pub delays: AtomicU64,
-    /// Logins refused because of the limit of connections.
+    /// Logins refused because of the connection limit.
     pub refused: AtomicU64,
-    /// Connections closed because of the limit of memory.
+    /// Connections closed because of the memory limit.
     pub evicted: AtomicU64,
 }
 
@@ -135,14 +135,15 @@ impl Usage {
         }
     }
 
-    /// Whether the IO threads must look at the limits of this user while they serve its clients.
+    /// Whether IO threads must check this user's limits while serving its clients.
     pub fn is_limited(&self) -> bool {
         Resource::ALL
             .into_iter()
             .any(|resource| resource != Resource::Connections && self.limit(resource) > 0)
     }
 
-    /// The rates with a limit: their budget, their limit per second, and the consumption that counts.
+    /// Returns, for each active rate limit, its budget, its limit per second, and a function that extracts the amount
+    /// to charge.
     fn rates(&self) -> impl Iterator<Item = (&Budget, u64, fn(&Work) -> u64)> {
         let ops: fn(&Work) -> u64 = |work| work.commands;
         let bytes: fn(&Work) -> u64 = |work| work.in_bytes + work.out_bytes;
@@ -155,8 +156,7 @@ impl Usage {
         rates.into_iter().filter(|(_, per_second, _)| *per_second > 0)
     }
 
-    /// Counts what a thread has done. `now_ms` is the time of a clock that cannot be set; it is read only if there is a
-    /// limit.
+    /// Charges `work` to the user. `now_ms` reads a monotonic clock, and is called only if the user has a limit.
     pub fn spend(&self, work: &Work, now_ms: impl FnOnce() -> i64) {
         self.totals.commands.fetch_add(work.commands, Relaxed);
         self.totals.in_bytes.fetch_add(work.in_bytes, Relaxed);
@@ -169,8 +169,8 @@ impl Usage {
         }
     }
 
-    /// Spends the expected CPU time of a search, and returns a function that replaces it with the real one. Otherwise, all
-    /// connections of the user would begin a search whenever its budget is positive.
+    /// Charges a search's expected CPU time up front, and returns a function that corrects the charge to the actual
+    /// time. Otherwise, all of the user's connections could start a search whenever the budget is positive.
     pub fn begin_search(self: Arc<Self>, now_ms: fn() -> i64) -> impl FnOnce(u64) {
         let expected = self.search_nanos.load(Relaxed);
         self.correct_cpu(0, expected, now_ms);
@@ -196,8 +196,8 @@ impl Usage {
         (nanos > 0).then(|| (nanos + NANOS_PER_MS - 1) / NANOS_PER_MS)
     }
 
-    /// Returns the number of commands that the user may run at once. It can be more than the limit allows if the
-    /// commands are large or slow, which only shows afterwards.
+    /// Returns the number of commands left in the user's budget. Large or slow commands may still exceed the other
+    /// limits, because their cost is known only after they run.
     pub fn commands_left(&self, now_ms: i64) -> u64 {
         match self.limit(Resource::Ops) {
             0 => u64::MAX,
@@ -205,7 +205,7 @@ impl Usage {
         }
     }
 
-    /// Returns the number of bytes to send between two looks at the budgets: what the user may send in a tenth of a second.
+    /// Returns the number of bytes to send between budget checks: the user's allowance for a tenth of a second.
     pub fn bytes_per_check(&self) -> usize {
         const LEAST: u64 = 16 * 1024;
         match self.limit(Resource::Bytes) {
@@ -224,14 +224,14 @@ impl Usage {
     }
 }
 
-/// A connection of a user. It counts until this value is dropped.
+/// Counts a connection and its memory toward the user's limits until dropped.
 pub struct Membership {
     pub usage: Arc<Usage>,
     memory_bytes: u64,
 }
 
 impl Membership {
-    /// Counts a new connection. Returns `None` if the user has as many as it may have.
+    /// Counts a new connection. Returns `None` if the user is at its connection limit.
     pub fn begin(usage: &Arc<Usage>) -> Option<Membership> {
         let limit = usage.limit(Resource::Connections);
         let is_allowed = |count: u64| (limit == 0 || count < limit).then_some(count + 1);
@@ -245,7 +245,7 @@ impl Membership {
     /// Updates the memory of the connection.
     pub fn set_memory(&mut self, bytes: u64) {
         if bytes != self.memory_bytes {
-            // Wraps if the memory has decreased, and the sum is correct.
+            // If usage decreased, the difference wraps around, and the wrapping addition still gives the right sum.
             self.usage.memory_bytes.fetch_add(bytes.wrapping_sub(self.memory_bytes), Relaxed);
             self.memory_bytes = bytes;
         }
@@ -259,7 +259,7 @@ impl Drop for Membership {
     }
 }
 
-/// A delayed connection. It counts until this value is dropped.
+/// Counts a connection as delayed until dropped.
 pub struct Delay(Arc<Usage>);
 
 impl Delay {

@@ -14,7 +14,7 @@ use protocol::{ArgVec, Argv};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// A user. Sessions refer to it. A change replaces all its rules at once.
+/// An ACL user, shared by its sessions. A change replaces all its rules atomically.
 pub struct User {
     pub name: Box<[u8]>,
     rules: ArcSwap<Rules>,
@@ -47,12 +47,12 @@ impl User {
         self.may_run(b"config|set", &["CONFIG", "SET", "maxclients", "1"])
     }
 
-    /// Whether the user may run SLAVEOF, as that of a Sentinel must.
+    /// Whether the user may run SLAVEOF, which a Sentinel needs.
     pub fn may_set_role(&self) -> bool {
         self.may_run(b"slaveof", &["SLAVEOF", "NO", "ONE"])
     }
 
-    /// Whether the user may run PSYNC, as that of a replica must.
+    /// Whether the user may run PSYNC, which a replica needs.
     pub fn may_replicate(&self) -> bool {
         self.may_run(b"psync", &["PSYNC", "?", "-1"])
     }
@@ -111,7 +111,7 @@ pub struct Rules {
     pub root: Selector,
     pub others: Vec<Selector>,
     pub role_names: Vec<Box<[u8]>>,
-    /// The rules of these roles, after [`Rules::find_roles`].
+    /// The rules of the roles in `role_names`, resolved by [`Rules::find_roles`].
     roles: Vec<Arc<Rules>>,
 }
 
@@ -159,7 +159,7 @@ impl Rules {
         std::iter::once(&self.root).chain(&self.others)
     }
 
-    /// Takes the present rules of the roles that the user names.
+    /// Resolves the user's role names to the current rules of those roles.
     pub(crate) fn find_roles(&mut self, all: &Roles) -> Result<(), RuleError> {
         let found = self.role_names.iter().map(|name| all.get(name).cloned().ok_or(RuleError::NoSuchRole));
         self.roles = found.collect::<Result<_, _>>()?;
@@ -212,7 +212,7 @@ impl Rules {
         Ok(())
     }
 
-    /// Applies a rule that a role can have, too.
+    /// Applies a selector rule. These rules are valid for both users and roles.
     pub(crate) fn apply_to_selectors(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         match rule {
             [] => {}
@@ -263,7 +263,7 @@ impl Rules {
         Err(denied)
     }
 
-    /// Whether one selector allows reading a key, with whatever command.
+    /// Whether any selector allows reading `key`, regardless of the command.
     pub fn may_read(&self, key: &[u8]) -> bool {
         self.selectors().any(|s| s.reads_all_keys() || s.allows_key(key, KeyFlags::ACCESS))
     }
@@ -279,7 +279,7 @@ impl Rules {
         (!self.allowing(call).any(Selector::reads_all_keys)).then(|| patterns.map(Box::from).collect())
     }
 
-    /// Whether a command without key arguments may use all keys that begin with `prefix` in this way.
+    /// Whether a command without key arguments may access all keys that begin with `prefix` as described by `flags`.
     pub fn allows_prefix(&self, call: &Call<'_>, prefix: &[u8], flags: KeyFlags) -> bool {
         self.allowing(call).any(|selector| selector.allows_prefix(prefix, flags))
     }
@@ -293,7 +293,7 @@ impl Rules {
         self.parts(Subject::User, Selector::describe, Selector::describe).join(&b' ')
     }
 
-    /// Returns all rules. The functions return those of the main selector, and those of each other one.
+    /// Formats all rules. `root` formats the root selector, and `other` formats each additional selector.
     pub(crate) fn parts(
         &self,
         subject: Subject,

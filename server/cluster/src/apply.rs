@@ -1,4 +1,4 @@
-//! Applies the decisions of the cluster's state machine to the dataset and the role, in their order.
+//! Applies the cluster state machine's decisions to the dataset and the node's role, in order.
 
 use crate::{Cluster, Routing, endpoint};
 use cluster_bus::{Action, Event};
@@ -11,30 +11,30 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use store::encode_syncslots;
 use threads::ExclusiveProof;
 
-/// Work that needs exclusive access or takes long.
+/// Work that the bus thread delegates, because it needs exclusive access or is slow.
 pub(crate) enum Apply {
     /// A decision of the state machine about the dataset or the role.
     Action(Action),
     /// Tells the state machine that writes are paused, and at which offset.
     TellPaused,
-    /// Sets the files that this node has loaded aside, if it has keys in these slots.
+    /// Preserves the files loaded at startup, if this node has keys in these slots.
     KeepFiles { slots: Vec<Slot>, was_postponed: bool },
-    /// Tells the clients of this replica who follow keys in these slots that another shard has them.
+    /// Notifies this replica's clients that depend on keys in these slots that the slots have moved to another shard.
     TellLeaving(Vec<Slot>),
 }
 
 impl Apply {
-    /// Whether clients can run commands meanwhile.
+    /// Whether clients can run commands while this decision is applied.
     fn is_in_background(&self) -> bool {
         matches!(self, Apply::Action(Action::DeleteSlotKeys { .. }) | Apply::TellLeaving(_))
     }
 }
 
-/// The decisions that were not applied yet, in their order.
+/// The queue of decisions that have not been applied yet.
 ///
-/// **Invariant:** a decision is removed from the queue only by a thread that prevents exclusive access of
-/// others. So decisions are applied one by one and in order: by the `cluster` thread, or by a CLUSTER
-/// command, which must not reply before its changes are valid.
+/// **Invariant:** a thread dequeues a decision only while no other thread can have exclusive access. Decisions are
+/// therefore applied one at a time and in order, either by the `cluster` thread or by a CLUSTER command, which must not
+/// reply before its changes take effect.
 #[derive(Default)]
 pub(crate) struct Decisions {
     queue: Mutex<VecDeque<Apply>>,
@@ -104,15 +104,15 @@ pub fn run(cluster: &Cluster) {
 
 /// Keeps new decisions from waking the `cluster` thread, which would stop all clients only to find them applied.
 ///
-/// Requires: the caller has exclusive access, and calls [`settle`] before it gives that up.
+/// Requires: the caller has exclusive access, and calls [`settle`] before releasing it.
 pub fn promise_to_settle(cluster: &Cluster) {
     cluster.decisions.will_be_settled.store(true, Relaxed);
 }
 
 /// Applies all decisions, for a command that runs with exclusive access.
 ///
-/// In a transaction or script (`in_transaction`), earlier writes are not in the log yet. So the offset of a
-/// pause and the deletion of slots are left to the `cluster` thread.
+/// In a transaction or script (`in_transaction`), earlier writes are not in the log yet. Reporting the pause offset and
+/// deleting slots are then left to the `cluster` thread.
 pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transaction: bool) {
     cluster.finish_saves();
     cluster.decisions.will_be_settled.store(false, Relaxed);
@@ -169,14 +169,14 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
         }
         Action::ReplicateFrom { node, ip, port, is_successor } => {
             if !is_successor {
-                // Clients that wait for the last slots of this master are redirected, like those of other slots.
+                // Redirect clients that are blocked on this master's last slots, as for any other slot that moves.
                 execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
             }
             let own_node_id = Some(cluster.routing().myself().id.to_string());
             let master =
                 Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };
             cluster.replication.follow(exclusive, master, is_successor);
-            // Blocked clients are redirected at once, because the new master's stream must not serve one that writes.
+            // Redirect blocked clients now, because the new master's stream must not wake a blocked write command.
             execute(cluster, exclusive, Apply::Action(Action::RoutingChanged));
         }
         Action::BecomeMaster | Action::ResumeAsMaster => {
@@ -205,7 +205,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: App
     }
 }
 
-/// Ends the imports of the previous master on the Valkey nodes of this shard, which hide the keys of their slots until then.
+/// Ends the previous master's imports on this shard's Valkey nodes, which hide the imported keys until then.
 fn finish_valkey_imports(cluster: &Cluster) {
     for (name, slots) in cluster.data.imports().of_valkey() {
         // For the import of a Balas master, `Migrations::cron` starts a job that sends FINISH.

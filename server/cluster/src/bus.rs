@@ -30,24 +30,24 @@ const BACKLOG: i32 = 511;
 const TICK: Duration = Duration::from_millis(100);
 /// How often the state machine is called while it waits for the replication offset, or to announce slots.
 const POLL: Duration = Duration::from_millis(2);
-/// Further changes of nodes.conf are saved at the next tick, unless something waits for them.
+/// The maximum number of nodes.conf saves per tick. Saves that something is waiting for are exempt.
 const SAVES_PER_TICK: u32 = 2;
-/// The maximum number of accepted links that are not open yet.
+/// The maximum number of accepted connections that have not completed their handshake.
 const OPENING_MAX: usize = 256;
 
-/// The memory of a link without its unsent messages.
+/// The memory used by a link, excluding its unsent messages.
 pub(crate) const LINK_BYTES: usize = BUFFER_BYTES + size_of::<Link>();
 
-/// A task that the state machine has for the bus thread.
+/// A request from the state machine to the bus thread.
 pub(crate) enum Task {
     Send(LinkId, Queued),
-    /// Boxed, so that the many messages need less room in the queue.
+    /// Any other action. Boxed to keep queue entries small, since most are `Send`.
     Other(Box<Action>),
 }
 
 /// A message from the task of a link to the bus thread.
 enum LinkMessage {
-    /// Messages can be sent. Contains the ID that the other node has proved.
+    /// The link is ready for messages. `peer` is the other node's ID, if it has authenticated.
     Open {
         peer: Option<NodeId>,
         proof: Proof,
@@ -56,7 +56,7 @@ enum LinkMessage {
     /// A probe has shown that the node at the other end has the same security settings as this one.
     Probed(NodeId, Proof),
     Frame(Received),
-    /// The link has ended. The event tells the state machine how.
+    /// The link has closed. The event reports the reason to the state machine.
     Ended(Event<'static>),
 }
 
@@ -65,7 +65,7 @@ struct Link {
     frames: mpsc::UnboundedSender<Queued>,
     unsent: Arc<Unsent>,
     task: JoinHandle<()>,
-    /// The addresses of an accepted link, until it is open.
+    /// The peer and local IPs of an accepted link, until its handshake completes.
     opening: Option<(NodeIp, NodeIp)>,
 }
 
@@ -80,13 +80,15 @@ pub fn bind(cluster: &Cluster, settings: &Settings) -> io::Result<Vec<TcpListene
     os::bind_each(settings, cluster.bus_port, "cluster", BACKLOG)
 }
 
-/// Runs the bus thread. `hold` blocks it while the node cannot serve, and returns whether it has blocked.
+/// Runs the bus thread. `hold` is called on every tick, blocks while the node is stalled, and returns whether it
+/// blocked.
 pub fn run(
     cluster: Arc<Cluster>,
     listeners: Vec<TcpListener>,
     hold: impl Fn() -> bool + Send + 'static,
 ) -> io::Result<()> {
-    // The bus thread must never wait for the gate. With the gate marked as held, the lock order check catches an attempt.
+    // The bus thread must never wait for the gate (the IO threads' locks). Marking it as held makes the lock order
+    // check catch any attempt.
     let _no_gate = Held::new(Level::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // The loop is spawned as a task, because tokio polls the sockets each time before it resumes the future of `block_on`.
@@ -97,7 +99,7 @@ struct Bus<'s> {
     cluster: &'s Arc<Cluster>,
     tasks: mpsc::UnboundedReceiver<Task>,
     links: HashMap<LinkId, Link>,
-    /// The authenticated links, each with the ID that the other node has proved.
+    /// The authenticated links, with each peer's verified ID.
     proved_links: HashMap<LinkId, NodeId>,
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
@@ -107,7 +109,7 @@ struct Bus<'s> {
     lookups: HashMap<(String, u16), JoinHandle<()>>,
     /// The running or last save of nodes.conf.
     saving: Option<JoinHandle<()>>,
-    /// The saves that have begun since the last tick.
+    /// The number of saves started since the last tick.
     saves: u32,
 }
 
@@ -212,12 +214,13 @@ impl<'s> Bus<'s> {
         if before > 0 && before > send_limit_bytes(&self.cluster.config, &self.cluster.data) {
             self.end(link, Event::LinkOverflowed { link });
         } else {
-            // If the task of the link has ended, its last message says how.
+            // Sending fails if the link's task has exited, but the task reports that itself.
             let _ = open.frames.send(Queued::new(message, size_of::<Queued>()));
         }
     }
 
-    /// Passes a message to the state machine. A published one goes to the subscribers at once, so it needs no queue.
+    /// Passes a message to the state machine. Pub/Sub messages are delivered to subscribers immediately, without
+    /// queuing.
     fn receive(&mut self, link: LinkId, frame: &[u8]) {
         if let Some(sender) = raw_sender(frame) {
             self.cluster.renewal.lock().note_sender(link, sender);
@@ -314,7 +317,7 @@ impl<'s> Bus<'s> {
         }
     }
 
-    /// Closes the outdated links of a node, if it has shown that it has the present security settings.
+    /// Closes a node's outdated links, if its latest handshake used the current security settings.
     fn close_outdated(&mut self, peer: NodeId, proof: Proof) {
         let links = self.cluster.renewal.lock().replaced_by(peer, proof);
         self.close_all(links, format_args!("node {peer} has the current security settings too"));
@@ -385,7 +388,7 @@ impl<'s> Bus<'s> {
         });
     }
 
-    /// Starts the task of a link: `open` opens it, and then it sends and receives messages.
+    /// Spawns a link's task, which awaits `open` and then sends and receives messages.
     fn start<F>(&mut self, link: LinkId, opening: Option<(NodeIp, NodeIp)>, open: F)
     where
         F: Future<Output = LinkResult> + Send + 'static,
@@ -394,7 +397,8 @@ impl<'s> Bus<'s> {
         let unsent = self.cluster.links.unsent(link);
         let to_thread = self.to_thread.clone();
         let counter = unsent.clone();
-        // The future of the handshakes is large. As a part of the task, it would take memory as long as the link is open.
+        // The handshake future is large. Boxing it frees that memory after the handshake, instead of when the link
+        // closes.
         let open = Box::pin(open);
         let task = tokio::spawn(async move {
             // Sending fails only if the process is ending.
@@ -418,7 +422,8 @@ impl<'s> Bus<'s> {
     }
 }
 
-/// Logs why a link could not be opened: at most one line per second, because anybody can cause them.
+/// Logs why a link could not be opened. Warnings are limited to one per second, because unauthenticated peers can
+/// trigger them.
 fn log_failure(direction: &str, address: impl Display, error: &LinkError) {
     static LAST_SECOND: AtomicI64 = AtomicI64::new(0);
     let text = format!("Rejecting the cluster link {direction} {address}: {error}");

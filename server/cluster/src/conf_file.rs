@@ -1,13 +1,13 @@
-//! The file nodes.conf: loaded once, then locked and replaced.
+//! Loading, locking and atomically replacing nodes.conf.
 //!
 //! **Invariant:** while the process runs, it holds a lock (`flock`) on the file, so that no second node can
 //! use the same identity.
 //!
-//! Redis locks the file that it finds at the start, and later replaces it with one that is not locked. Here,
+//! Redis locks the file that it finds at startup, and later replaces it with one that is not locked. Here,
 //! the new file is locked before it replaces the old one.
 //!
-//! **Invariant:** a power failure leaves the newest synced version, or a later one. While nodes.conf is not synced, that
-//! version has the name `nodes.conf.synced`.
+//! **Invariant:** a power failure leaves the last fsynced version, or a later one. While nodes.conf has unsynced
+//! content, the last fsynced version is kept as `nodes.conf.synced`.
 
 use cluster_bus::NodesConf;
 use config::strerror;
@@ -24,13 +24,13 @@ use std::path::{Path, PathBuf};
 
 pub(crate) struct ConfFile {
     pub path: PathBuf,
-    /// The name in the configuration.
+    /// The configured file name.
     name: String,
-    /// The serial of the newest synced draft. Locked during a save, and before `held`.
+    /// The serial number of the newest fsynced draft. This lock is held during a save, and is taken before `held`.
     synced: Mutex<u64>,
-    /// The present file. This mutex is free during a sync, so that `write` does not wait for the disk.
+    /// The current file. This mutex is not held during an fsync, so that `write` does not wait for the disk.
     held: Mutex<LockedFile>,
-    /// The file is only read, for a check. It is not locked, and drafts are discarded.
+    /// Set when only checking the configuration. The file is not locked, and drafts are discarded.
     is_read_only: bool,
 }
 
@@ -102,7 +102,8 @@ impl ConfFile {
         Ok(())
     }
 
-    /// Like [`ConfFile::save`], without waiting for the disk. The draft survives the end of the process.
+    /// Like [`ConfFile::save`], but without fsync. The draft survives a process crash, but not necessarily a power
+    /// failure.
     ///
     /// Requires: a save has succeeded.
     pub(crate) fn write(&self, draft: &Draft) -> io::Result<()> {
@@ -124,7 +125,7 @@ impl ConfFile {
         const OPEN: &str = "Could not open temp cluster config file";
         let path = self.path.with_extension(format!("{extension}-{}", std::process::id()));
         let mut temporary = TemporaryFile::create(path).map_err(failed(OPEN))?;
-        // This cannot fail because of another process, because only this one knows the name.
+        // No other process can hold this lock, because the file name contains this process's ID.
         let locked = lock(temporary.file().try_clone().map_err(failed(OPEN))?, &self.name)?;
         let written = temporary.write_all(draft.text.as_bytes());
         written.map_err(failed("Failed after writing to tmp cluster config file"))?;
@@ -154,7 +155,7 @@ fn is_whole(file: &[u8]) -> bool {
         && NodesConf::parse(file, false).is_ok_and(|conf| conf.saw_vars)
 }
 
-/// Decodes the file. Fails if an editor has damaged it in a way that cannot be seen in the error of the parser.
+/// Decodes the file's text. Reports common editing mistakes that the parser's own error would not explain.
 fn decode(file: &[u8], path: &Path) -> io::Result<Vec<u8>> {
     let text = text_file::decode(file, Syntax::Nodes).map_err(|error| corrupted(path, error))?;
     if let Err(error) = NodesConf::parse(&text, false)

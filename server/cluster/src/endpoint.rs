@@ -1,4 +1,4 @@
-//! The names of nodes in redirections, and the redirection of blocked clients.
+//! Chooses the endpoints reported in redirections, and redirects blocked clients.
 
 use crate::Routing;
 use cluster_bus::{ClientKind, RouteNode};
@@ -29,7 +29,7 @@ pub(crate) fn refusal_of_waiter(
     Some(ReplyError::moved(slot, &host, port))
 }
 
-/// Returns the name by which clients connect to a node. `None`: they use the address that they have.
+/// Returns the host that clients should use for a node. `None` means the host that they are already connected to.
 pub fn endpoint<'n>(preferred: Endpoint, ip: &'n str, hostname: &'n str) -> Option<&'n str> {
     match preferred {
         Endpoint::Ip => Some(ip),
@@ -48,12 +48,12 @@ pub fn client_kind(session: &Session) -> ClientKind {
     }
 }
 
-/// Returns how nodes are named for this client.
+/// Returns which type of endpoint to report to this client.
 pub fn preferred_endpoint(settings: &Settings, session: &Session) -> Endpoint {
     if session.wants_internal_addresses() { Endpoint::Ip } else { settings.cluster_preferred_endpoint }
 }
 
-/// Returns the name and the port of a node in MOVED and ASK.
+/// Returns a node's host and port for MOVED and ASK.
 pub fn redirect_target(settings: &Settings, session: &Session, node: &RouteNode) -> (String, u16) {
     let client = client_kind(session);
     let address = node.for_clients.address(node.address, client);

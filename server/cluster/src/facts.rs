@@ -1,4 +1,4 @@
-//! What the state machine of the bus is told about replication and the dataset.
+//! Collects the replication and dataset status for the bus state machine.
 
 use crate::Cluster;
 use cluster_bus::{NodeId, ReplicationFacts};
@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 impl Cluster {
     /// Returns the replication state, which elections depend on.
     pub(crate) fn facts(&self) -> ReplicationFacts {
-        // This is read first, because the other facts are valid only after the start.
+        // Read this first, because the other values are valid only after startup.
         let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
         let standing = replication.standing();

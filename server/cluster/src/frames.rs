@@ -15,13 +15,13 @@ use std::task::{Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// A longer message closes the link.
+/// The maximum message size. A longer message closes the link.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The maximum size of one read.
 const READ_BYTES: usize = 16 * 1024;
 /// The size of the read buffer of an encrypted link.
 pub(crate) const BUFFER_BYTES: usize = 4 * 1024;
-/// Up to this size, the buffer for incomplete messages is not charged.
+/// Up to this size, the buffer for incomplete messages is exempt from memory accounting.
 const USUAL_BUFFER_BYTES: usize = 4 * READ_BYTES;
 /// The maximum size of one write.
 const WRITE_BYTES: usize = 32 * 1024;
@@ -37,7 +37,8 @@ pub(crate) async fn transfer(
     let (reader, writer) = tokio::io::split(opened.stream);
     let send = async {
         match send_all(writer, cipher.as_ref(), to_send, unsent).await {
-            // The peer has closed the connection. The reader gets its last messages, and tells an orderly close from a reset.
+            // The peer has closed the connection. Let the reader drain the remaining messages, and distinguish a
+            // graceful close from a reset.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::future::pending().await,
             result => result,
         }
@@ -54,7 +55,7 @@ async fn receive_all(
     first: &[u8],
     mut receive: impl FnMut(Received),
 ) -> io::Result<()> {
-    // Encrypted messages have a length before them. Without this buffer, each would need another system call.
+    // Encrypted messages have a length prefix, which would need its own system call without this buffer.
     let mut reader = BufReader::with_capacity(if cipher.is_some() { BUFFER_BYTES } else { 1 }, reader);
     let mut deframer = Deframer::new(FRAME_BYTES_MAX);
     deframer.push(first);
@@ -73,7 +74,7 @@ async fn receive_all(
     }
 }
 
-/// Reads once. The buffer is on the stack, so the link needs none while it waits.
+/// Performs one read. The buffer is on the stack, so an idle link holds no read buffer.
 async fn read_into(deframer: &mut Deframer, reader: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     poll_fn(|context| {
         let mut room = [MaybeUninit::uninit(); READ_BYTES];
@@ -93,7 +94,7 @@ async fn send_all(
 ) -> io::Result<()> {
     let mut pieces = 0;
     while let Some(first) = to_send.recv().await {
-        // The messages that are waiting share their system calls.
+        // Batch all queued messages, to save system calls.
         let (mut next, mut batch, mut batched_bytes) = (Some(first), Vec::new(), 0);
         while let Some(queued) = next {
             for mut part in queued.message.parts() {

@@ -1,4 +1,4 @@
-//! Proves to each of two nodes which node is at the other end of a bus link.
+//! Mutual authentication and encryption of bus links.
 //!
 //! Each node has a key pair. When two nodes connect, each proves that it has the private key that belongs to its node
 //! ID, and that it knows the cluster's secret (`cluster-secret`). The messages that follow are encrypted and numbered, so
@@ -12,8 +12,8 @@
 //!   ◀══════════ messages ═════════════▶  only with this ID as the sender
 //! ```
 //!
-//! A node ID belongs to a public key if it is the key's hash. Nodes that are older than their key have another ID: others
-//! remember the key that such a node has when they first see it. The keys are in the file `<cluster-config-file>.keys`.
+//! A node's ID is normally the hash of its public key. A node that was created before it had a key keeps its old ID,
+//! and peers trust its key on first use. The keys are stored in `<cluster-config-file>.keys`.
 
 use base16ct::lower::encode_string as hex;
 use cluster_bus::NodeId;
@@ -29,14 +29,14 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The first bytes of a connection that begins with this handshake. Those of Redis begin with `RCmb`.
+/// The bytes that introduce this handshake. Redis connections start with `RCmb` instead.
 pub(crate) const GREETING: &[u8; 8] = b"BALASBUS";
 
 const PATTERN: &str = "Noise_XXpsk0_25519_ChaChaPoly_SHA256";
 const KEY_BYTES: usize = 32;
-/// The maximum length of a message of the handshake. The longest one has 136 bytes.
+/// The size limit for a handshake message. The longest valid one is 136 bytes.
 const HANDSHAKE_BYTES_MAX: usize = 256;
-/// The maximum length of an encrypted piece, and of the data in it.
+/// The maximum length of an encrypted chunk, including its authentication tag.
 const PIECE_BYTES_MAX: usize = 65_535;
 const TAG_BYTES: usize = 16;
 
@@ -57,7 +57,7 @@ impl Secret {
 pub(crate) enum HandshakeError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The secrets differ, or somebody interferes.
+    /// The secrets differ, or a message was tampered with.
     #[error("it does not know the cluster's secret, or its messages were changed ({0})")]
     Noise(#[from] snow::Error),
     #[error("it sent a message of {0} bytes")]
@@ -68,7 +68,7 @@ pub(crate) enum HandshakeError {
     OtherKey(NodeId),
 }
 
-/// The keys of this node and of those that it has met.
+/// This node's key pair, and the public keys of the peers that it has seen.
 pub(crate) struct Identities {
     path: PathBuf,
     keys: Mutex<Keys>,
@@ -85,7 +85,7 @@ struct Keys {
 }
 
 impl Identities {
-    /// Reads the keys. A node that has none gets a new one, which is saved before its first handshake.
+    /// Loads the keys. If there is no file, generates a key pair, which is saved before the first handshake.
     pub(crate) fn open(conf: &Path) -> io::Result<Identities> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
         let keys = match text_file::read(&path, Syntax::Nodes) {
@@ -117,7 +117,7 @@ impl Identities {
         if !self.keys.lock().has_file {
             self.keys.lock().is_changed = true;
             let identities = self.clone();
-            // A full disk must not cut the node off. The next tick tries again.
+            // Ignore errors, because a full disk must not isolate the node. The next tick retries.
             let _ = tokio::task::spawn_blocking(move || identities.save_changes()).await;
         }
     }
@@ -143,7 +143,7 @@ impl Identities {
             .inspect_err(|_| self.keys.lock().is_changed = true)
     }
 
-    /// Forgets the key of a node, so that it is accepted with another one.
+    /// Forgets a node's key, so that the node can authenticate with a different one.
     pub(crate) fn forget(&self, id: &NodeId) {
         let mut keys = self.keys.lock();
         keys.is_changed |= keys.others.remove(id).is_some();
@@ -277,7 +277,7 @@ fn decrypt(noise: &mut HandshakeState, message: &[u8]) -> Result<Vec<u8>, Handsh
     Ok(payload[..len].to_vec())
 }
 
-/// Encrypts data in pieces, each with its length before it. `sent` counts the pieces of the connection.
+/// Encrypts data as length-prefixed chunks. `sent` counts the connection's chunks, and serves as the nonce.
 pub(crate) fn seal(cipher: &StatelessTransportState, sent: &mut u64, data: &[u8]) -> io::Result<Vec<u8>> {
     let mut sealed = Vec::with_capacity(data.len() + (data.len() / PIECE_BYTES_MAX + 1) * (2 + TAG_BYTES));
     for piece in data.chunks(PIECE_BYTES_MAX - TAG_BYTES) {
@@ -290,7 +290,8 @@ pub(crate) fn seal(cipher: &StatelessTransportState, sent: &mut u64, data: &[u8]
     Ok(sealed)
 }
 
-/// Reads and decrypts the next piece. `received` counts the pieces of the connection. So a replayed piece is an error.
+/// Reads and decrypts the next chunk. `received` counts the connection's chunks and serves as the nonce, so a replayed
+/// chunk is rejected.
 pub(crate) async fn open<'b>(
     cipher: &StatelessTransportState,
     received: &mut u64,

@@ -1,4 +1,4 @@
-//! Connects the state machine's rules for synchronous shards with the replies and messages of this node.
+//! Applies the state machine's synchronous replication rules to this node's replies and Pub/Sub messages.
 
 use crate::{Cluster, Core};
 use cluster_bus::NodeId;
@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::{Fate, Publication};
 
 impl Cluster {
-    /// Tells the server whom to wait for, and until when to serve. Requires: no message about that has been sent yet.
+    /// Updates which replicas the server waits for, and how long it may serve. Must run before the change is announced
+    /// on the bus.
     pub(crate) fn follow_commit_rule(&self, core: &mut Core) {
         let Core { machine, rule, .. } = core;
         self.is_synchronous.store(machine.is_synchronous(), Relaxed);
@@ -26,7 +27,7 @@ impl Cluster {
             .defer(HoldOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });
     }
 
-    /// Lets the state machine of a synchronous master look at the replicas.
+    /// On a synchronous master: has the state machine review which replicas are in sync.
     pub fn review_replicas(&self, is_busy: bool) {
         self.with(|machine, cx| {
             let (round, acked) = self.replication.round(is_busy);
@@ -40,13 +41,14 @@ impl Cluster {
         self.is_synchronous.load(Relaxed)
     }
 
-    /// Sends messages to the other nodes when the writes of `ticket` are committed, and all earlier messages are sent.
+    /// Queues Pub/Sub messages for the other nodes. They are sent in order, once the writes up to `ticket` are
+    /// committed.
     pub fn publish_after(&self, ticket: Ticket, messages: impl Iterator<Item = Publication>) {
         self.held_messages.lock().extend(messages.map(|message| (ticket, message)));
         self.publish_committed();
     }
 
-    /// Sends the messages that need not wait any more, and discards those whose writes may be lost.
+    /// Sends the queued messages whose writes are committed, and discards those whose writes may be lost.
     pub fn publish_committed(&self) {
         let mut held = self.held_messages.lock();
         while let Some((ticket, Publication { channel, message, is_shard })) = held.front() {

@@ -1,4 +1,8 @@
-//! Cluster mode: the state machine of `cluster-bus` with its sockets, clock and file, and the routing table.
+//! Cluster mode: connects the `cluster-bus` state machine to sockets, the clock, nodes.conf and the dataset.
+//!
+//! [`Cluster`] owns the state machine, and publishes the [`Routing`] table that commands use. Start with
+//! [`Cluster::with`], which calls the machine and dispatches its actions. [`run_bus`] runs the bus thread, and
+//! [`run_applier`] the `cluster` thread.
 //!
 //! ```text
 //!  bus thread (tokio)            `cluster` thread              IO threads
@@ -8,8 +12,8 @@
 //!                                     before they reply
 //! ```
 //!
-//! **Invariant:** the bus thread never waits for the gate. A slow command delays the decisions of the state
-//! machine on this node, but not its messages to other nodes.
+//! **Invariant:** the bus thread never waits for the gate (the IO threads' locks). A slow command delays applying the
+//! state machine's decisions on this node, but not its messages to other nodes.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod conf_file;
@@ -62,13 +66,14 @@ use store::{Dataset, Publication};
 use threads::{ExclusiveProof, PartMutex};
 use tokio::sync::mpsc as tokio_mpsc;
 
-/// The default distance between the port for clients and the bus port.
+/// The default offset of the bus port from the client port.
 const BUS_PORT_OFFSET: u16 = 10_000;
-/// Longer timeouts than these 35 years are shortened, so that their multiples cannot overflow.
+/// The cap on timeouts (about 35 years), so that multiplying them cannot overflow.
 const TIME_MAX_MS: i64 = 1 << 40;
-/// Each heartbeat contains the availability zone, so a longer one is truncated.
+/// The length to which the availability zone is truncated, because every heartbeat carries it.
 const ZONE_CHARS_MAX: usize = 256;
 
+/// This node's cluster state, shared by all threads.
 pub struct Cluster {
     data: Arc<Dataset>,
     config: Arc<Config>,
@@ -88,11 +93,11 @@ pub struct Cluster {
     /// Decisions that concern the dataset or the role.
     decisions: Decisions,
     conf: ConfFile,
-    /// Published messages that wait for commits.
+    /// Pub/Sub messages that are waiting for their writes to be committed.
     held_messages: Mutex<VecDeque<(Ticket, Publication)>>,
     /// The port of the bus. CONFIG SET port does not change it.
     bus_port: u16,
-    /// The files that the server has started with are still being loaded.
+    /// The server is still loading its files at startup.
     is_starting: AtomicBool,
     /// Keys of other masters were found at startup or promotion, and the files have not been preserved since.
     must_keep_files: AtomicBool,
@@ -100,12 +105,13 @@ pub struct Cluster {
     is_synchronous: AtomicBool,
 }
 
+/// The state machine, and the state that shares its lock.
 struct Core {
     machine: Machine,
     rng: fastrand::Rng,
     saves: Saves,
     compactor: Compactor,
-    /// The last commit rule that the server has got.
+    /// The commit rule most recently passed to the server.
     rule: Option<cluster_bus::CommitRule>,
 }
 
@@ -182,18 +188,18 @@ impl Cluster {
         self.has_transfers.load(Ordering::Relaxed)
     }
 
-    /// Returns the size of the messages that wait for the socket of a link.
+    /// Returns the size of a link's unsent messages.
     pub fn unsent_bytes(&self, link: LinkId) -> usize {
         self.links.unsent_bytes(link)
     }
 
-    /// Returns how a link was secured, and whether the present settings call for a new one.
+    /// Returns how a link was secured, and whether the current settings make it outdated.
     pub fn security_of(&self, link: LinkId) -> (Proof, bool) {
         let renewal = self.renewal.lock();
         (renewal.proof(link), renewal.is_outdated(link))
     }
 
-    /// Forgets how a node has authenticated, after CLUSTER FORGET.
+    /// Forgets a node's public key, after CLUSTER FORGET.
     pub fn forget_identity(&self, node: &NodeId) {
         self.identities.forget(node);
     }
@@ -203,7 +209,8 @@ impl Cluster {
         (self.links.count() * bus::LINK_BYTES) as u64 + BUS.bytes()
     }
 
-    /// Stops the cluster bus while `f` runs, for DEBUG SLEEP. In a synchronous shard, it is a slow command like others.
+    /// Suspends the cluster bus while `f` runs, for DEBUG SLEEP. In a synchronous shard, the bus keeps running, as
+    /// during any slow command.
     pub fn hold_still(&self, f: impl FnOnce()) {
         let _core = (!self.is_synchronous()).then(|| self.core.lock());
         f();
@@ -268,10 +275,10 @@ impl Cluster {
         self.routing.store(Arc::new(table));
     }
 
-    /// Lets this node take part as a master, because its data is loaded.
+    /// Records that loading has finished, so that this node can act as a master.
     pub fn note_loaded(&self) {
         self.is_starting.store(false, Ordering::Release);
-        // The state machine is told at once, because a replica can ask to take over before the next tick.
+        // Notify the state machine now, because a replica can ask to take over before the next tick.
         self.event(Event::Replication(self.facts()));
     }
 
@@ -280,7 +287,7 @@ impl Cluster {
         let config = bus_config(settings, self.bus_port);
         self.with(|machine, cx| machine.reconfigure(cx, config));
         if self.is_synchronous() {
-            // The commit rule is updated at once, so that the very next write waits for the replicas.
+            // Update the commit rule now, so that the very next write waits for the replicas.
             self.review_replicas(false);
         }
     }
@@ -348,7 +355,7 @@ fn check_ports(settings: &Settings) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Returns the port for clients that speak as the bus does: with TLS or without.
+/// Returns the client port for the transport that the bus uses (TLS or plain TCP).
 fn client_port(settings: &Settings) -> u16 {
     if settings.tls.cluster { settings.tls.port } else { settings.port }
 }
@@ -361,7 +368,7 @@ pub fn bus_port(settings: &Settings) -> u16 {
     }
 }
 
-/// Converts the settings. `bus_port` is the port of the bus.
+/// Builds the state machine's configuration. `bus_port` is the port that the bus listens on.
 fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
     let or = |announced: u16, own: u16| if announced == 0 { own } else { announced };
     BusConfig {

@@ -1,4 +1,4 @@
-//! The messages that wait in the bus, and the limits of their queues.
+//! Queued bus messages, and the limits on their queues.
 //!
 //! | queue | limit | at the limit |
 //! |---|---|---|
@@ -12,11 +12,11 @@ use std::sync::{Arc, Weak};
 use store::Dataset;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The maximum size of the messages of a link that wait for the state machine.
+/// The maximum total size of a link's received but unprocessed messages.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
-/// A longer message keeps its own header, because copying it costs more than it saves.
+/// The largest message that shares its header with others. For longer ones, the copy costs more than it saves.
 const COMPACTED_BYTES_MAX: usize = 64 << 10;
-/// The reference counts of an `Arc`.
+/// The size of an `Arc`'s reference counts.
 const ARC_BYTES: usize = 2 * size_of::<usize>();
 
 /// Returns the maximum size of the unsent messages of a link.
@@ -27,15 +27,15 @@ pub(crate) fn send_limit_bytes(config: &Config, data: &Dataset) -> usize {
     }
 }
 
-/// A message to be sent. All its links share it.
+/// An outgoing message, shared by all links that send it.
 pub(crate) struct Outgoing {
-    /// The frame, without `steady` if there is one.
+    /// The frame, minus the bytes in `steady`.
     own: Arc<[u8]>,
     steady: Option<Arc<SteadyHeader>>,
     _memory: Charge,
 }
 
-/// The [`STEADY_HEADER`] of published messages, which is most of a short one.
+/// The [`STEADY_HEADER`] bytes that consecutive Pub/Sub messages share. They make up most of a small message.
 struct SteadyHeader {
     bytes: Box<[u8]>,
     _memory: Charge,
@@ -47,12 +47,12 @@ impl Outgoing {
         Arc::new(Outgoing { own, steady, _memory })
     }
 
-    /// Returns the size that counts for the limit of a link.
+    /// Returns the size that counts toward a link's send limit.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.own.len()
     }
 
-    /// Returns the frame.
+    /// Returns the frame as slices to be sent in order.
     pub(crate) fn parts(&self) -> [&[u8]; 3] {
         let Some(steady) = &self.steady else { return [&self.own, &[], &[]] };
         let (before, after) = self.own.split_at(STEADY_HEADER.start);
@@ -93,7 +93,7 @@ pub(crate) struct Queued {
 impl Queued {
     /// `place_bytes` is the size of an element of the queue.
     pub(crate) fn new(message: Arc<Outgoing>, place_bytes: usize) -> Queued {
-        // A channel needs one more byte per element, for its lists.
+        // The channel's bookkeeping adds about one byte per element.
         Queued { message, _place: BUS.charge(place_bytes + 1) }
     }
 }
@@ -105,7 +105,7 @@ pub(crate) struct Received {
     _memory: Charge,
 }
 
-/// The room for the [`Received`] messages of one link.
+/// Limits the total size of one link's [`Received`] messages.
 pub(crate) struct ReceiveWindow(Arc<Semaphore>);
 
 impl Default for ReceiveWindow {

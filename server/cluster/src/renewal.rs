@@ -18,10 +18,10 @@ use std::net::SocketAddr;
 
 /// The time that the operator has to give a new `cluster-secret` to all nodes, if authentication is required.
 const GRACE_MS: i64 = 10 * 60 * 1000;
-/// The pause between two probes doubles from the first value to the second one. Stock nodes log each probe.
+/// The initial and maximum interval between probes. It doubles each time, because Redis and Valkey log every probe.
 const PROBE_PAUSE_MS: (i64, i64) = (2000, 60 * 60 * 1000);
 
-/// How a link was opened.
+/// The authentication and encryption that a link was opened with.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Proof {
     /// The secret that both nodes know. `None` without authentication.
@@ -29,7 +29,7 @@ pub struct Proof {
     pub has_tls: bool,
 }
 
-/// The ways to open a link that the settings allow.
+/// The authentication and encryption that the settings allow for links.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Policy {
     /// The accepted secrets, the preferred one first.
@@ -43,7 +43,7 @@ impl Policy {
         let (secret, old, has_tls) =
             (&settings.cluster_secret, &settings.cluster_old_secret, settings.tls.cluster);
         let mut secrets = Vec::new();
-        // Without a secret and without certificates, everybody could authenticate, under any number of node IDs.
+        // Without a secret or certificates, anyone could authenticate under any number of node IDs.
         if has_tls || !secret.is_empty() {
             secrets.push(Secret::new(secret));
         }
@@ -58,7 +58,7 @@ impl Policy {
         Policy { secrets, has_tls, is_auth_required }
     }
 
-    /// Returns the secrets to try, and then `None` if a link may be without authentication.
+    /// Returns the secrets to try, followed by `None` if unauthenticated links are allowed.
     pub(crate) fn ways(&self) -> impl Iterator<Item = Option<Secret>> {
         self.secrets.iter().copied().map(Some).chain((!self.is_auth_required).then_some(None))
     }
@@ -78,7 +78,7 @@ impl Policy {
 }
 
 struct OpenLink {
-    /// The ID that the other node has proved, or that its messages contain.
+    /// The peer's authenticated ID, or else the ID in its messages.
     node: Option<NodeId>,
     proof: Proof,
     /// Where and when to probe the other node. `None` for an accepted link.
@@ -98,7 +98,7 @@ pub(crate) struct Due {
     pub probe: Vec<(LinkId, SocketAddr)>,
 }
 
-/// The open links, and the settings that they shall have.
+/// Tracks the open links, and finds those that do not match the current security settings.
 pub(crate) struct Renewal {
     policy: Policy,
     auth: ClusterAuth,
@@ -115,7 +115,8 @@ impl Renewal {
         Renewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 
-    /// Applies the settings after CONFIG SET. A new secret begins the grace period, and another change ends it.
+    /// Applies the settings after CONFIG SET. A new secret or TLS mode starts the grace period, and any other security
+    /// change ends it.
     pub(crate) fn reconfigure(&mut self, settings: &Settings, now_ms: i64) {
         let policy = Policy::new(settings);
         if policy.best() != self.policy.best() {
@@ -132,7 +133,7 @@ impl Renewal {
         }
     }
 
-    /// Adds a link. `address` is set if this node has connected.
+    /// Adds a link. `address` is set for outgoing links.
     pub(crate) fn add(
         &mut self,
         link: LinkId,
@@ -158,12 +159,12 @@ impl Renewal {
         }
     }
 
-    /// Returns how a link was opened. It has proved nothing before it is open.
+    /// Returns how a link is secured. A link that is not open yet counts as unsecured.
     pub(crate) fn proof(&self, link: LinkId) -> Proof {
         self.links.get(&link).map_or_else(Proof::default, |link| link.proof)
     }
 
-    /// Whether a link was opened in another way than the best one that the settings allow.
+    /// Whether a link's security differs from what the current settings prefer.
     pub(crate) fn is_outdated(&self, link: LinkId) -> bool {
         self.links.get(&link).is_some_and(|link| link.proof != self.policy.best())
     }
@@ -207,8 +208,8 @@ impl Renewal {
         if self.policy.is_auth_required {
             return now_ms >= self.grace_until_ms;
         }
-        // If the link in the other direction was lost, it can only come back without authentication. Both nodes would
-        // refuse that one as long as this one exists.
+        // If the link in the opposite direction was lost, it can reconnect only without authentication. Both nodes
+        // would reject it while this authenticated link exists.
         let is_proved = |other: &&OpenLink| other.node == link.node && other.proof.secret.is_some();
         link.proof.secret.is_some() && self.links.values().filter(is_proved).count() == 1
     }

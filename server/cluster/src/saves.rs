@@ -1,10 +1,11 @@
-//! When nodes.conf is saved, and what waits for that.
+//! Schedules saves of nodes.conf, and holds back the actions that depend on them.
 //!
-//! **Invariant:** no other node hears of a vote or an epoch, and no role changes, before it is on disk. No client gets
-//! the reply to a change before the file has it.
+//! **Invariant:** a vote, epoch or role change is on disk before it is announced or takes effect. A client's change is
+//! in the file before the client gets its reply.
 //!
-//! Usually, the thread that calls the state machine saves it at once. A node of a synchronous shard would look dead while its
-//! disk is slow. So it saves in the background, holds its actions until then, and sends only the messages about leases.
+//! Usually, the thread that calls the state machine saves the file immediately. In a synchronous shard, a slow disk
+//! would then make the node look dead. Such a node saves in the background instead, and meanwhile holds back its
+//! actions, except for lease messages.
 
 use crate::conf_file::Draft;
 use crate::{Cluster, Core};
@@ -15,14 +16,14 @@ use session::{ClientMode, Session};
 use std::collections::VecDeque;
 use std::io;
 
-/// With more held messages than this, the thread waits for the save.
+/// The maximum size of the held actions. Above it, the calling thread saves synchronously.
 const HELD_MAX_BYTES: usize = 8 << 20;
 
-/// The state of saving nodes.conf. The numbers are serials of drafts.
+/// The progress of saving nodes.conf. Each version of the file is a *draft*, identified by a serial number.
 #[derive(Default)]
 pub(crate) struct Saves {
     drafted: u64,
-    /// The latest draft whose save has ended, with or without success.
+    /// The latest draft whose save has finished, successfully or not.
     ended: u64,
     /// The first draft with all votes and epochs so far.
     awaited: u64,
@@ -36,7 +37,7 @@ pub(crate) struct Saves {
     /// The first draft with a vote or an epoch that could not be saved. Until it is saved, this node sends no
     /// messages: after a restart, it would not remember what it has sent.
     unsaved_since: Option<u64>,
-    /// The changes of in-sync sets that are in the file.
+    /// The number of in-sync set changes that have been saved.
     pub set_changes: u64,
     /// The bus thread wakes up by itself within a few milliseconds.
     is_bus_polling: bool,
@@ -98,7 +99,7 @@ impl Cluster {
         result
     }
 
-    /// Like [`Cluster::with`], for the command of a client.
+    /// Like [`Cluster::with`], but also marks the session if nodes.conf must be written before its reply.
     pub fn change_for<R>(
         &self,
         session: &mut Session,
@@ -113,7 +114,7 @@ impl Cluster {
         })
     }
 
-    /// Writes the changes of a client to nodes.conf, once for all commands of a pipeline. The bus thread syncs them.
+    /// Writes a client's changes to nodes.conf, once per pipeline. The bus thread does the fsync later.
     #[cold]
     pub fn write_changes_of(&self, session: &mut Session) {
         session.switch(ClientMode::ChangedCluster, false);
@@ -140,14 +141,14 @@ impl Cluster {
         self.core.lock().is_save_awaited()
     }
 
-    /// Tells the bus thread whether to poll the state machine until it asks again.
+    /// Returns whether the bus thread must poll the state machine, and records the result.
     pub(crate) fn decide_polling(&self) -> bool {
         let mut core = self.core.lock();
         core.saves.is_bus_polling = core.machine.wants_polling();
         core.saves.is_bus_polling
     }
 
-    /// Carries out the actions that wait for a save.
+    /// Saves nodes.conf now if actions are waiting for it, which releases them.
     pub(crate) fn finish_saves(&self) {
         if self.core.lock().saves.is_awaited() {
             // `save` logs its error.
@@ -163,7 +164,7 @@ impl Cluster {
         if fsync && !self.is_synchronous() {
             return self.save_locked(core);
         }
-        // A polling bus thread is told only once, or each command of a pipeline of CLUSTER SETSLOT would wake it.
+        // Notify a polling bus thread only once. Otherwise, every CLUSTER SETSLOT in a pipeline would wake it.
         let is_known = std::mem::replace(&mut core.saves.is_behind, true) && core.saves.is_bus_polling;
         if !is_known || core.is_save_awaited() {
             self.carry_out(core, Action::SaveConfig { fsync }, &mut None);

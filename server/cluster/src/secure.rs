@@ -6,8 +6,8 @@
 //!  inside of TLS        both offer a protocol balas-bus/…; stock nodes offer none
 //! ```
 //!
-//! A node that refuses a handshake closes the connection. The connecting node then connects again, and tries the next
-//! way that its [`Policy`] allows.
+//! A node rejects a handshake by closing the connection. The connecting node then reconnects, and tries the next
+//! authentication method that its [`Policy`] allows.
 
 use crate::Cluster;
 use crate::identity::{self, Authenticated, GREETING, HandshakeError, Identities, Secret};
@@ -28,7 +28,7 @@ use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use transport::context::BUS_PROTOCOLS;
 
-/// A link that has not proved its identity after this time is closed.
+/// The timeout for the TLS and authentication handshakes.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A connected socket, with or without TLS.
@@ -40,7 +40,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(crate) struct Opened {
     pub stream: Box<dyn Stream>,
     pub ends: Ends,
-    /// `None` for a node without authentication, such as a stock node.
+    /// `None` for an unauthenticated peer, such as Redis or Valkey.
     pub peer: Option<Authenticated>,
     /// The beginning of the peer's first message, which was read to find out whether the peer authenticates.
     pub first: Vec<u8>,
@@ -57,7 +57,7 @@ pub(crate) type LinkResult = Result<Opened, LinkError>;
 
 #[derive(Debug, Error)]
 pub(crate) enum LinkError {
-    /// There is no TCP connection.
+    /// The TCP connection could not be established.
     #[error("{0}")]
     Connect(io::Error),
     #[error("{0}")]
@@ -72,8 +72,9 @@ pub(crate) enum LinkError {
     NoTls,
 }
 
-/// The addresses of nodes that speak only `balas-bus/1`, and have failed to authenticate inside of TLS. Such a node tries
-/// no other way. So its next connection is offered no protocol, and it treats this node as a stock node.
+/// The addresses of nodes that support only `balas-bus/1`, and have failed to authenticate over TLS. Such a node has no
+/// fallback of its own. Its next connection is therefore offered no ALPN protocol, which makes it treat this node like
+/// Redis.
 #[derive(Default)]
 pub(crate) struct FailedAddresses(Mutex<HashSet<IpAddr>>);
 
@@ -89,7 +90,7 @@ impl FailedAddresses {
     }
 }
 
-/// How this node opens links at the moment.
+/// Opens and accepts links, using a snapshot of the security settings.
 pub(crate) struct Security {
     identities: Arc<Identities>,
     own_id: NodeId,
@@ -107,7 +108,7 @@ impl Security {
         Security { identities, own_id, policy: Policy::new(&settings), settings, tls }
     }
 
-    /// Allows only the best way to open a link.
+    /// Restricts authentication to the preferred secret.
     pub(crate) fn without_fallback(self) -> Security {
         Security { policy: self.policy.without_fallback(), ..self }
     }
@@ -183,7 +184,7 @@ impl Security {
         result
     }
 
-    /// Finds out whether the connecting node authenticates, and who it is.
+    /// Detects whether the connecting node wants to authenticate, and if so performs the handshake.
     async fn identify(&self, mut stream: Box<dyn Stream>, ends: Ends) -> LinkResult {
         let Policy { secrets, has_tls, is_auth_required } = &self.policy;
         let mut first = vec![0; GREETING.len()];

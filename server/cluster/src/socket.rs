@@ -1,7 +1,7 @@
 //! The TCP connections of the cluster bus.
 //!
-//! **Invariant:** a running node ends each of them with a reset. Other nodes take an orderly close for the end of its
-//! process, and then vote for its replica at once.
+//! **Invariant:** a running node always closes these connections with a reset. Other nodes interpret a graceful close
+//! (FIN) as the exit of its process, and vote for its replica immediately.
 
 use config::Settings;
 use peers::Source;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
 
-/// A connection that is reset when it is dropped, and whose reads end without an error only after an orderly close.
+/// A connection that is reset on drop. Reads return EOF only if the peer closed it gracefully.
 pub(crate) struct BusSocket {
     stream: TcpStream,
-    /// The error number that has ended it. The kernel reports it only once. After that, reads look as after an orderly
-    /// close.
+    /// The errno that ended the connection. It is stored because the kernel reports it only once, and later reads would
+    /// look like a graceful close.
     failure: Option<i32>,
     pub ends: Ends,
 }
@@ -54,7 +54,7 @@ impl BusSocket {
     }
 
     fn watch<T>(&mut self, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        // As the first error, a broken pipe shows that the orderly close arrived before the reset.
+        // If the first error is a broken pipe, the peer's FIN arrived before the reset.
         if let Poll::Ready(Err(error)) = &poll
             && error.kind() != io::ErrorKind::BrokenPipe
         {
@@ -110,7 +110,7 @@ impl AsyncWrite for BusSocket {
         Poll::Ready(Ok(()))
     }
 
-    /// Does nothing, because this would be an orderly close.
+    /// Does nothing, because a shutdown would send a FIN.
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

@@ -1,10 +1,10 @@
-//! What COMMAND and COMMAND DOCS tell about a command, and the server itself does not need.
+//! Command documentation for COMMAND and COMMAND DOCS. It does not affect execution.
 
 /// The documentation of a command.
 pub struct Docs {
     pub summary: &'static str,
     pub since: &'static str,
-    /// `None` if the command has no meaningful one.
+    /// `None` if the command has no meaningful time complexity.
     pub complexity: Option<&'static str>,
     /// Empty if there are no arguments.
     pub syntax: &'static str,
@@ -15,7 +15,7 @@ pub struct Docs {
 }
 
 impl Docs {
-    /// The start of a row. The required texts are empty.
+    /// The initial value in a new row. The required fields are empty.
     pub(crate) const BLANK: Docs = Docs {
         summary: "",
         since: "",

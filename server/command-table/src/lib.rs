@@ -1,5 +1,8 @@
-//! The definition of commands: names, arity, flags, keys and documentation. The handlers are in the crate
-//! `commands`.
+//! Command metadata: names, arity, flags, keys and documentation. The handlers are in the `commands` crate.
+//!
+//! Start with [`Row`], which declares one command, and its [`Spec`], which drives checks and routing. At startup, the
+//! server passes all rows to [`register`]. After that, [`table()`] returns the [`CommandTable`], which looks up a
+//! [`Command`] by name.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 /// Defines a set of flags as a constant: `flags!(WRITE | FAST)`, `acl!(STRING)`, `key!(RO | ACCESS)`.

@@ -3,7 +3,7 @@
 use crate::table::Command;
 use protocol::{Argv, Slot};
 
-/// A slot of a numbered database. The order of places is the order in which slots are locked.
+/// A database index and a hash slot. Slots are locked in the sort order of these pairs.
 pub type DbSlot = (usize, Slot);
 
 /// The slots of a command's keys.

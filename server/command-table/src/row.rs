@@ -7,7 +7,7 @@ use crate::spec::{
     Acl, ChannelSpec, DatabaseSpec, Finder, Flags, Group, KeyFlags, KeySpec, Spec, VariableFlags,
 };
 
-/// A row in a command table. It is complete with [`Row::since`], [`Row::summary`] and [`Row::complexity`].
+/// A command's declaration. Every row must set [`Row::since`], [`Row::summary`] and [`Row::complexity`].
 pub struct Row<H: Copy + 'static> {
     pub spec: Spec,
     pub docs: Docs,
@@ -46,7 +46,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the function for keys with the flag `VARIABLE_FLAGS`.
+    /// Sets the function that computes the actual flags of keys marked `VARIABLE_FLAGS`.
     pub const fn variable_flags(mut self, of_call: VariableFlags) -> Row<H> {
         self.spec.variable_flags = Some(of_call);
         self
@@ -64,7 +64,7 @@ impl<H: Copy + 'static> Row<H> {
         self.finder(finder)
     }
 
-    /// Declares that the command can use any key in this way, as those do that nodes send to each other.
+    /// Declares that the command can access any key as described by `flags`, as node-to-node commands do.
     pub const fn all_keys(mut self, flags: KeyFlags) -> Row<H> {
         self.spec.all_keys = Some(flags);
         self
@@ -80,7 +80,8 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Replaces the ACL categories. Those that follow from the flags need not be named, except beside `SEARCH`.
+    /// Replaces the ACL categories. Categories implied by the flags are added automatically, unless `acl` contains
+    /// `SEARCH`.
     pub const fn acl(mut self, acl: Acl) -> Row<H> {
         self.spec.acl = acl;
         self
@@ -96,7 +97,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the version of Redis that has introduced the command.
+    /// Sets the Redis version that introduced the command.
     pub const fn since(mut self, version: &'static str) -> Row<H> {
         self.docs.since = version;
         self
@@ -118,7 +119,7 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Sets the time complexity of Balas' own code, for the encoding of large values.
+    /// Sets the time complexity. It describes Balas' implementation, with the encoding used for large values.
     pub const fn complexity(mut self, complexity: &'static str) -> Row<H> {
         self.docs.complexity = Some(complexity);
         self
@@ -141,8 +142,8 @@ impl<H: Copy + 'static> Row<H> {
         self
     }
 
-    /// Panics with the name of the first command or subcommand that lacks a required part. In a constant,
-    /// this is an error of the compiler.
+    /// Panics with the name of the first command or subcommand that lacks a required part. In a const context, this is
+    /// a compile error.
     pub const fn assert_complete(mut rows: &[Row<H>]) {
         while let [Row { spec, docs, subcommands, .. }, rest @ ..] = rows {
             assert!(!docs.since.is_empty(), "{}", spec.name); // The row needs `since`.

@@ -7,11 +7,11 @@ use protocol::Argv;
 /// The text that replaces a secret.
 pub const REDACTED: &[u8] = b"(redacted)";
 
-/// The secret arguments of a command. Its row names them.
+/// Which arguments of a command are secret, as declared in its row.
 #[derive(Clone, Copy)]
 pub enum Secrets {
     None,
-    /// The function returns their positions.
+    /// The arguments at the positions that the function returns.
     At(fn(Argv<'_>) -> Vec<usize>),
     /// The arguments after the subcommand, which are names of users. Only the audit log shows them.
     UserNames,
@@ -35,7 +35,7 @@ pub fn all_from(argv: Argv<'_>, from: usize) -> Vec<usize> {
     (from..argv.len()).collect()
 }
 
-/// Returns the secrets of a command that is an argument of another one, and begins at `from`.
+/// Returns the positions of the secrets in a nested command that starts at argument `from`.
 pub fn of_inner(argv: Argv<'_>, from: usize) -> Vec<usize> {
     if argv.len() <= from {
         return Vec::new();
@@ -45,7 +45,8 @@ pub fn of_inner(argv: Argv<'_>, from: usize) -> Vec<usize> {
     found.into_iter().map(|at| at + from).collect()
 }
 
-/// Returns the text of a script and everything after it, if the text has a word that precedes passwords.
+/// Returns the positions of the script body (argument `text`) and all later arguments, if the body contains a keyword
+/// that is normally followed by a password.
 pub fn of_script(argv: Argv<'_>, text: usize) -> Vec<usize> {
     const WORDS: [&str; 3] = ["auth", "auth2", "setuser"];
     let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && !b"-_".contains(byte);
@@ -60,8 +61,8 @@ pub fn of_script(argv: Argv<'_>, text: usize) -> Vec<usize> {
     }
 }
 
-/// Returns the positions of arguments after certain words, which are searched from argument `from` on. The
-/// number is that of arguments after the word.
+/// Returns the positions of the arguments that follow certain keywords, searching from argument `from`. Each entry of
+/// `words` is a keyword and the number of secret arguments after it.
 pub fn after_words(argv: Argv<'_>, from: usize, words: &[(&str, usize)]) -> Vec<usize> {
     let mut found = Vec::new();
     for at in from..argv.len() {

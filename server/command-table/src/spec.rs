@@ -1,4 +1,4 @@
-//! What a command needs to be checked, routed and run: its arity, flags and keys.
+//! The metadata needed to check, route and run a command: its arity, flags and keys.
 
 use crate::secrets::Secrets;
 use protocol::{Argv, Module};
@@ -10,8 +10,8 @@ pub(crate) type Finder = fn(Argv<'_>, &mut dyn FnMut(usize, KeyFlags));
 pub(crate) type VariableFlags = fn(Argv<'_>) -> KeyFlags;
 
 bitflags::bitflags! {
-    /// The flags of a command. The checks before execution look only at them. The upper half does not exist
-    /// in Redis, and COMMAND does not show it.
+    /// Command flags, which alone drive the pre-execution checks. The upper 32 bits are specific to Balas, and COMMAND
+    /// does not show them.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct Flags: u64 {
         const WRITE = 1 << 0;
@@ -72,13 +72,14 @@ bitflags::bitflags! {
         const STARTS_ASKING = 1 << 47;
         /// Its subcommands do not end the effect of CLIENT CACHING.
         const KEEPS_CACHING = 1 << 48;
-        /// Counts the keys of all slots. A script with it needs exclusive access, and beside other threads so does a transaction.
+        /// Counts the keys of all slots. A script that calls it needs exclusive access. So does a transaction, if there
+        /// are other IO threads.
         const COUNTS_KEYS = 1 << 49;
         /// `-@blocking` does not deny it, because it is not in that category in Redis 7 and Balas 0.1.0.
         const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
         /// Can be in the replication stream, but stays out of the AOF.
         const NOT_STORED = 1 << 63;
-        /// Can be in the write log, but changes no data there.
+        /// Can appear in the write log, but changes no data when replayed.
         const LOGGED_WITHOUT_DATA = 1 << 55;
         /// An administrative command that changes nothing, so the audit log does not record it.
         const CHANGES_NOTHING = 1 << 56;
@@ -133,7 +134,7 @@ bitflags::bitflags! {
 impl KeyFlags {
     /// The modes in which a key can change.
     pub const CHANGING: KeyFlags = KeyFlags::RW.union(KeyFlags::OW).union(KeyFlags::RM);
-    /// The operations that need the right to write.
+    /// The operations that need write permission.
     pub const WRITING: KeyFlags = KeyFlags::INSERT.union(KeyFlags::DELETE).union(KeyFlags::UPDATE);
 }
 
@@ -158,7 +159,7 @@ pub enum Group {
     Geo,
     Stream,
     Bitmap,
-    /// The commands that stock servers get from this module.
+    /// Commands that stock servers provide through this module.
     Module(Module),
 }
 
@@ -177,11 +178,11 @@ pub enum Begin {
     Unknown,
 }
 
-/// The arguments after the beginning that are keys.
+/// Selects which arguments are keys, starting at the [`Begin`] position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Find {
-    /// Every `step`th argument up to `last`, which is relative to the beginning, or to the end if it is
-    /// negative. If `limit` is greater than 1, only this fraction of the arguments.
+    /// Every `step`th argument up to `last`, which is relative to the start position, or to the end if negative. If
+    /// `limit` is greater than 1, only the first `1/limit` of the remaining arguments are considered.
     Range {
         last: i32,
         step: usize,
@@ -313,15 +314,15 @@ impl ChannelSpec {
 /// The databases that a command uses, for the ACL. A command with keys also uses the selected one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DatabaseSpec {
-    /// The selected one, if the command reads or writes data.
+    /// The selected database, if the command reads or writes data.
     Selected,
-    /// The first argument, which becomes the selected one.
+    /// The database named by the first argument, which the command selects.
     Selects,
     /// The arguments at these positions.
     Arguments(&'static [usize]),
     /// The argument after each occurrence of this word. The search begins at this position.
     Keyword(&'static str, usize),
-    /// Database 0, whichever is selected.
+    /// Database 0, regardless of which one is selected.
     First,
     All,
 }
@@ -332,11 +333,12 @@ pub struct BadKeys;
 
 /// The definition of a command, without its handler and its documentation.
 pub struct Spec {
-    /// In lower case. For a subcommand, only its own part.
+    /// The lowercase name. A subcommand's name does not include its container.
     pub name: &'static str,
     /// The number of arguments, including the name. A negative number is a minimum.
     pub arity: i32,
-    /// A word that the newest servers accept beyond a fixed arity. Any other one gets the error of the older servers.
+    /// An option that newer stock servers accept beyond the fixed arity. Any other extra argument gets the arity error,
+    /// as on older servers.
     pub extra_option: Option<&'static str>,
     pub flags: Flags,
     pub keys: &'static [KeySpec],
@@ -345,7 +347,7 @@ pub struct Spec {
     /// The finder returns all keys. The key specs are only for COMMAND.
     pub(crate) finds_all: bool,
     pub variable_flags: Option<VariableFlags>,
-    /// How the command uses keys that it does not name. Its user needs these rights for all keys.
+    /// How the command accesses keys that it does not name. The user needs these permissions on all keys.
     pub all_keys: Option<KeyFlags>,
     pub channels: Option<ChannelSpec>,
     pub databases: DatabaseSpec,
@@ -420,8 +422,8 @@ impl Spec {
         may_change && (categories.intersects(Acl::ADMIN | Acl::DANGEROUS | Acl::WRITE) || stops_script)
     }
 
-    /// Returns the categories whose removal denies the command. `-@write` denies each change of an index, also those that
-    /// `+@write` does not allow.
+    /// Returns the categories for which a `-@category` rule denies the command. `-@write` denies every command that
+    /// changes an index, even those that `+@write` does not allow.
     pub fn denying_categories(&self) -> Acl {
         let mut categories = self.acl_categories();
         if self.flags.contains(Flags::WRITE) {
@@ -450,7 +452,7 @@ impl Spec {
         add(has(Flags::READONLY) && !self.acl.contains(Acl::SCRIPTING), Acl::READ);
         add(has(Flags::ADMIN), Acl::ADMIN | Acl::DANGEROUS);
         add(has(Flags::PUBSUB), Acl::PUBSUB);
-        // The command of a module is fast only if its row names this category, and is never slow.
+        // A module command is in @fast only if its row says so, and is never in @slow.
         let is_built_in = self.group.module().is_none();
         add(has(Flags::FAST) && is_built_in, Acl::FAST);
         add(has(Flags::BLOCKING), Acl::BLOCKING);

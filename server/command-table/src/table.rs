@@ -12,9 +12,9 @@ use std::sync::OnceLock;
 pub struct Command {
     pub spec: &'static Spec,
     pub docs: &'static Docs,
-    /// The name that clients use. It differs from that in the row after `rename-command`.
+    /// The name that clients use, after applying `rename-command`.
     pub name: Box<str>,
-    /// The original name, for subcommands like `config|get`.
+    /// The original name. A subcommand includes its container, as in `config|get`.
     pub full_name: String,
     /// The index in per-command statistics.
     pub id: usize,
@@ -27,7 +27,7 @@ pub struct Command {
     folded: Option<u64>,
 }
 
-/// Converts a name of up to eight letters to a number that does not depend on upper and lower case.
+/// Packs a name of up to eight letters into a case-insensitive integer key.
 #[inline]
 fn fold(name: &[u8]) -> Option<u64> {
     const CASE: u8 = 0x20;
@@ -107,7 +107,7 @@ pub struct CommandTable {
 /// Longer names need an allocation for the lookup. Only `rename-command` creates them.
 pub const SHORT_NAME_MAX: usize = 32;
 
-/// What the process does. It determines which commands exist.
+/// Whether the process is a server or a Sentinel, which determines the available commands.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Mode {
     #[default]
@@ -180,9 +180,11 @@ impl CommandTable {
         self.commands.iter().find(|command| command.spec.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Finds a command of the AOF or of the master's stream by its original name. Servers log DEL, SELECT and others
-    /// under these names, whatever `rename-command` says. Scripts and administration stay hidden, because no server
-    /// logs them, except for the scripts of wrapped commands. Redis logs the writes of its search module as `_FT.…`.
+    /// Finds a command from the AOF or the replication stream by its original name. Servers log DEL, SELECT and others
+    /// under their original names regardless of `rename-command`.
+    ///
+    /// Scripting and administrative commands are not returned, because no server logs them. The exception is an EVAL
+    /// that wraps a logged command. Redis logs the writes of its search module as `_FT.…`.
     #[cold]
     pub fn find_logged(&self, argv: Argv<'_>) -> Option<&Command> {
         let name = argv.name();
@@ -210,7 +212,7 @@ impl CommandTable {
         self.commands.iter().filter(|command| !command.name.is_empty())
     }
 
-    /// Returns the number of IDs ([`Command::id`]). Commands that this process does not have keep theirs.
+    /// Returns the number of IDs ([`Command::id`]), including commands that are unavailable in this mode.
     pub fn id_count(&self) -> usize {
         self.count
     }
@@ -273,7 +275,7 @@ pub fn prepare(mode: Mode, renames: &[Rename]) -> Result<(), String> {
     CHANGES.set((mode, renames.to_vec())).map_err(|_| "rename-command comes too late".to_owned())
 }
 
-/// Whether a command has this name in lower case, before any is renamed.
+/// Whether `name` is the original, lowercase name of a command.
 pub fn is_command(name: &str) -> bool {
     registered().iter().any(|entry| entry.spec.name == name)
 }

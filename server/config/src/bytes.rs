@@ -1,18 +1,18 @@
 //! Stores values that are not UTF-8, such as a password in Latin-1, as text without losing a byte.
 //!
-//! Each byte that does not belong to a valid character becomes a character in a private range of Unicode.
-//! Characters that are already in this range are split into bytes in the same way, so each text stands for
-//! exactly one sequence of bytes.
+//! Each invalid byte is escaped as a Unicode private-use character. Characters that are already in that range are
+//! escaped byte by byte too, so the conversion is reversible.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-/// The character for byte 0. Those for the other bytes follow.
+/// Byte `b` is escaped as the code point `FIRST + b`.
 const FIRST: u32 = 0x10_FF00;
 
-/// ASCII is always valid. So no character stands for a line break or a separator, whoever has made the text.
+/// Returns the byte that `c` escapes. ASCII is never escaped, so even crafted text cannot hide a line break or
+/// separator.
 fn stands_for_byte(c: char) -> Option<u8> {
     u8::try_from(u32::from(c).wrapping_sub(FIRST)).ok().filter(|byte| !byte.is_ascii())
 }
@@ -21,7 +21,7 @@ fn push_bytes(text: &mut String, bytes: &[u8]) {
     text.extend(bytes.iter().filter_map(|&byte| char::from_u32(FIRST + u32::from(byte))));
 }
 
-/// Returns the text that stands for `bytes`. For UTF-8, it is the same text.
+/// Converts bytes to text, escaping invalid UTF-8.
 pub fn text_of(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -36,7 +36,7 @@ pub fn text_of(bytes: &[u8]) -> String {
     text
 }
 
-/// Returns the bytes that `text` stands for.
+/// Returns the original bytes. This is the inverse of [`text_of`].
 pub fn bytes_of(text: &str) -> Cow<'_, [u8]> {
     if !text.chars().any(|c| stands_for_byte(c).is_some()) {
         return text.as_bytes().into();
@@ -51,7 +51,7 @@ pub fn bytes_of(text: &str) -> Cow<'_, [u8]> {
     bytes.into()
 }
 
-/// Returns the path that `text` stands for.
+/// Like [`bytes_of`], but returns a path.
 pub fn path_of(text: &str) -> PathBuf {
     OsStr::from_bytes(&bytes_of(text)).into()
 }

@@ -1,7 +1,7 @@
-//! The memory that the process may use: that of the machine, and the limits of its control groups (cgroups 1 and 2).
+//! The memory available to the process: the machine's RAM and the cgroup limits (v1 and v2).
 //!
-//! A limit applies to a group together with all groups below it. So each group from that of the process up to the top
-//! counts, as far as the mount shows them. Limits can change while the process runs.
+//! A limit covers a cgroup and all its descendants, so the process's cgroup and every visible ancestor are checked.
+//! Limits can change while the process runs.
 
 use platform::kernel_file::{CGROUPS, MOUNTS};
 use std::fs::read_to_string;
@@ -12,7 +12,7 @@ use std::sync::{LazyLock, OnceLock};
 /// The control groups of a process.
 pub struct Container {
     version: &'static Version,
-    /// The folder of the process's group, then those of its ancestors.
+    /// The directories of the process's cgroup and its ancestors, innermost first.
     groups: Vec<PathBuf>,
     machine_bytes: u64,
     /// The smallest limit at the last reading, or 0.
@@ -23,20 +23,20 @@ pub struct Container {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Group {
     pub limit_bytes: u64,
-    /// What all of its processes use, without the caches that the kernel frees before it kills one.
+    /// The memory used by all of the group's processes, excluding caches that the kernel reclaims before an OOM kill.
     pub occupied_bytes: u64,
 }
 
-/// The names in a version of cgroups.
+/// The file and field names for one cgroup version.
 struct Version {
     /// Beyond one of these limits, the kernel kills or slows down the processes.
     limit_files: &'static [&'static str],
     usage_file: &'static str,
-    /// The line of `memory.stat` with the smallest limit of all ancestors, also of those that the mount hides.
+    /// The `memory.stat` field with the smallest limit of all ancestors, including any that the mount hides.
     inherited_limit: Option<&'static str>,
-    /// The lines of `memory.stat` with caches. Files in a tmpfs are not among them.
+    /// The `memory.stat` fields that count reclaimable caches. These exclude tmpfs files.
     reclaimable: &'static [&'static str],
-    /// The file with the kernel's memory, if `memory.stat` lacks it. Most of this is the cache of file names.
+    /// The file that reports kernel memory, if `memory.stat` does not. Most of that memory is the dentry cache.
     kernel_file: Option<&'static str>,
 }
 
@@ -57,7 +57,7 @@ const V2: Version = Version {
 };
 
 impl Container {
-    /// Returns the groups in which this process was when it first asked.
+    /// Returns this process's cgroups, as detected on the first call.
     pub fn own() -> &'static Container {
         static OWN: LazyLock<Container> = LazyLock::new(|| {
             let [memberships, mounts] = [CGROUPS, MOUNTS].map(|file| file.read().unwrap_or_default());
@@ -83,8 +83,8 @@ impl Container {
         Container { version, groups, machine_bytes, last_limit_bytes: AtomicU64::new(0) }
     }
 
-    /// Reads the groups whose limit is at most the machine's memory, which lxcfs replaces with the limit. `None` if files cannot
-    /// be read at the moment, for example because all file descriptors are in use.
+    /// Reads the groups whose limit is at most the machine's memory. The two can be equal, because lxcfs reports the
+    /// limit as the machine's memory. Returns `None` on a temporary error, such as running out of file descriptors.
     pub fn limited_groups(&self) -> Option<Vec<Group>> {
         let mut limited = Vec::new();
         for (depth, folder) in self.groups.iter().enumerate() {
@@ -129,7 +129,7 @@ impl Container {
     }
 }
 
-/// Reads a file of a group. It is empty if it does not exist, as for a group without the controller.
+/// Reads a cgroup file. A missing or forbidden file reads as empty, for example if the group has no memory controller.
 fn read_file(folder: &Path, name: &str) -> Option<String> {
     use std::io::ErrorKind::{NotFound, PermissionDenied};
     match read_to_string(folder.join(name)) {
@@ -142,8 +142,8 @@ fn figure(stat: &str, name: &str) -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// Returns the folders of a group and its ancestors, in the last mount that contains the group and whose file system type
-/// and options fit.
+/// Returns the directories of a cgroup and its ancestors. Uses the last mount that contains the group, and whose type
+/// and options satisfy `fits`.
 fn folders(group: &str, mounts: &str, fits: impl Fn(&str, &str) -> bool) -> Option<Vec<PathBuf>> {
     mounts.lines().rev().find_map(|line| {
         let (place, system) = line.split_once(" - ")?;
@@ -166,7 +166,7 @@ fn unescape(path: &str) -> String {
 
 /// Returns the size of the machine's memory, or 0 if `/proc` cannot be read.
 pub fn system_memory_bytes() -> u64 {
-    // The kernel needs longer for this file than INFO for everything else.
+    // Cached, because reading this file takes longer than the rest of INFO.
     static BYTES: OnceLock<u64> = OnceLock::new();
     *BYTES.get_or_init(|| platform::server::total_memory_bytes().unwrap_or(0))
 }

@@ -50,7 +50,7 @@ pub(crate) fn client_output_buffer_limit(words: &[String], old: &str) -> Parsed 
         };
         let fault =
             || "Error in hard, soft or soft_seconds setting in buffer limit configuration.".to_owned();
-        // A number that does not fit is negative.
+        // `memory` returns a negative number on overflow.
         let bytes =
             |word| memory(word).map(|bytes| if bytes < 0 { i64::MAX } else { bytes }).ok_or_else(fault);
         let (hard, soft) = (bytes(quad[1])?, bytes(quad[2])?);
@@ -70,7 +70,7 @@ pub(crate) fn peer_names(words: &[String], _old: &str) -> Parsed {
     Ok(words.concat())
 }
 
-/// A level in Redis, and a word in Valkey.
+/// Accepts a numeric level, as in Redis, or a keyword, as in Valkey.
 pub(crate) fn repl_compression(words: &[String], _old: &str) -> Parsed {
     let word = words.concat().to_ascii_lowercase();
     match ["no", "yes", "lz4", "zstd"].contains(&&*word) || matches!(parse_i64(word.as_bytes()), Some(0..=22))
@@ -143,7 +143,7 @@ pub(crate) fn dir(words: &[String], _old: &str) -> Parsed {
     Ok(text_of(path.as_os_str().as_encoded_bytes()))
 }
 
-/// Parses a file name without a directory. Errors name the parameter `what`, and the `kind` of name.
+/// Parses a file name without a directory. `what` and `kind` are used in error messages.
 fn file_name(words: &[String], what: &str, kind: &str, may_be_empty: bool) -> Parsed {
     let [name] = words else { return Err("wrong number of arguments".into()) };
     if name.is_empty() && !may_be_empty {
@@ -237,7 +237,7 @@ pub(crate) fn shutdown_flags(words: &[String], _old: &str) -> Parsed {
     const CHOICES: [&str; 7] = ["default", "save", "nosave", "now", "force", "safe", "failover"];
     let words: Vec<String> = split(words).into_iter().map(str::to_ascii_lowercase).collect();
     if words.is_empty() || words.iter().any(|word| !CHOICES.contains(&word.as_str())) {
-        // The text is that of Redis, which has neither `safe` nor `failover`.
+        // Match Redis' error message, which lists neither `safe` nor `failover`.
         return Err(format!("argument(s) must be one of the following: {}", CHOICES[..5].join(", ")));
     }
     let has = |word: &str| words.iter().any(|w| w == word);

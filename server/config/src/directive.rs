@@ -1,4 +1,4 @@
-//! The rows of the table as the manual shows them.
+//! Directive metadata for the generated reference.
 
 use crate::params::{DESCRIPTIONS, FIELDS, PARAMS};
 use crate::value::Param;
@@ -10,7 +10,7 @@ pub struct Directive {
     pub effect: Effect,
 }
 
-/// What happens with a value other than the default.
+/// How the server treats a non-default value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     Applied,

@@ -22,7 +22,7 @@ bitflags::bitflags! {
         const NEW = 1 << 13;
         const OVERWRITTEN = 1 << 14;
         const TYPE_CHANGED = 1 << 15;
-        /// There are no such events, because there are no arrays.
+        /// Accepted but never published, because the array type is not supported.
         const ARRAY = 1 << 16;
         /// The four kinds of channels for events that name the fields of a hash.
         const SUBKEYSPACE = 1 << 17;
@@ -31,7 +31,7 @@ bitflags::bitflags! {
         const SUBKEYSPACE_EVENT = 1 << 20;
         const FIELD_CHANNELS = Self::SUBKEYSPACE.bits() | Self::SUBKEYEVENT.bits() | Self::SUBKEYSPACE_ITEM.bits()
             | Self::SUBKEYSPACE_EVENT.bits();
-        /// What `A` stands for: all classes of events but key misses, and new, overwritten and retyped keys.
+        /// The `A` alias: all event classes except key misses and new, overwritten and retyped keys.
         const ALL = Self::GENERIC.bits() | Self::STRING.bits() | Self::LIST.bits() | Self::SET.bits()
             | Self::HASH.bits() | Self::ZSET.bits() | Self::EXPIRED.bits() | Self::EVICTED.bits()
             | Self::STREAM.bits() | Self::MODULE.bits();
@@ -70,7 +70,7 @@ impl Classes {
         self.intersects(Classes::FIELD_CHANNELS) && self.contains(Classes::HASH)
     }
 
-    /// `None` when a letter is no class.
+    /// Parses a string of class letters. Returns `None` if a letter is unknown.
     pub fn parse(text: &str) -> Option<Classes> {
         text.chars().try_fold(Classes::empty(), |classes, c| {
             let class = match c {

@@ -6,13 +6,13 @@ use crate::value::Value;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// The type of a field.
+/// A type that can be used for a `Settings` field.
 pub(crate) trait Field {
-    /// Converts a value that its parameter has accepted. Panics if a row has a field of the wrong type.
+    /// Converts a validated value. Panics if the directive table declares the wrong field type.
     fn of(value: &Value) -> Self;
 }
 
-/// The type of a field whose parameter is one of a few words.
+/// A field type whose parameter accepts one of a fixed set of keywords.
 pub(crate) trait Choice: Copy + 'static {
     /// The words, in the order in which errors list them.
     const NAMES: &[&str];
@@ -31,7 +31,7 @@ macro_rules! choices {
 }
 pub(crate) use choices;
 
-/// Defines enums that implement [`Choice`]. Each variant is followed by the words that stand for it.
+/// Defines enums that implement [`Choice`]. Each variant is followed by its keywords.
 macro_rules! choice_enums {
     ($(
         $(#[$doc:meta])*

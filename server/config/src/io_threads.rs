@@ -8,7 +8,7 @@ use threads::MAX_IO_THREADS;
 
 pub(crate) const AUTO: &str = "auto";
 
-/// The cores that the process may use, by its affinity and the CPU quota of its cgroup.
+/// The number of cores available to the process, given its affinity and cgroup CPU quota.
 static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
@@ -36,7 +36,7 @@ impl Field for IoThreads {
     }
 }
 
-/// Accepts the numbers that Valkey accepts. Those above the maximum become the maximum.
+/// Accepts the same range as Valkey, and clamps the value to `MAX_IO_THREADS`.
 pub(crate) fn parse(words: &[String], _old: &str) -> Result<String, String> {
     if matches!(words, [word] if word.eq_ignore_ascii_case(AUTO)) {
         return Ok(AUTO.to_owned());

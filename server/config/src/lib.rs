@@ -1,5 +1,5 @@
-//! Configuration. The table has one row for each parameter. Files, CONFIG GET, SET and REWRITE are based on
-//! it.
+//! Server configuration: redis.conf parsing, and CONFIG GET, SET and REWRITE. All are driven by one table, with one row
+//! per parameter. Start with [`Config`], which holds the current configuration.
 //!
 //! Three layers, each an immutable value:
 //! - [`params::PARAMS`], the table: what parameters exist, their types, defaults, fields and reactions;
@@ -65,10 +65,10 @@ use value::Value;
 #[derive(Clone)]
 pub struct Values {
     rows: Vec<Value>,
-    /// The rows that begin with another value than their default.
+    /// Initial values that override the defaults for this process, by row.
     presets: HashMap<usize, Value>,
-    /// The identity that the name of the program or the command line has chosen. CONFIG REWRITE does not save it,
-    /// because no stock server could read the file then.
+    /// The identity selected by the program name or the command line. CONFIG REWRITE does not save it, because stock
+    /// servers could then not read the file.
     given_identity: Identity,
     pub included: Included,
     pub arguments: Arguments,
@@ -76,7 +76,7 @@ pub struct Values {
     pub loads_valkey_json: bool,
 }
 
-/// What the command line and standard input have set. At the next start, they override what CONFIG REWRITE has saved.
+/// The directives set on the command line or standard input. After a restart, they override what CONFIG REWRITE saved.
 #[derive(Clone, Default)]
 pub struct Arguments {
     pub rows: BTreeSet<usize>,
@@ -84,7 +84,7 @@ pub struct Arguments {
     pub acl_names: Vec<String>,
 }
 
-/// What the included files of redis.conf have set. CONFIG REWRITE does not change them, so it must override them.
+/// The directives set in included files. CONFIG REWRITE does not edit those files, so it must override their values.
 #[derive(Clone, Default)]
 pub struct Included {
     /// The value of each row after the last included line that sets it.
@@ -118,7 +118,8 @@ impl Values {
         Ok(())
     }
 
-    /// Replaces the default of a row for this process. If the row gets the usual default again, CONFIG REWRITE saves it.
+    /// Overrides a parameter's default for this process. If the parameter is later set to the regular default, CONFIG
+    /// REWRITE saves that explicitly.
     pub fn preset(&mut self, name: &str, word: &str) {
         let row = row_of(name).expect("in the table");
         self.set(row, &[word.to_owned()]).expect("a valid value");
@@ -129,13 +130,13 @@ impl Values {
         Field::of(&self.rows[identity_row()])
     }
 
-    /// Sets the identity that the name of the program or the command line chooses.
+    /// Sets the identity selected by the program name or the command line.
     pub fn start_as(&mut self, identity: Identity) {
         self.given_identity = identity;
         self.rows[identity_row()] = Value::Text(identity.name().into());
     }
 
-    /// Gives the defaults of the identity to all rows that the configuration has not set.
+    /// Applies the current identity's defaults to all rows that were not set explicitly.
     pub fn adopt_defaults(&mut self, is_set: impl Fn(usize) -> bool) {
         for row in (0..PARAMS.len()).filter(|&row| !is_set(row)) {
             if self.rows[row] == PARAMS[row].default_value() {
@@ -144,7 +145,7 @@ impl Values {
         }
     }
 
-    /// Returns the value that a row would get at the next start without a line in the file.
+    /// Returns the value that a row would have after a restart if the file did not set it.
     fn default_of(&self, row: usize) -> Value {
         if row == identity_row() {
             return Value::Text(self.given_identity.name().into());
@@ -152,7 +153,8 @@ impl Values {
         PARAMS[row].default_of(self.identity())
     }
 
-    /// Returns the directives without effect that can matter, and differ from `old` and from their defaults.
+    /// Returns the ignored directives that deserve a warning: they are not marked harmless, and differ from both `old`
+    /// and their defaults.
     pub fn ignored(&self, old: &Values) -> Vec<&'static str> {
         let is_ignored = |&row: &usize| {
             let (param, value) = (&PARAMS[row], &self.rows[row]);
@@ -177,13 +179,13 @@ impl Values {
         }
     }
 
-    /// Returns what must be done if these values replace `old`.
+    /// Returns the actions needed to apply the changes from `old` to these values.
     pub fn reactions_since(&self, old: &Values) -> BTreeSet<Reaction> {
         let changed = (0..PARAMS.len()).filter(|&row| self.rows[row] != old.rows[row]);
         changed.flat_map(|row| PARAMS[row].on_change).copied().collect()
     }
 
-    /// Returns the value of a parameter that is a text.
+    /// Returns the value of a string parameter.
     pub fn text(&self, name: &str) -> &str {
         self.rows[row_of(name).unwrap_or_else(|| panic!("no parameter named {name}"))].text()
     }
@@ -199,7 +201,7 @@ fn identity_row() -> usize {
     row_of("server-identity").expect("in the table")
 }
 
-/// Finds the row of a parameter by its name or its alias, in any case.
+/// Finds a parameter's row by name or alias, ignoring case.
 pub fn row_of(name: &str) -> Option<usize> {
     static ROWS: LazyLock<HashMap<&str, usize>> = LazyLock::new(|| {
         let names = |(row, param): (usize, &Param)| {
@@ -210,18 +212,18 @@ pub fn row_of(name: &str) -> Option<usize> {
     ROWS.get(name).or_else(|| ROWS.get(&*name.to_ascii_lowercase())).copied()
 }
 
-/// The present configuration of the server.
+/// The server's current configuration.
 pub struct Config {
     settings: ArcSwap<Settings>,
     values: Mutex<Values>,
-    /// The value that each row gets at the next start, unless the file is edited.
+    /// The value that each row will have after a restart, unless the file is edited.
     saved: Mutex<Vec<Value>>,
     /// The file the server was started with, for CONFIG REWRITE.
     pub file: Option<PathBuf>,
     pub is_sentinel: bool,
-    /// The process only rehearses a start, beside a server that may be running. It must not write or lock any file.
+    /// Whether this is a dry run of startup. A real server may be running, so no file may be written or locked.
     pub is_check: bool,
-    /// What DEBUG has switched.
+    /// Test switches set by DEBUG.
     pub switches: switches::Switches,
 }
 
@@ -250,7 +252,7 @@ impl Config {
 
     /// Returns the directives whose changes a restart would lose.
     pub fn unsaved(&self) -> Vec<&'static str> {
-        // The first two change without CONFIG SET. The password is a part of the user `default`.
+        // `dir` and `replicaof` can change without CONFIG SET, and `requirepass` belongs to the `default` user.
         const IGNORED: [&str; 3] = ["dir", "replicaof", "requirepass"];
         let (values, saved) = (self.values.lock(), self.saved.lock());
         let differs = |&row: &usize| {
@@ -270,12 +272,12 @@ impl Config {
         }
     }
 
-    /// Returns the present settings.
+    /// Returns the current settings.
     pub fn settings(&self) -> Guard<Arc<Settings>> {
         self.settings.load()
     }
 
-    /// As [`Config::settings`], to be kept for longer.
+    /// Like [`Config::settings`], but returns an `Arc` that can be held for a long time.
     pub fn settings_shared(&self) -> Arc<Settings> {
         self.settings.load_full()
     }
@@ -284,7 +286,7 @@ impl Config {
         self.values.lock().clone()
     }
 
-    /// Whether a row has the value that `word` stands for.
+    /// Whether `word` parses to the row's current value.
     pub fn has(&self, row: usize, word: String) -> bool {
         let present = self.values.lock().get(row).clone();
         PARAMS[row].parse(&[word], &present) == Ok(present)
@@ -293,13 +295,13 @@ impl Config {
     /// Returns the value of one row as CONFIG GET shows it.
     pub fn text_of(&self, row: usize) -> String {
         if PARAMS[row].name == "io-threads" {
-            // Tools expect a number, also for `auto`.
+            // Tools expect a number, even for `auto`.
             return self.settings().io_threads.max.to_string();
         }
         self.values.lock().get(row).to_text(&PARAMS[row])
     }
 
-    /// Sets `replicaof` to the present master, for CONFIG GET and CONFIG REWRITE.
+    /// Sets `replicaof` to the current master, for CONFIG GET and CONFIG REWRITE.
     pub fn note_master(&self, proof: ExclusiveProof<'_>, master: Option<(&str, u16)>) {
         let text = master.map_or_else(String::new, |(host, port)| format!("{host} {port}"));
         let mut values = self.values();
@@ -310,8 +312,7 @@ impl Config {
         }
     }
 
-    /// Sets `dir` to the present working directory, for CONFIG GET and CONFIG REWRITE. It may have been
-    /// renamed.
+    /// Updates `dir` for CONFIG GET and CONFIG REWRITE, because the working directory may have been renamed.
     pub fn note_dir(&self) {
         let Ok(dir) = std::env::current_dir() else { return };
         let mut values = self.values();
@@ -321,7 +322,7 @@ impl Config {
         }
     }
 
-    /// Returns the percentage, if `maxmemory` is one.
+    /// Returns `maxmemory` as a percentage, if it was configured that way.
     pub fn maxmemory_percent(&self) -> Option<u8> {
         match *self.values.lock().get(row_of("maxmemory").expect("in the table")) {
             Value::Share { percent, .. } => Some(percent),
@@ -329,7 +330,7 @@ impl Config {
         }
     }
 
-    /// Applies percentages such as `maxmemory 75%` to a new amount of memory that the process may use.
+    /// Recomputes percentages such as `maxmemory 75%` after the available memory has changed.
     pub fn note_usable_memory(&self, proof: ExclusiveProof<'_>, whole_bytes: u64) {
         let mut values = self.values();
         for value in &mut values.rows {

@@ -8,10 +8,9 @@
 //!     tcp_keepalive_seconds: u64;                   its field of `Settings`
 //! ```
 //!
-//! A parameter without a field has no effect here. It is accepted, stored and shown, and the log warns of any value but
-//! its default, unless the row says `harmless`. Most others need no
-//! [`Reaction`](super::Reaction), because their field is read at each use. The cluster gets its settings
-//! after every CONFIG SET.
+//! A parameter without a field has no effect in Balas. It is accepted, stored and shown, but a non-default value logs a
+//! warning unless the row is marked `harmless`. Most other parameters need no [`Reaction`](super::Reaction), because
+//! their field is read on every use. The cluster receives its settings after every CONFIG SET.
 //!
 //! Names, ranges and defaults are those of Redis, except that defragmentation has other defaults. CONFIG REWRITE
 //! writes the name, not the alias, so the name is the one that most servers read. CONFIG GET with a pattern shows what
@@ -52,11 +51,11 @@ table! {
         limits: keyspace::types::Limits,
         /// The memory that all clients together may use; 0 for no limit.
         client_memory_limit_bytes: u64,
-        /// The same for the scripts that EVAL has cached.
+        /// The memory limit for scripts cached by EVAL; 0 for no limit.
         script_memory_limit_bytes: u64,
-        /// A command whose request and reply are smaller together belongs in no log of large commands.
+        /// A command whose request and reply total less than this cannot qualify for either size-based COMMANDLOG.
         large_command_bytes: usize,
-        /// The same, but 0 if each command must be counted for its slot.
+        /// Equal to `large_command_bytes`, or 0 if CLUSTER SLOT-STATS needs every command's size.
         recorded_from_bytes: usize,
     }
 

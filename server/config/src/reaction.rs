@@ -1,36 +1,36 @@
-//! What must be done when a parameter changes.
+//! The actions that apply a parameter change at runtime.
 
-/// A step of CONFIG SET. It runs once, if a parameter whose row names it has changed. Steps run in this
-/// order. `server/commands/src/admin/config/apply.rs` performs them.
+/// An action that CONFIG SET runs once if any parameter that lists it has changed. Actions run in declaration order,
+/// and are implemented in `server/commands/src/admin/config/apply.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reaction {
     /// Reads the certificates and keys again.
     ReloadTls,
     /// Closes the listening sockets, and opens new ones.
     Listen,
-    /// The same for the HTTP port.
+    /// Like `Listen`, for the HTTP port.
     ListenHttp,
     SetKeepalive,
-    /// Also ends the AOF in the old folder, so it needs `SwitchAof`.
+    /// Also closes the AOF in the old directory, so it must be combined with `SwitchAof`.
     ChangeDirectory,
     RaiseOpenFiles,
-    /// Starts the eviction if more memory is used than allowed.
+    /// Starts eviction if memory usage exceeds the limit.
     CheckMemory,
     SwitchCompression,
     OpenAuditLog,
     SetIdentity,
-    /// Sets the level and the format of the log, and what it hides.
+    /// Applies the log level, format and redaction settings.
     ConfigureLog,
     SetTitle,
     AdjustOomScore,
     TrackLatency,
     CountGoodReplicas,
-    /// Starts or ends the AOF.
+    /// Enables or disables the AOF.
     SwitchAof,
     ChangeFsync,
-    /// Applies the rules of synchronous replication again.
+    /// Re-evaluates the synchronous replication rules.
     ReviewCommits,
     ResizeBacklog,
-    /// Replaces the passwords of the default user. It is the last one, because it cannot be reverted.
+    /// Replaces the default user's passwords. This runs last, because it cannot be rolled back.
     SetDefaultPassword,
 }

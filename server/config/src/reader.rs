@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 /// The maximum nesting of `include`.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
-/// The part of the configuration that a directive is in.
+/// Where a directive came from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     File,
-    /// The end of the file, which CONFIG REWRITE has added.
+    /// The section that CONFIG REWRITE appended to the file.
     Generated,
-    /// The number is the depth.
+    /// An included file, with its nesting depth.
     Included(usize),
     /// Standard input or the command line.
     Arguments,
@@ -37,17 +37,18 @@ pub enum Location {
     Source(String),
     Line {
         source: String,
-        /// From 1.
+        /// The 1-based line number.
         number: usize,
-        /// With passwords, which errors do not show.
+        /// The raw line. It may contain passwords, which error messages must hide.
         line: Vec<u8>,
     },
-    /// Each line is valid, but not all of them together, or not on this machine.
+    /// The configuration as a whole: the lines are valid individually, but conflict or cannot be applied on this
+    /// machine.
     Whole,
 }
 
 impl Location {
-    /// Describes a valid line that probably does not mean what it seems to mean.
+    /// Returns a warning if the line is valid but probably a mistake, for example because of typographic quotes.
     pub fn warning(&self) -> Option<String> {
         let Location::Line { source, number, line } = self else { return None };
         let pitfall =
@@ -56,21 +57,21 @@ impl Location {
     }
 }
 
-/// A source or a directive that is invalid.
+/// An unreadable source or an invalid directive.
 pub struct Fault {
     pub place: Location,
     pub reason: String,
 }
 
-/// Receives the directives of a configuration in their order.
+/// Receives a configuration's directives in order.
 pub trait Reader {
     /// Returns the value that `dir` has so far.
     fn dir(&self) -> &str;
 
-    /// Takes a directive other than `include`. It has at least one word.
+    /// Handles a directive other than `include`. `words` is never empty.
     fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String>;
 
-    /// Returns a path relative to the `dir` that has been set so far. Redis changes to this directory at once.
+    /// Resolves `path` against the latest `dir` directive, because Redis changes directory as soon as it parses one.
     fn in_dir(&self, path: &str) -> String {
         let dir = self.dir();
         if dir == "." || path.starts_with('/') { path.to_owned() } else { format!("{dir}/{path}") }
@@ -86,7 +87,7 @@ pub trait Reader {
         self.read_lines(&text, &source, origin)
     }
 
-    /// Reads the content of a file. Errors call it `source`.
+    /// Parses a file's contents. `source` names the file in error messages.
     fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), Fault> {
         let text = text_file::decode(text, Syntax::Directives).map_err(|error| Fault {
             place: Location::Source(source.to_owned()),
@@ -149,8 +150,8 @@ impl Values {
     }
 }
 
-/// Splits a directive that is given in one argument. Its words may have quotes of their own: `--save "''"`
-/// removes all save points.
+/// Splits a multi-word value that was passed as one argument. The words may themselves be quoted: `--save "''"` removes
+/// all save points.
 fn split_again(arg: &str) -> Vec<String> {
     match split_quoted(&bytes_of(arg)) {
         Some(words) if !words.is_empty() => words.as_argv().iter().map(text_of).collect(),
@@ -158,7 +159,7 @@ fn split_again(arg: &str) -> Vec<String> {
     }
 }
 
-/// Whether `args` are save points that are all among the save points `known`.
+/// Whether every save point in `args` is already in `known`.
 fn has_save_points(known: &str, args: &[String]) -> bool {
     let words: Vec<&str> = args.iter().flat_map(|arg| arg.split_ascii_whitespace()).collect();
     let known: Vec<&str> = known.split_ascii_whitespace().collect();

@@ -1,4 +1,4 @@
-//! The names that FT.CONFIG and the arguments of `loadmodule` have for the directives of search.
+//! Maps the option names used by FT.CONFIG and `loadmodule` to the `search-*` directives.
 
 pub const SEARCH_OPTIONS: &[(&str, &str)] = &[
     ("TIMEOUT", "search-timeout"),

@@ -1,4 +1,4 @@
-//! Makes [`Settings`] from the rows of the table.
+//! Generates [`Settings`] from the parameter table.
 
 use crate::Values;
 use crate::params::Settings;
@@ -25,7 +25,7 @@ macro_rules! table {
         /// All parameters, in the order in which CONFIG GET shows them and CONFIG REWRITE appends them.
         pub const PARAMS: &[Param] = &[$(Param::$kind $arguments $(.$method $method_arguments)*),*];
 
-        /// The description of each row. It is no part of `PARAMS`, because only the manual needs it.
+        /// The description of each row. Kept out of `PARAMS`, because only the manual needs it.
         pub(crate) const DESCRIPTIONS: &[&str] = &[$(concat!($($description),+)),*];
 
         /// The field of each row, if it has one.
@@ -33,7 +33,7 @@ macro_rules! table {
 
         /// The settings that the server reads.
         ///
-        /// Without `Debug`, because a panic message must not contain passwords.
+        /// This type deliberately lacks `Debug`, so that passwords cannot end up in a panic message.
         #[derive(Clone)]
         pub struct Settings {
             $($(#[$shared_doc])* pub $shared: $shared_type,)*
@@ -41,7 +41,7 @@ macro_rules! table {
         }
 
         impl Settings {
-            /// Converts one value for each row.
+            /// Builds the settings from one value per table row.
             pub(crate) fn from_rows(rows: &[super::Value]) -> Settings {
                 let mut rows = rows.iter();
                 $(#[allow(unused_mut)] let mut $shared = <$shared_type>::default();)*
@@ -74,7 +74,7 @@ impl Settings {
         settings
     }
 
-    /// Returns a directive that the others do not allow, and the reason.
+    /// Returns a directive that conflicts with other settings, and the reason.
     pub fn conflict(&self) -> Option<(&'static str, &'static str)> {
         (self.cluster_enabled && self.cluster_bus_needs_tls && !self.tls.cluster).then_some((
             "cluster-bus-port-protected-mode",
@@ -82,9 +82,9 @@ impl Settings {
         ))
     }
 
-    /// Returns `maxclients` plus the connections that only administrators can keep.
+    /// Returns `maxclients` plus the extra connections reserved for administrators.
     pub fn connections_max(&self) -> usize {
-        /// These connections use the file descriptors that the server keeps for itself.
+        /// Capped, because these connections use file descriptors reserved for the server itself.
         const ADMINISTRATORS_MAX: usize = 16;
         let added = if self.priority_subnets.is_empty() { self.maxclients_reserved } else { 0 };
         self.maxclients + added.min(ADMINISTRATORS_MAX)
@@ -108,7 +108,7 @@ impl Settings {
         LfuKnobs { log_factor: self.lfu_log_factor, decay_time_min: self.lfu_decay_minutes }
     }
 
-    /// Returns the port that tells this server from others on its host.
+    /// Returns the port that identifies this server on its host: `port`, or `tls-port` if `port` is 0.
     pub fn own_port(&self) -> u16 {
         if self.port == 0 { self.tls.port } else { self.port }
     }
@@ -119,7 +119,7 @@ impl Settings {
         self.slot_metrics.intersects(SlotMetrics::CPU | SlotMetrics::NET) && self.cluster_enabled
     }
 
-    /// Whether this is a cluster node with one database, as in Redis, which refuses the commands for others.
+    /// Whether this node acts like a Redis Cluster node, which has one database and rejects commands for any other.
     pub fn is_redis_cluster(&self) -> bool {
         self.cluster_enabled && self.databases == 1 && self.identity == Identity::Redis
     }
@@ -130,8 +130,8 @@ impl Settings {
     }
 }
 
-/// A negative limit is a percentage of maxmemory. There is a minimum, because with a smaller limit no client
-/// could change it again.
+/// Converts a limit to bytes. A negative limit is a percentage of `maxmemory`. A minimum applies, because under a tiny
+/// limit no client could stay connected to raise it.
 fn memory_limit(limit: i64, maxmemory: u64) -> u64 {
     const LEAST_BYTES: u64 = 128 * 1024;
     let bytes = match u64::try_from(limit) {

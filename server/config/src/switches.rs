@@ -1,22 +1,22 @@
-//! What DEBUG switches on and off, for tests.
+//! Test switches that are set with DEBUG.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 #[derive(Default)]
 pub struct Switches {
-    /// Checksums of RDB files and RESTORE payloads are not looked at.
+    /// Skips checksum verification for RDB files and RESTORE payloads.
     pub skip_checksums: AtomicBool,
-    /// Nothing periodic is done.
+    /// Pauses periodic tasks.
     pub cron_paused: AtomicBool,
-    /// The expire cycles do not run.
+    /// Pauses active expiry.
     pub expiry_paused: AtomicBool,
     /// Microseconds to sleep before the AOF is synced.
     pub aof_flush_sleep_micros: AtomicU64,
     /// The type of bus messages that are dropped on arrival; -1 for none, -2 for all.
     pub dropped_bus_messages: Mutex<Option<i32>>,
-    /// The link of a dropped message is closed.
+    /// Closes a bus link when one of its messages is dropped.
     pub closes_link_on_drop: AtomicBool,
-    /// Scripts may call what is denied to them.
+    /// Lets scripts call commands that are normally forbidden in scripts.
     pub scripts_not_denied: AtomicBool,
 }

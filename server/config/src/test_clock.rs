@@ -22,7 +22,7 @@ pub fn directory() -> Option<PathBuf> {
     std::env::var_os(VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from)
 }
 
-/// 100 years. Up to this offset, the microseconds of TIME are exact as a number in Lua and JavaScript.
+/// 100 years. Up to this offset, a timestamp in microseconds is still exact as a Lua or JavaScript number.
 pub const OFFSET_MAX_MS: i64 = 36_525 * 86_400_000;
 
 #[derive(Clone, Copy, Default)]
@@ -36,7 +36,7 @@ pub struct Request {
 pub struct Report {
     /// The serial of the request that the server has applied.
     pub serial: u64,
-    /// Expired keys remain because writes are on hold, so the request must be repeated.
+    /// Whether expired keys remain because writes are paused. If so, the request must be repeated.
     pub is_held: bool,
     /// The replication offset after the removal of expired keys.
     pub repl_offset: u64,
@@ -49,7 +49,7 @@ impl Request {
         dir.join("clock.request")
     }
 
-    /// Without a file, the offset is 0.
+    /// Reads the request. A missing file means an offset of 0.
     pub fn read(dir: &Path) -> io::Result<Request> {
         match read_numbers::<i64, 2>(&Request::path(dir)) {
             Ok([serial @ (0..), offset_ms]) if (-OFFSET_MAX_MS..=OFFSET_MAX_MS).contains(&offset_ms) => {

@@ -1,5 +1,5 @@
-//! Reads redis.conf, sentinel.conf, the ACL file and nodes.conf as editors save them: with a byte order mark, in UTF-16,
-//! and with any line ends.
+//! Reads redis.conf, sentinel.conf, the ACL file and nodes.conf, accepting whatever editors produce: byte order marks,
+//! UTF-16 and any line ending.
 
 use crate::bytes::text_of;
 use crate::row_of;
@@ -12,7 +12,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// DOS marks the end of a file with Ctrl-Z.
 const END_OF_FILE: &[u8] = b"\x1a";
 
-/// What the lines of a file contain. This decides whether a carriage return ends a line or belongs to it.
+/// The kind of file, which determines whether a carriage return ends a line or is part of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Syntax {
     /// redis.conf and sentinel.conf.
@@ -44,8 +44,7 @@ pub fn read(path: &Path, syntax: Syntax) -> io::Result<Vec<u8>> {
     Ok(decode(&std::fs::read(path)?, syntax)?)
 }
 
-/// Returns a file without the marks at its beginning and its end. UTF-16 and UTF-32 become UTF-8. Other bytes stay as
-/// they are.
+/// Strips byte order marks and a trailing Ctrl-Z, and converts UTF-16 and UTF-32 to UTF-8. Other bytes are unchanged.
 pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let wide = from_wide(file).transpose()?;
     let file = without_marks(wide.as_ref().map_or(file, String::as_bytes));
@@ -85,13 +84,13 @@ fn from_wide(file: &[u8]) -> Option<Result<String, DecodeError>> {
         2 => char::decode_utf16(units.map(|unit| unit as u16)).map(Result::ok).collect(),
         _ => units.map(char::from_u32).collect(),
     };
-    // Lines that `echo` has appended would be read as Chinese characters.
+    // Detect ASCII lines appended with `echo`, which would otherwise decode as CJK characters.
     let is_whole =
         |text: &String| file.len().is_multiple_of(width) && (!file.ends_with(b"\n") || text.ends_with('\n'));
     Some(text.filter(is_whole).ok_or(DecodeError::Damaged))
 }
 
-/// Splits the text between two line feeds at other line ends.
+/// Splits an LF-delimited line at other line endings, such as a lone CR.
 fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines: &mut Vec<&'a [u8]>) {
     const LINE_ENDS: [&str; 4] = ["\r", "\u{85}", "\u{2028}", "\u{2029}"];
     let line_ends = &LINE_ENDS[..if has_line_feeds { 1 } else { LINE_ENDS.len() }];
@@ -112,7 +111,7 @@ fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines
     lines.push(rest);
 }
 
-/// Files that were joined have byte order marks at the beginning of later lines, too.
+/// Strips leading byte order marks. Concatenated files can have them at the start of any line.
 fn without_marks(mut line: &[u8]) -> &[u8] {
     while let Some(rest) = line.strip_prefix(BYTE_ORDER_MARK) {
         line = rest;
@@ -121,7 +120,7 @@ fn without_marks(mut line: &[u8]) -> &[u8] {
 }
 
 impl Syntax {
-    /// Whether no quotes are open.
+    /// Whether a line can end here, which requires that no quote is open.
     fn may_end(self, line: &[u8]) -> bool {
         self != Syntax::Directives || line.trim_ascii().starts_with(b"#") || split_quoted(line).is_some()
     }
@@ -143,7 +142,7 @@ impl Syntax {
     }
 }
 
-/// Whether a character looks like a space or like nothing, but does not separate words.
+/// Whether a character is invisible or looks like a space, but does not separate words.
 pub fn is_false_space(c: char) -> bool {
     /// What [`text_of`] returns for the no-break space of Latin-1.
     const LATIN_1: char = '\u{10ffa0}';
@@ -151,7 +150,7 @@ pub fn is_false_space(c: char) -> bool {
         || matches!(c, LATIN_1 | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
 }
 
-/// Something in a line that does not mean what it seems to mean.
+/// A common mistake in a configuration line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum Pitfall {
     #[error(
@@ -178,7 +177,7 @@ impl Pitfall {
     }
 }
 
-/// Whether a word begins with `#`, and is not meant as the hash of a password.
+/// Whether a word starts with `#` and is too short to be intended as a password hash.
 pub fn begins_comment(word: &str) -> bool {
     word.strip_prefix('#').is_some_and(|rest| rest.len() < 32)
 }

@@ -1,4 +1,4 @@
-//! The types of settings that are more than a number or a text, and the words that stand for their values.
+//! Structured and enumerated setting types, and their keywords.
 
 use crate::field::{Choice, Field, choice_enums, choices, numbers};
 use crate::value::Value;
@@ -78,21 +78,21 @@ choice_enums! {
         Sync = "sync",
     }
 
-    /// `repl-diskless-load`: whether a full synchronization is loaded from the socket, without a file.
+    /// `repl-diskless-load`: whether a full sync is loaded directly from the socket.
     pub enum DisklessLoad {
         Disabled = "disabled",
         OnEmptyDb = "on-empty-db",
-        /// Loads beside the old dataset, which is kept until the new one is complete.
+        /// Keeps the old dataset until the new one has loaded completely.
         SwapDb = "swapdb",
-        /// Removes the old dataset first. The names are those of Redis 8 and of Valkey.
+        /// Flushes the old dataset first. Accepts both the Redis 8 and the Valkey keyword.
         FlushFirst = "flushdb" | "flush-before-load",
     }
 
-    /// `rdb-version-check`: what happens with a file or a payload of an unknown version.
+    /// `rdb-version-check`: how to handle a file or payload with an unknown version.
     pub enum VersionCheck {
-        /// It is refused.
+        /// Reject the data.
         Strict = "strict",
-        /// It is loaded if it contains only known types.
+        /// Load the data if it contains only known types.
         Relaxed = "relaxed",
     }
 
@@ -106,18 +106,18 @@ choice_enums! {
 
     /// The meaning of `oom-score-adj-values`.
     pub enum OomScore {
-        /// They have no effect: the process keeps its score.
+        /// The values are ignored, and the process keeps its score.
         Untouched = "no",
-        /// They are added to the original score of the process.
+        /// The values are added to the process's original score.
         Relative = "yes" | "relative",
         Absolute = "absolute",
     }
 
-    /// Whether nodes must prove their identity on the cluster bus.
+    /// Whether nodes must authenticate on the cluster bus.
     pub enum ClusterAuth {
-        /// They must if there is a `cluster-secret`.
+        /// Required if `cluster-secret` is set.
         Auto = "auto",
-        /// Stock nodes, which cannot, are accepted.
+        /// Also accepts stock nodes, which cannot authenticate.
         Optional = "optional",
         Required = "required",
     }
@@ -176,7 +176,7 @@ choices!(Option<Rules> {
     "valkey" => Some(Rules::Valkey),
 });
 
-// `rdb-dialect`. `None` keeps the dialect of the folder.
+// `rdb-dialect`. `None` keeps the data directory's dialect.
 choices!(Option<Dialect> {
     "auto" => None,
     "redis-7.0" => Some(Dialect::Redis70),

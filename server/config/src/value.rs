@@ -16,9 +16,9 @@ type Parser = fn(words: &[String], old: &str) -> Result<String, String>;
 pub enum Value {
     Bool(bool),
     Int(i64),
-    /// Of [`Kind::Bytes`].
+    /// A [`Kind::Bytes`] value.
     Unsigned(u64),
-    /// Of [`Kind::BytesOrShare`]: a percentage, and the bytes that it is at present.
+    /// A [`Kind::BytesOrShare`] percentage, and its current size in bytes.
     Share {
         percent: u8,
         bytes: u64,
@@ -34,11 +34,11 @@ pub enum Kind {
     Int(i64, i64),
     /// Bytes, with units: `1k` is 1000, `1kb` is 1024, and so on up to `g`.
     Memory(i64, i64),
-    /// As `Memory`, but with 64 bits without a sign.
+    /// Like `Memory`, but with the full `u64` range.
     Bytes,
-    /// As `Bytes`, or a percentage of the memory that the process may use.
+    /// Like `Bytes`, or a percentage of the memory available to the process.
     BytesOrShare,
-    /// As `Memory`, or a percentage of maxmemory. The percentage is stored as a negative number.
+    /// Like `Memory`, or a percentage of `maxmemory`, which is stored as a negative number.
     MemoryOrPercent(i64, i64),
     Octal(i64, i64),
     Text,
@@ -60,7 +60,7 @@ pub struct Flags {
     pub multi: bool,
     /// CONFIG SET fails while the dataset is being loaded.
     pub not_while_loading: bool,
-    /// CONFIG SET reacts also if the value stays the same, because the files that it names may have changed.
+    /// CONFIG SET applies the value even if it is unchanged, because the files that it names may have changed.
     pub rereads_files: bool,
     /// See [`Param::harmless`].
     pub harmless: bool,
@@ -81,11 +81,11 @@ pub enum Layout {
     Master,
 }
 
-/// How a parameter relates to those of Redis and Valkey.
+/// How a parameter compares with Redis and Valkey.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Relation {
     Stock,
-    /// Its default or its effect is different here.
+    /// The default or the behavior differs in Balas.
     Changed,
     Balas,
 }
@@ -184,15 +184,15 @@ impl Param {
         self
     }
 
-    /// Only the file and the command line can set it.
+    /// Allows setting the parameter only at startup.
     pub const fn immutable(mut self) -> Param {
         self.flags.immutable = true;
         self
     }
 
-    /// As [`Param::immutable`], but CONFIG SET accepts the present value. Tools write back what `CONFIG GET *` has shown,
-    /// and leave out only the immutable parameters of the version that they were made for. If the parameter has an alias,
-    /// this holds only for the alias.
+    /// Like [`Param::immutable`], but CONFIG SET accepts the current value. Some tools write back the output of `CONFIG
+    /// GET *`, and skip only the immutable parameters of the version that they were written for. If the parameter has
+    /// an alias, this exception applies only to the alias.
     pub const fn constant(mut self) -> Param {
         self.flags.accepts_own_value = true;
         self.immutable()
@@ -204,13 +204,13 @@ impl Param {
         self
     }
 
-    /// CONFIG GET with a pattern does not show it.
+    /// Hides the parameter from CONFIG GET patterns.
     pub const fn hidden(mut self) -> Param {
         self.flags.hidden = true;
         self
     }
 
-    /// It has no effect, and no value of it can matter to a user. So the log does not warn of it.
+    /// Marks a parameter as safe to ignore, so that setting it logs no warning.
     pub const fn harmless(mut self) -> Param {
         self.flags.harmless = true;
         self
@@ -222,13 +222,14 @@ impl Param {
         self
     }
 
-    /// It has no effect, and ignoring it would lose data. So any value but the default is an error with this text.
+    /// Rejects non-default values with the error `refusal`. For unsupported parameters where ignoring the value would
+    /// lose data.
     pub(crate) const fn only_default(mut self, refusal: &'static str) -> Param {
         self.refusal = Some(refusal);
         self
     }
 
-    /// Lets a boolean accept the words that a later version has added. A `bool` field takes them for `yes`.
+    /// Lets a boolean also accept keywords added in later versions. A `bool` field treats them as `yes`.
     pub(crate) const fn or_one_of(mut self, words: Words) -> Param {
         self.kind = Kind::Bool(words);
         self
@@ -239,19 +240,19 @@ impl Param {
         self
     }
 
-    /// It differs from the parameter of Redis or Valkey, in a way that its description names.
+    /// Marks the parameter as differing from Redis or Valkey. Its description must say how.
     pub(crate) const fn differs(mut self) -> Param {
         self.relation = Relation::Changed;
         self
     }
 
-    /// Its value is not logged.
+    /// Keeps the value out of logs.
     pub const fn sensitive(mut self) -> Param {
         self.flags.sensitive = true;
         self
     }
 
-    /// CONFIG SET can change it only if `enable-protected-configs` allows this.
+    /// Lets CONFIG SET change the parameter only if `enable-protected-configs` allows it.
     pub const fn protected(mut self) -> Param {
         self.flags.protected = true;
         self
@@ -282,7 +283,7 @@ impl Param {
         self
     }
 
-    /// A number outside of this range is accepted, and becomes the nearest one inside.
+    /// Clamps values to `supported` instead of rejecting them.
     pub(crate) const fn clamped(mut self, supported: Bounds) -> Param {
         self.supported = Some((*supported.start(), *supported.end()));
         self
@@ -416,10 +417,10 @@ fn within(n: i64, min: i64, max: i64) -> Result<Value, String> {
     }
 }
 
-/// The result for a number of bytes that does not fit. It is outside of every range.
+/// Returned for sizes that overflow `i64`. No size parameter's range includes it.
 const TOO_LARGE: i64 = -1;
 
-/// As [`parse_bytes`], for the directives that have a range.
+/// Like [`parse_bytes`], but returns an `i64` for range checks. Returns -1 if the size is too large.
 pub fn memory(text: &str) -> Option<i64> {
     parse_bytes(text).map(|bytes| bytes.try_into().unwrap_or(TOO_LARGE))
 }

@@ -18,7 +18,7 @@ impl Question for Aggregation {
     }
 
     fn node_options(settings: &Settings) -> NodeOptions {
-        // The default, 2^31, stands for no limit.
+        // The default, 2^31, overflows `i32` and means no limit.
         let max = i32::try_from(settings.search_max_aggregate_results).ok();
         NodeOptions { max_results: max.and_then(|max| max.try_into().ok()), ..pattern_options(settings) }
     }
@@ -42,7 +42,7 @@ impl Question for Aggregation {
             let has_changed = || written.may_contain(key) || access.has_skipped(live, key);
             if searches.read_key(query, key, access, |source| read(source, has_changed()))?.is_none() {
                 lacks_keys.set(true);
-                // The key may have moved to a node that is asked later.
+                // The key may have migrated, so let the target, which is queried later, count it.
                 scope.iter().for_each(|scope| _ = scope.counted.borrow_mut().remove(key));
             }
             Ok(())
@@ -71,7 +71,7 @@ impl Searches {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
-                // One round is right under any writes, and a node of an earlier release knows no other way.
+                // Fall back to a single round, which is correct despite concurrent writes, and works with older nodes.
                 Ok(None) | Err(SearchError::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }

@@ -1,4 +1,4 @@
-//! The connections to the client ports of other nodes. They log in as replicas do.
+//! Requests to other nodes' client ports. Connections authenticate with `masteruser` and `masterauth`, like replicas.
 
 use crate::{Deadline, Result, SearchError, Searches};
 use cluster::Routing;
@@ -20,23 +20,23 @@ struct Callee<'p> {
     id: NodeId,
     host: String,
     port: u16,
-    /// As it was when the call began.
+    /// The routing table at the start of the call.
     routing: Option<Arc<Routing>>,
     deadline: &'p Deadline,
 }
 
-/// A command that has been sent.
+/// A command that has been sent, and whose reply has not been read.
 pub(crate) struct Call<'p> {
     callee: Callee<'p>,
     /// The host and the port.
     name: String,
     socket: io::Result<Socket>,
-    /// The command, if it went to an idle connection. The other node may have closed that.
+    /// A copy of the command for a retry. Set if a pooled connection was used, because the peer may have closed it.
     repeatable: Option<Vec<u8>>,
 }
 
 impl Searches {
-    /// Sends a command that may run twice. [`Call::reply`] reports errors.
+    /// Sends a command, which must be safe to run twice. Errors are reported by [`Call::reply`].
     pub(crate) fn send<'p>(&'p self, node: &RouteNode, command: &[u8], deadline: &'p Deadline) -> Call<'p> {
         let host = node.address.ip.as_str().to_owned();
         let port = node.address.client_port(self.config.settings_shared().tls.replication);
@@ -94,7 +94,7 @@ impl Callee<'_> {
 }
 
 impl Call<'_> {
-    /// Waits for the reply, and returns what `parse` makes of it.
+    /// Waits for the reply, and decodes it with `parse`.
     pub(crate) fn reply<T>(self, parse: impl FnOnce(&Value) -> Option<T>) -> Result<T> {
         let Call { callee, name, socket, repeatable } = self;
         let received = socket.and_then(|socket| callee.receive(socket)).or_else(|error| {
@@ -110,7 +110,8 @@ impl Call<'_> {
             }
             _ => SearchError::Silent { address: name.clone(), error },
         })?;
-        // After an error, the next call logs in again: `masterauth` may have been corrected.
+        // Drop the connection after an error, so that the next call authenticates again: `masterauth` may have been
+        // corrected.
         if value.error().is_none_or(|text| text.starts_with("TRYAGAIN")) {
             callee.searches.idle.put(&name, socket);
         }

@@ -1,4 +1,4 @@
-//! The slots for which a node answers a search. A result is complete if the claims of all answers cover each slot once.
+//! Tracks which slots a node searches. A cluster-wide result is complete if the responses cover each slot exactly once.
 
 use cluster::Routing;
 use cluster_bus::SlotSet;
@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// What follows from one routing table.
+/// The slots that this node searches and the nodes to query, derived from one routing table.
 pub(crate) struct Claim {
     pub routing: Arc<Routing>,
     /// The slots of this node's shard, except those that it is handing over: the target may already accept writes for them.
     pub slots: SlotSet,
     pub ranges: Vec<RangeInclusive<u16>>,
-    /// The nodes that own slots, and the number of these slots.
+    /// The routing table indexes of the nodes that own slots. `assigned` is their total slot count.
     pub owners: BTreeSet<u16>,
     assigned: usize,
 }
@@ -30,7 +30,7 @@ impl Claim {
         Claim { ranges: slots.ranges(), slots, owners, assigned, routing }
     }
 
-    /// Whether the ranges do not overlap, and have as many slots as are assigned.
+    /// Whether the ranges are disjoint, and their total size equals the number of assigned slots.
     pub(crate) fn is_covered_by(&self, mut ranges: Vec<RangeInclusive<u16>>) -> bool {
         ranges.sort_unstable_by_key(|range| *range.start());
         ranges.windows(2).all(|pair| pair[0].end() < pair[1].start())
@@ -38,7 +38,7 @@ impl Claim {
     }
 }
 
-/// Keeps the claim of the last routing table.
+/// Caches the [`Claim`] for the most recent routing table.
 #[derive(Default)]
 pub(crate) struct Claims(Mutex<Option<Arc<Claim>>>);
 

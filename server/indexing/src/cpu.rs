@@ -11,7 +11,7 @@ fn thread_cpu_nanos() -> u64 {
     os::clock::thread_cpu_nanos() - store::nanos_of_writers()
 }
 
-/// Runs a job. Also returns its CPU time in nanoseconds, with that of the shards that have answered it.
+/// Runs a job, and returns its result and CPU time in nanoseconds, including the time reported by other shards.
 pub fn with_cpu_nanos<T>(job: impl FnOnce() -> T) -> (T, u64) {
     let before = thread_cpu_nanos();
     let result = job();
@@ -23,7 +23,8 @@ pub(crate) fn count_other_node(nanos: u64) {
     NANOS_OF_OTHER_NODES.set(NANOS_OF_OTHER_NODES.get().saturating_add(nanos));
 }
 
-/// Runs this node's part of a search. If it fails, the answers of the other shards are not read, so each counts as much as this one.
+/// Runs this node's part of a search. On failure, the other shards' responses are never read, so each is assumed to
+/// have used the same CPU time as this node.
 pub(crate) fn beside_shards<T, E>(others: usize, part: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     let before = thread_cpu_nanos();
     part().inspect_err(|_| count_other_node((thread_cpu_nanos() - before) * others as u64))

@@ -1,4 +1,4 @@
-//! The results that clients read page by page. Only the node that has opened a cursor has it.
+//! Cursors for reading results page by page. A cursor exists only on the node that opened it.
 
 use crate::memory_limit::MemoryLimit;
 use crate::question::{Place, Query};
@@ -13,9 +13,9 @@ use std::sync::Arc;
 use store::LiveIndex;
 
 const DEFAULT_COUNT: usize = 1000;
-/// A cursor reads at least so many keys at once, because FILTER may drop most of them.
+/// The minimum number of keys loaded per batch, because FILTER may drop most of them.
 const KEYS_MIN: usize = 32;
-/// Some clients keep the ID in a signed integer of 32 bits.
+/// Some clients store the ID in a signed 32-bit integer.
 const ID_MAX: u64 = i32::MAX as u64;
 
 pub(crate) type Cursors = Mutex<BTreeMap<u64, Cursor>>;
@@ -24,36 +24,36 @@ pub(crate) type Cursors = Mutex<BTreeMap<u64, Cursor>>;
 #[derive(Clone)]
 pub struct CursorOwner {
     pub name: Vec<u8>,
-    /// The limit for all its cursors, or 0.
+    /// The memory limit for all of the user's cursors, or 0 for none.
     pub limit_bytes: u64,
 }
 
 pub struct Cursor {
-    /// 0 until the cursor is kept.
+    /// 0 until the cursor is first stored.
     id: u64,
     index: Vec<u8>,
     user: CursorOwner,
-    /// The keys that the user could read when it opened the cursor.
+    /// The key patterns that the user could read when the cursor was opened.
     patterns: Option<Vec<Box<[u8]>>>,
     rows: Table,
     unread: Option<Unread>,
     count: usize,
     max_idle_ms: u64,
-    /// A time of the steady clock.
+    /// When the cursor was last used, on the steady clock.
     used_ms: i64,
     memory: Charge,
 }
 
-/// The documents whose rows follow.
+/// The matching documents whose rows have not been loaded yet.
 struct Unread {
-    /// References, or without `rounds` only keys.
+    /// Document references, or plain keys if `rounds` is `None`.
     documents: Table,
-    /// The documents before these, until their rows have been loaded.
+    /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
     next: Table,
     rounds: Option<Rounds>,
-    /// Those of the whole aggregation.
+    /// The arguments of the whole aggregation.
     args: ArgVec,
-    /// It loads at least so many documents at once.
+    /// The minimum number of documents per load.
     batch: usize,
 }
 
@@ -66,7 +66,7 @@ impl Unread {
         self.args.as_argv().iter().map(|arg| size_of::<&[u8]>() + arg.len()).sum()
     }
 
-    /// Returns the rows of at least `count` further documents. After an error, they are still unread.
+    /// Loads the rows for at least `count` more documents. If fetching them fails, they remain pending.
     fn load<Q>(
         &mut self,
         searches: &Searches,
@@ -91,7 +91,8 @@ impl Unread {
             let whole = query.other::<Aggregation>(self.args.clone())?.request;
             rows = whole.finish_page([selected, rows], is_opening, is_late)?;
         }
-        // Each load parses the arguments. So if they are long, it makes about as many bytes of rows.
+        // Every load parses the arguments again. To amortize that, size the batch to yield about as many bytes as the
+        // arguments.
         let bytes = rows.shrink().max(documents.iter().map(Vec::len).sum()).max(1);
         self.batch = KEYS_MIN.max(documents.len() * self.args_bytes() / bytes);
         // Only the first page has a total.
@@ -120,7 +121,7 @@ impl Cursor {
         now_ms.abs_diff(self.used_ms) > self.max_idle_ms
     }
 
-    /// Whether a user with these patterns may still read all that the cursor can have.
+    /// Whether a user with these key patterns may still read everything that the cursor could return.
     fn is_readable_with(&self, patterns: Option<&[Box<[u8]>]>) -> bool {
         patterns.is_none_or(|now| {
             self.patterns.as_ref().is_some_and(|then| then.iter().all(|old| now.contains(old)))
@@ -159,7 +160,7 @@ impl Searches {
         };
         let Some(rounds) = query.request.plan_pages() else { return with_rows() };
         match with_documents(rounds.select_args(&query.args), Some(rounds)) {
-            // A node of an earlier release knows no rounds.
+            // Older nodes do not support two-round aggregation.
             Err(SearchError::Refused { .. }) => {
                 query.request.args_for_keys.clone().map_or_else(with_rows, |args| with_documents(args, None))
             }
@@ -167,8 +168,8 @@ impl Searches {
         }
     }
 
-    /// Returns the next page, and the ID of the cursor. After a page that is not full, the cursor is gone and the ID is 0.
-    /// An error ends the cursor too, unless it tells cluster clients to repeat the command.
+    /// Returns the next page and the cursor ID. A short page closes the cursor, and returns ID 0. An error also closes
+    /// the cursor, unless it is one that cluster clients retry.
     pub fn read_cursor<Q>(
         &self,
         mut cursor: Cursor,
@@ -197,7 +198,7 @@ impl Searches {
         }
     }
 
-    /// Returns the ID. Only a cursor that is new or has grown can be refused.
+    /// Stores the cursor and returns its ID. Limits are checked only if the cursor is new or has grown.
     pub fn keep_cursor(&self, mut cursor: Cursor) -> Result<u64> {
         let (settings, old_bytes) = (self.config.settings_shared(), cursor.memory.bytes());
         cursor.shrink();
@@ -233,7 +234,8 @@ impl Searches {
         self.data.indexes().current().get(&self.cursors.lock().get(&id)?.index).cloned()
     }
 
-    /// Removes a cursor of this user and index. It is not returned if the user has lost rights.
+    /// Removes and returns a cursor that belongs to this user and index. Discards it instead if it has expired or the
+    /// user has lost key permissions.
     pub fn take_cursor<Q>(&self, query: &Query<Q>, user: &CursorOwner, id: u64) -> Option<Cursor> {
         let mut cursors = self.cursors.lock();
         cursors.get(&id).filter(|cursor| {

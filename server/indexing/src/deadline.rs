@@ -1,4 +1,4 @@
-//! When a search gives up: after its time, without its client, or above its memory limit.
+//! The conditions that abort a search: a timeout, a client disconnect or the memory limit.
 
 use os::clock;
 use session::Session;
@@ -6,7 +6,7 @@ use std::sync::Weak;
 
 #[derive(Clone)]
 pub struct Deadline {
-    /// A time of the steady clock.
+    /// The expiry time on the steady clock.
     at_ms: Option<i64>,
     client: Option<Weak<()>>,
 }
@@ -29,7 +29,7 @@ impl Deadline {
             || crate::memory_limit::is_exceeded()
     }
 
-    /// Returns at least 1, or `None` without a deadline.
+    /// Returns the remaining time, which is at least 1 ms, or `None` if there is no timeout.
     pub fn left_ms(&self) -> Option<u64> {
         self.at_ms.map(|at_ms| (at_ms - clock::steady_ms()).max(1) as u64)
     }

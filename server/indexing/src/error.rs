@@ -1,4 +1,4 @@
-//! Why a search has no result.
+//! Search errors.
 
 use config::strerror;
 use protocol::ReplyError;
@@ -14,10 +14,10 @@ pub enum SearchError {
     Unsettled,
     #[error("TRYAGAIN The index has a backlog, for which a running transaction or script cannot wait")]
     Backlog,
-    /// The node that was asked has no such index, or another version of it.
+    /// The queried node lacks the index, or has a different version of it.
     #[error("NOINDEX This node has a different definition of the index")]
     OtherIndex,
-    /// Libraries compare the whole text with that of Redis Stack.
+    /// The message must match Redis Stack exactly, because client libraries compare it.
     #[error("Unknown Index name")]
     NothingToDrop,
     #[error("OOM The index is not complete, because the used memory is above 'maxmemory'")]

@@ -1,6 +1,8 @@
-//! A page with a large offset, in a cluster. Each shard would send the content of all its hits up to the end of that page.
+//! Deep pagination in a cluster. With a large offset, each shard would send the content of every hit up to the end of
+//! the page.
 //!
-//! So a first search finds only the keys of the page. A second one, which sees only these keys, reads their content.
+//! To avoid that, a first search finds only the page's keys. A second search, restricted to those keys, loads their
+//! content.
 
 use crate::local::REPETITIONS;
 use crate::question::{Place, Query};
@@ -8,7 +10,7 @@ use crate::{Result, SearchError, Searches, patterns};
 use search::{Hit, Hits};
 
 impl Query {
-    /// Returns this query with further options, which replace its own.
+    /// Returns a copy of this query with extra options, which override the existing ones.
     fn with(&self, options: &[&[u8]], patterns: Option<Vec<Box<[u8]>>>) -> Result<Query> {
         Ok(Query {
             patterns,
@@ -40,13 +42,13 @@ impl Searches {
                 limit.iter().copied().chain([&b"INKEYS"[..], len.as_bytes()]).chain(keys.clone()),
             );
             let mut loaded = match gather(&query.with(&in_keys, None)?) {
-                // A node of an earlier release has no INKEYS. It tests the key of each match.
+                // Older nodes do not support INKEYS, so restrict the search with key patterns instead.
                 Err(SearchError::Refused { .. }) => {
                     gather(&query.with(limit, Some(keys.map(patterns::of_key).collect()))?)?
                 }
                 result => result?,
             };
-            // A normalized score depends on the other matches.
+            // Keep the first search's scores, because a normalized score depends on the other matches.
             loaded.take_scores(&page);
             let mut hits = loaded.hits;
             query.request.sort(&mut hits);

@@ -1,4 +1,7 @@
-//! Runs searches beside the IO threads, on this node or on all shards of a cluster.
+//! Runs searches off the IO threads, on this node or across all shards, and distributes index definitions in a cluster.
+//!
+//! Start with [`Searches`], which owns the thread pools and cursors. A [`Query`] is a parsed command together with its
+//! index and deadline. Each kind of command implements [`Question`].
 //!
 //! ```text
 //!  FT.SEARCH ─▶ a thread `search` ─▶ local ────────────────────────────────────────▶ reply by mail
@@ -6,7 +9,8 @@
 //!               (in a cluster)               ╰─ peers: FT._SHARD ─▶ local  ─╯
 //! ```
 //!
-//! The two kinds of threads are apart, so that nodes which ask each other cannot use up the threads that answer.
+//! The `search` and `gather` pools are separate, so that nodes waiting for each other cannot exhaust the threads that
+//! answer.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod error;
@@ -57,15 +61,16 @@ use store::{Access, Dataset, LiveIndex};
 
 type Result<T> = std::result::Result<T, SearchError>;
 
-/// So many searches of an index can wait for other nodes at the same time.
+/// The number of searches per index that can wait for other nodes concurrently.
 const GATHER_THREADS_MAX: usize = 32;
-/// The indexer looks at all indexes this often, for expired keys and for scans that have lacked memory.
+/// How often the indexer checks all indexes for expired keys, and for scans that ran out of memory.
 const INDEXER_TICK: Duration = Duration::from_secs(1);
-/// After work, it lets changes collect for this long. Otherwise, each write would have to wake it.
+/// How long the indexer lets changes accumulate after it has done work. Otherwise, every write would have to wake it.
 const INDEXER_NAP: Duration = Duration::from_millis(1);
-/// It does so many steps for one index before it turns to the next.
+/// The number of steps that the indexer spends on one index before moving to the next.
 const INDEXER_STEPS: usize = 32;
 
+/// Runs this node's searches and background indexing.
 pub struct Searches {
     data: Arc<Dataset>,
     config: Arc<Config>,
@@ -86,7 +91,7 @@ pub struct Searches {
     started: Once,
 }
 
-/// What a job mostly waits for.
+/// Whether a job runs locally or mostly waits for other nodes. This selects its thread pool.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
     ThisNode,
@@ -122,7 +127,7 @@ impl Searches {
         }
     }
 
-    /// Starts the threads for indexes when there has been an index. A node without one has none of them.
+    /// Runs periodic maintenance. The background threads are started only once the node has an index.
     pub fn cron(self: &Arc<Self>) {
         self.expire_cursors();
         if self.data.is_replica() {
@@ -174,7 +179,7 @@ impl Searches {
         }
     }
 
-    /// Returns false if the index has nothing to do.
+    /// Does one step of background work. Returns false if there was none.
     fn work_on(&self, index: &LiveIndex) -> bool {
         self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
@@ -182,7 +187,8 @@ impl Searches {
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 
-    /// Returns the request that lets a writer wait while another thread [helps the indexes](Dataset::help_indexes).
+    /// Returns a request that blocks a writer while another thread [catches up the lagging
+    /// indexes](Dataset::help_indexes).
     pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> Request {
         let (searches, client, thread, ticket) =
             (self.clone(), session.id(), session.thread(), session.ticket());
@@ -201,7 +207,8 @@ impl Searches {
         }))
     }
 
-    /// Has another thread make the reply for a client, which must wait with [`Wait::Search`](session::Wait::Search).
+    /// Runs `job` on a pool thread to produce the client's reply. The client must block with
+    /// [`Wait::Search`](session::Wait::Search).
     pub fn submit(
         self: &Arc<Self>,
         reach: Reach,
@@ -213,7 +220,7 @@ impl Searches {
         let pool = if reach == Reach::ThisNode { &self.searching } else { &self.gathering };
         // A job without an index changes the catalog or deletes keys, and a later WAIT must cover that.
         let writes = index.is_none();
-        // A user with a limit of CPU time has its own lanes, so that other users do not queue behind its searches.
+        // A CPU-limited user gets separate queues, so that other users do not wait behind that user's searches.
         let user = session
             .metered_usage()
             .filter(|usage| usage.limits_cpu())

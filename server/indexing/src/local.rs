@@ -1,4 +1,4 @@
-//! A search in the keys of this node.
+//! Searches this node's keys.
 
 use crate::question::{Query, Question, Scope, pattern_options};
 use crate::{Deadline, Reach, Result, SearchError, Searches, patterns};
@@ -12,9 +12,9 @@ use session::Session;
 use std::sync::Arc;
 use store::{Access, Fields, LiveIndex, WrittenKeys, with_source};
 
-/// A search is repeated this often if one of its hits changes before it is read.
+/// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const REPETITIONS: usize = 2;
-/// So many hits are read with one lock of the gate.
+/// The number of hits read each time the gate is locked.
 const STEP_HITS: usize = 64;
 /// FT.INFO waits this long for pending changes.
 const STATS_PATIENCE_MS: u64 = 100;
@@ -58,9 +58,9 @@ impl Question for Request {
 }
 
 impl Searches {
-    /// Searches an index, and reads the content of the hits. Each hit matches the query with the content that it has.
+    /// Searches an index and loads the hits' content. The returned content always matches the query.
     ///
-    /// Returns all hits in the scope that can be on the page. Without a scope, it returns the page.
+    /// With a scope, returns every hit that could be on the merged page. Without one, returns the final page.
     pub(crate) fn search_here(
         &self,
         query: &Query,
@@ -102,7 +102,7 @@ impl Searches {
         }
     }
 
-    /// Reads the fields of a key. Returns `None` if it is gone, or if it is too late.
+    /// Reads a key's fields. Returns `None` if the key is gone or the deadline has passed.
     fn stored(&self, query: &Query, key: &[u8], access: Access) -> Option<Document> {
         self.read_key(query, key, access, |source| Document::extract(&query.index.definition, source)).ok()?
     }
@@ -134,7 +134,7 @@ impl Searches {
         !self.data.indexes().current().iter().any(|index| index.shares_contents(live))
     }
 
-    /// Waits until the fields that a query needs have all earlier writes, and returns the number of changes.
+    /// Waits until all earlier writes are indexed for the fields that the query needs. Returns the number of changes.
     fn catch_up_for<Q: Question>(
         &self,
         query: &Query<Q>,
@@ -172,18 +172,18 @@ impl Searches {
         os::memory::as_data(catch_up).ok_or_else(error)
     }
 
-    /// Has another thread index the backlog, for a client that must wait with [`Wait::Backlog`](session::Wait::Backlog).
+    /// Indexes the backlog on a pool thread. The client must block with [`Wait::Backlog`](session::Wait::Backlog).
     pub fn clear_backlog(self: &Arc<Self>, index: Arc<LiveIndex>, session: &mut Session) -> Result<()> {
         let deadline = Deadline::of_client(session, 0);
         self.submit(Reach::ThisNode, Some(&index.clone()), session, move |searches, _| {
-            // If memory ends the scan, the command is admitted again, and its search reports that.
+            // If the scan runs out of memory, the command resumes anyway, and its search reports the error.
             let fields = if searches.data.lacks_memory_for(&index) { Fields::Old } else { Fields::All };
             let _ = searches.catch_up(&index, fields, None, Access::Background, &deadline);
             Ok(())
         })
     }
 
-    /// Calls `read` when the index has all earlier writes. It gets a test for the keys that count, and one that tells it to give up.
+    /// Calls `read` once all earlier writes are indexed, passing the index, a key filter and a cancellation check.
     pub(crate) fn read_index<Q: Question, T>(
         &self,
         query: &Query<Q>,
@@ -248,10 +248,10 @@ impl Searches {
         Ok(matches)
     }
 
-    /// Returns the figures of an index, and the share of the existing keys that it has.
+    /// Returns an index's statistics, and the fraction of existing keys that have been scanned.
     pub fn stats_here(&self, live: &LiveIndex, access: Access) -> (Stats, f64) {
         let result = self.catch_up(live, Fields::All, None, access, &Deadline::after(STATS_PATIENCE_MS));
-        // Clients trust the figures when the share is 1, so it stays below while earlier writes are queued.
+        // Clients treat 1 as "fully indexed", so stay below it while earlier writes are still queued.
         let most = if result.is_ok() { 1.0 } else { 0.99 };
         (live.read(&|| false, Index::stats).unwrap_or_default(), live.scanned().min(most))
     }

@@ -1,4 +1,4 @@
-//! The limit of what searches allocate. A search notices it through its [`Deadline`](crate::Deadline).
+//! Limits the memory that searches allocate. The limit is enforced through each search's [`Deadline`](crate::Deadline).
 
 use crate::{Result, SearchError};
 use config::Settings;
@@ -7,13 +7,13 @@ use os::memory;
 use os::work_memory::SEARCHES;
 use std::cell::Cell;
 
-/// A smaller search never fails for memory, so a large one cannot stop the others.
+/// Searches below this size never fail for lack of memory, so a large search cannot starve them.
 const SMALL_BYTES: u64 = 1 << 20;
-/// Only `search-max-memory` can set a lower limit.
+/// The minimum for automatic limits. Only an explicit `search-max-memory` can be lower.
 const MIN_BYTES: u64 = 32 << 20;
-/// The default is this part of the memory of the container or the machine.
+/// The default limit is the container's or machine's memory divided by this.
 const DEFAULT_DIVISOR: u64 = 8;
-/// The content of a reply is in memory about so many times: in the hits, in the messages of shards, and in a growing buffer.
+/// Roughly how many copies of a reply's content are in memory: in the hits, in shard messages and in a growing buffer.
 const COPIES_OF_REPLY: u64 = 4;
 
 thread_local! {
@@ -42,7 +42,7 @@ impl MemoryLimit {
         }
     }
 
-    /// Runs a search, whose memory does not count for `maxmemory`.
+    /// Runs a search under this limit. Its allocations do not count toward `maxmemory`.
     pub fn run(self, search: impl FnOnce() -> Result<()>) -> Result<()> {
         LIMIT.set(Some(self));
         let result = memory::as_search(search);
@@ -52,7 +52,7 @@ impl MemoryLimit {
     }
 }
 
-/// Whether the search of this thread has exceeded its limit at any call.
+/// Whether this thread's search has exceeded its limit. Once true, stays true until the search ends.
 pub(crate) fn is_exceeded() -> bool {
     let bytes = memory::search_bytes();
     if bytes > SMALL_BYTES

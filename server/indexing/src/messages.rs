@@ -1,16 +1,16 @@
-//! What nodes ask each other with FT._SHARD, and the answers.
+//! The FT._SHARD requests between nodes, and their responses.
 //!
 //! ```text
 //! FT._SHARD DIGEST                                                              ─▶ the digest of the catalog
 //! FT._SHARD TEMPORARY index                                                     ─▶ that option in ms or 0, for `balas restore`
 //! FT._SHARD DEFINITION index                                                    ─▶ the arguments of FT.CREATE, for the same
-//! FT._SHARD INFO index version                                                  ─▶ [figures, share that is scanned]
+//! FT._SHARD INFO index version                                                  ─▶ [statistics, fraction scanned]
 //! FT._SHARD question index version timeout slots count key… count pattern… argument…
 //!                                                              ─▶ [part, [first last … nanos], [target slot …], [key …]]
 //! ```
 //!
-//! `slots` is empty for those of the node. The keys are left out. The count of patterns is -1 if the user may read all keys.
-//! `nanos` is the CPU time of the answer. Earlier releases do not send it, and ignore it in that place.
+//! An empty `slots` selects the receiver's own slots. The listed keys are excluded. The pattern count is -1 if the user
+//! may read all keys. `nanos` is the CPU time spent on the response. Older releases neither send nor read it.
 
 use crate::cpu;
 use crate::question::{KeySet, Query, Question};
@@ -55,11 +55,11 @@ pub(crate) fn read_info(value: &Value) -> Option<(Stats, f64)> {
 /// A shard's part of a result.
 pub(crate) struct Answer<Q: Question> {
     pub(crate) part: Q::Part,
-    /// The slots that it has searched.
+    /// The slots that the shard searched.
     pub(crate) ranges: Vec<RangeInclusive<u16>>,
-    /// Those of them whose keys are moving one by one, with their targets.
+    /// The searched slots that are being migrated key by key, with their targets.
     pub(crate) migrating: Vec<(NodeId, Slot)>,
-    /// The keys in those slots that it has counted.
+    /// The keys in migrating slots that the shard has already counted.
     pub(crate) counted: KeySet,
 }
 

@@ -1,4 +1,5 @@
-//! The patterns of the keys that a search may find. Many of them can each stand for a single key.
+//! Glob patterns that restrict which keys a search can return. There may be many literal patterns, so those are looked
+//! up in a set.
 
 use protocol::glob;
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ pub(crate) fn of_key(key: &[u8]) -> Box<[u8]> {
     key.iter().flat_map(|&byte| SPECIAL.contains(&byte).then_some(b'\\').into_iter().chain([byte])).collect()
 }
 
-/// The reverse of [`of_key`].
+/// Returns the key that a literal pattern matches. This is the inverse of [`of_key`].
 fn only_key(pattern: &[u8]) -> Option<Vec<u8>> {
     let (mut key, mut bytes) = (Vec::new(), pattern.iter().copied());
     while let Some(byte) = bytes.next() {
@@ -23,7 +24,7 @@ fn only_key(pattern: &[u8]) -> Option<Vec<u8>> {
     Some(key)
 }
 
-/// Returns a test whether any of the patterns matches a key.
+/// Returns a predicate that tests whether a key matches any of the patterns.
 pub(crate) fn matcher(patterns: &[Box<[u8]>]) -> impl Fn(&[u8]) -> bool {
     let keys = BTreeSet::from_iter(patterns.iter().filter_map(|pattern| only_key(pattern)));
     let others = Vec::from_iter(patterns.iter().filter(|pattern| only_key(pattern).is_none()));

@@ -1,4 +1,4 @@
-//! Threads that are started when jobs need them.
+//! A thread pool that starts threads on demand.
 
 use os::clock;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -8,20 +8,20 @@ use std::sync::{Arc, LazyLock};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// So many lanes can have all their threads at the same time.
+/// The thread limit is sized to let this many lanes run at full concurrency.
 const FULL_LANES: usize = 8;
-/// After this time, a job no longer keeps another one of its lane from starting.
+/// A job that has run this long stops counting toward its lane's concurrency limit.
 const SLOW_MS: i64 = 20;
-/// That applies to so many jobs of a lane.
+/// The maximum number of slow jobs per lane that are exempt from the limit.
 const SLOW_JOBS: usize = 16;
 
-/// Its queues have at most one job for each client. The jobs of a *lane* can take only a part of the threads, so those that
-/// wait for one index do not delay the searches of others.
+/// A thread pool with separate queues, called *lanes*. Each lane can use only some of the threads, so jobs waiting for
+/// one index do not delay searches on others. The queues hold at most one job per client.
 pub(crate) struct Pool(Arc<Shared>);
 
 struct Shared {
     name: &'static str,
-    /// The number of a lane's jobs that run at once, beside the slow ones.
+    /// The concurrency limit per lane, not counting slow jobs.
     quick_jobs: LazyLock<usize>,
     state: Mutex<State>,
     has_jobs: Condvar,
@@ -29,7 +29,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// The jobs that any thread may take, with their lanes and the times of their admission.
+    /// The jobs that are ready to run, with their lanes and admission times.
     jobs: VecDeque<(usize, i64, Job)>,
     lanes: BTreeMap<usize, Lane>,
     threads: usize,
@@ -38,7 +38,7 @@ struct State {
 
 #[derive(Default)]
 struct Lane {
-    /// Since when each admitted job may run, in order.
+    /// The admission times of the lane's unfinished jobs, in ascending order.
     admitted_ms: Vec<i64>,
     waiting: VecDeque<Job>,
 }
@@ -49,7 +49,7 @@ impl Pool {
         Pool(Arc::new(Shared { name, quick_jobs: LazyLock::new(quick_jobs), state, has_jobs }))
     }
 
-    /// Fails if there is no thread, and none can be started.
+    /// Queues a job. Fails only if the pool has no threads and cannot start one.
     pub(crate) fn run(&self, lane: usize, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut state = self.0.state.lock();
         if state.threads == 0 {
@@ -93,7 +93,7 @@ impl Shared {
             return;
         }
         if state.idle == 0 && state.threads < FULL_LANES * (*self.quick_jobs + SLOW_JOBS) {
-            // Otherwise, the job waits for one of the other threads.
+            // If this fails, the job waits for an existing thread.
             let _ = self.start_thread(&mut state);
         }
         drop(state);

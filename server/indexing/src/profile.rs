@@ -1,4 +1,4 @@
-//! FT.PROFILE. After the command itself, each shard runs its query once more, and counts what the plan does.
+//! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
 use crate::question::{Place, Query, Question, Scope};
 use crate::{Result, Searches};
@@ -8,7 +8,8 @@ use search::{Aggregation, Args, Definition, Request};
 use std::time::Duration;
 use store::Access;
 
-/// Its arguments are the version of RESP, the name of a question, and the arguments of that.
+/// A profiling request to a shard. Its arguments are the RESP version, then the name and arguments of the request to
+/// profile.
 pub struct Profile {
     request: Request,
     resp: Resp,
@@ -77,7 +78,8 @@ impl Question for Profile {
 }
 
 impl Searches {
-    /// Appends the reply of FT.PROFILE. `command` appends its own, for which it asks `questions` of the kind `Q`.
+    /// Appends the FT.PROFILE reply. `command` appends the profiled command's reply, and `questions` holds the
+    /// arguments of the `Q` requests that it sends.
     pub fn profile<Q: Question>(
         &self,
         query: &Query<impl Sized>,

@@ -11,15 +11,15 @@ use std::ops::Range;
 use std::time::Duration;
 use store::{Access, Fields, IndexSet, LiveIndex, RemovalReason};
 
-/// So many keys are deleted with one exclusive access.
+/// The number of keys deleted per period of exclusive access.
 const STEP_KEYS: usize = 2000;
 /// Other clients run at least this long between two steps.
 const STEP_GAP: Duration = Duration::from_millis(1);
-/// The longest wait for the deletions of another shard, and for the end of a pause.
+/// The timeout for another shard's deletions, and for a write pause to end.
 const PATIENCE_MS: u64 = 600_000;
 const RETRY: Duration = Duration::from_millis(10);
 
-/// Whether the keys of an index are so few that other clients can wait for their deletion.
+/// Whether an index is small enough to delete its keys in one step, while other clients wait.
 pub fn is_quick_to_purge(index: &LiveIndex) -> bool {
     index.scanned() >= 1.0 && index.documents() + index.pending_changes() <= STEP_KEYS
 }
@@ -68,11 +68,11 @@ impl Searches {
 
     /// Removes the keys of an index that this node serves, in steps. Keys that are added meanwhile may stay.
     pub fn purge_here(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
-        // Only the first step can test this, because a deletion counts as a use.
+        // Only the first step can check that the index is idle, because deleting a key counts as using it.
         let mut must_be_overdue = why == RemovalReason::Expired;
-        // An unfinished index that lacks memory gets it from the keys that it has found so far.
+        // If the scan runs out of memory, pause it and free memory by deleting the keys found so far.
         let stops_scan = || self.data.lacks_memory_for(index) || self.is_gone(index);
-        // No scan finds a key that such an index deletes.
+        // An index that deletes only keys written since its creation does not need to finish a scan.
         let fields = if index.definition.deletes_only_written_keys() { Fields::Old } else { Fields::All };
         let mut deleted = 0;
         let result = os::memory::as_data(|| {
@@ -106,7 +106,8 @@ impl Searches {
         result
     }
 
-    /// Removes the keys of the next document `numbers`, which the first step sets, and counts them. Requires: exclusive access.
+    /// Deletes the keys for the next batch of document IDs in `numbers`, which the first call initializes. Returns the
+    /// number deleted. Requires: exclusive access.
     fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) -> usize {
         // A key must stay if a write since the last step has taken it out of the index.
         self.data.catch_up(live, Fields::Old, Access::Exclusive, &|| false);
@@ -131,8 +132,8 @@ impl Searches {
         })
     }
 
-    /// Has all shards delete the keys of an index, and then drops it. After an error, the index stays, so that the
-    /// command can be repeated.
+    /// Deletes an index's keys on all shards, then drops the index. After an error, the index remains, so that the
+    /// command can be retried.
     pub fn purge_and_drop(&self, index: &LiveIndex, why: RemovalReason) -> Result<()> {
         let (name, deadline) =
             (index.definition.name(), Deadline::after(self.config.settings_shared().search_timeout_ms));
@@ -143,7 +144,7 @@ impl Searches {
                 Ok(Catalog::of_edits(edits, self.next_version()))
             });
         }
-        // Each node deletes by its own definition, and any of them may have missed a change.
+        // Synchronize the catalog first: each node deletes keys according to its own definition, which may be outdated.
         self.change_catalog(|set| check_unchanged(set, index).map(|()| (Vec::new(), ())))?;
         for node in self.other_owners() {
             self.send_catalog(&node, &self.data.indexes().current(), &deadline)?;
@@ -163,7 +164,7 @@ impl Searches {
 
     pub(crate) fn drop_idle_indexes(&self) {
         for index in self.data.indexes().current().iter() {
-            // A replica does not see the searches of its master, so the time begins again with its promotion.
+            // A replica cannot see its master's searches, so its idle time starts only when it is promoted.
             let cannot_tell = self.data.is_replica() || self.data.loading().is_alone();
             if cannot_tell || index.is_overdue() && self.drop_if_idle_everywhere(index).is_err() {
                 index.note_use();
@@ -171,7 +172,7 @@ impl Searches {
         }
     }
 
-    /// In a cluster, the owner of the slot of its name does this.
+    /// Drops a TEMPORARY index if it is idle on all shards. Only the node that owns the index name's slot does this.
     fn drop_if_idle_everywhere(&self, index: &LiveIndex) -> Result<()> {
         let (name, routing) = (index.definition.name(), self.routing());
         if routing.as_ref().is_some_and(|routing| {
@@ -192,7 +193,7 @@ impl Searches {
             return Err(SearchError::Unsettled);
         }
         match routing {
-            // A node has brought the index along, so it was not meant for the keys of this cluster.
+            // The index was created before its node joined this cluster, so it must not delete the cluster's keys.
             Some(_) if index.version < FIRST_CLUSTER_VERSION => self.drop_everywhere(index),
             _ => self.purge_and_drop(index, RemovalReason::Expired),
         }

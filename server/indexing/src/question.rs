@@ -1,4 +1,4 @@
-//! What a command wants to know of an index, and the keys for which a node answers.
+//! The requests that shards answer, and the set of keys that each answer covers.
 
 use crate::{Deadline, Result, Searches};
 use cluster_bus::SlotSet;
@@ -10,18 +10,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::{Access, LiveIndex};
 
-/// The parsed arguments of a command that each shard answers for its keys.
+/// A parsed command that each shard runs on its own keys.
 pub trait Question: Sized + Send + 'static {
-    /// The word after FT._SHARD.
+    /// The FT._SHARD subcommand.
     const NAME: &str;
-    /// The first argument is a query, and DIALECT may follow it.
+    /// Whether the first argument is a query, which DIALECT may follow.
     const HAS_DIALECT: bool = false;
-    /// The answer of one shard.
+    /// One shard's partial result.
     type Part;
 
     fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error>;
 
-    /// Returns the options that follow from the settings of this node.
+    /// Returns the options derived from this node's settings.
     fn node_options(_settings: &Settings) -> NodeOptions {
         NodeOptions::default()
     }
@@ -36,7 +36,7 @@ pub trait Question: Sized + Send + 'static {
         false
     }
 
-    /// Answers for the keys in a scope, or else for all keys of this node.
+    /// Runs the request on the keys in `scope`, or on all local keys if there is no scope.
     fn answer(
         searches: &Searches,
         query: &Query<Self>,
@@ -44,7 +44,7 @@ pub trait Question: Sized + Send + 'static {
         access: Access,
     ) -> Result<Self::Part>;
 
-    /// Returns further arguments for other nodes, which tell what [`Question::decode`] understands.
+    /// Returns extra arguments that advertise to other nodes which encodings [`Question::decode`] supports.
     fn args_for_shards() -> Vec<Vec<u8>> {
         Vec::new()
     }
@@ -74,7 +74,7 @@ pub struct Query<Q = Request> {
 }
 
 impl<Q> Query<Q> {
-    /// Returns another question with the same index, rights and deadline.
+    /// Parses `args` into a new query with the same index, permissions and deadline.
     pub(crate) fn other<O: Question>(&self, args: ArgVec) -> Result<Query<O>> {
         self.other_in(self.index.clone(), args)
     }
@@ -87,11 +87,12 @@ impl<Q> Query<Q> {
     }
 }
 
-/// Where a command reads an index.
+/// Whether a command searches only this node or all shards.
 #[derive(Clone, Copy)]
 pub enum Place {
     Here(Access),
-    /// With `reads_here`, a replica answers for its master, unless that master migrates or imports a slot key by key.
+    /// With `reads_here`, a replica searches its own data instead of querying its master, unless the master is
+    /// migrating or importing a slot key by key.
     AllShards {
         reads_here: bool,
     },
@@ -99,25 +100,25 @@ pub enum Place {
 
 pub(crate) type KeySet = BTreeSet<Vec<u8>>;
 
-/// The keys for which a node answers.
+/// The keys that this node's part of a search covers.
 pub struct Scope<'s> {
     pub slots: &'s SlotSet,
     /// The keys that another node has counted.
     pub excluded: &'s KeySet,
-    /// The slots whose keys are moving to another node one by one.
+    /// The slots that are being migrated to another node key by key.
     pub migrating: SlotSet,
     /// The keys in those slots that the search has counted.
     pub counted: RefCell<KeySet>,
 }
 
 impl Scope<'_> {
-    /// Whether [`Scope::accept`] would accept all documents of an index, and note none.
+    /// Whether [`Scope::accept`] can be skipped, because it would accept every document and record none.
     pub(crate) fn covers(&self, index: &Index) -> bool {
         self.excluded.is_empty()
             && index.is_within(|slot| self.slots.contains(slot) && !self.migrating.contains(slot))
     }
 
-    /// Whether a key that matches is in the scope.
+    /// Whether a matching key is in scope. If it is, and its slot is migrating, also adds it to `counted`.
     pub(crate) fn accept(&self, key: &[u8]) -> bool {
         let slot = Slot::of(key);
         let is_inside = self.slots.contains(slot) && !self.excluded.contains(key);

@@ -1,4 +1,4 @@
-//! Asks all shards of a cluster, and answers for this one.
+//! Sends a search to all shards and gathers the results. Also answers such requests for this shard.
 
 use crate::claim::Claim;
 use crate::messages::{self, Answer};
@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Access, LiveIndex};
 
-/// While slots change their owner or an index its definition, the shards are asked again after this time.
+/// The retry interval while slot ownership or an index definition is changing.
 const RETRY: Duration = Duration::from_millis(5);
-/// Then it is an error, whatever the timeout of the search is.
+/// How long to retry before failing, even if the search's own timeout is longer.
 const UNSETTLED_MAX_MS: u64 = 5000;
 
 impl Searches {
@@ -37,7 +37,7 @@ impl Searches {
         answer.map(|answer| answer.write(&query.request, cpu_nanos, out))
     }
 
-    /// Answers for some slots on this node, by default those of its shard.
+    /// Runs the query locally on `slots`, which defaults to this shard's slots.
     fn answer<Q: Question>(
         &self,
         query: &Query<Q>,
@@ -66,13 +66,14 @@ impl Searches {
         Ok(Answer { part, ranges: before.ranges.clone(), migrating, counted: scope.counted.into_inner() })
     }
 
-    /// Returns the parts of the answer, in the same order on each node. Each key counts in one of them.
+    /// Returns the shards' partial results, in an order that is the same on every node. Each key counts in only one of
+    /// them.
     pub fn ask<Q: Question>(&self, query: &Query<Q>, place: Place) -> Result<Vec<Q::Part>> {
         match place {
             Place::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
             Place::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
                 match self.gather(query, false) {
-                    // A late answer is better than none.
+                    // Fall back to this replica, even though it must index its backlog first.
                     Err(
                         SearchError::Silent { .. } | SearchError::Refused { .. } | SearchError::Unsettled,
                     ) => self.gather(query, true),
@@ -95,7 +96,7 @@ impl Searches {
             if Arc::ptr_eq(index, &query.index) {
                 return self.gather_once(query, reads_here);
             }
-            // Further fields do not change the form of the parts.
+            // FT.ALTER has added fields. That does not change the format of the partial results.
             self.gather_once(&query.other_in::<Q>(index.clone(), query.args.clone())?, reads_here)
         })
     }
@@ -123,7 +124,8 @@ impl Searches {
             parts.push(answer.part);
             counted.extend(answer.counted);
         }
-        // The targets are asked after the sources, so they have each key that has left before it was counted.
+        // Query migration targets after their sources, so that a key that moved before the source counted it is found
+        // on the target.
         for (target, slots) in &moving {
             let node = claim.routing.nodes.iter().find(|node| node.id == *target);
             let node = node.ok_or(SearchError::Unsettled)?;
@@ -138,7 +140,7 @@ impl Searches {
         Ok(parts)
     }
 
-    /// Returns the sum of the figures of all shards, and the mean share of their keys that are scanned.
+    /// Returns the summed statistics of all shards, and their mean scan progress.
     pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(Stats, f64)> {
         self.until_settled(index, deadline, |index| {
             let (claim, here) = (self.claim()?, || Ok(self.stats_here(index, Access::Background)));
@@ -178,7 +180,8 @@ impl Searches {
         Ok(parts)
     }
 
-    /// Repeats an attempt while the nodes disagree. Each one gets the latest definition that FT.ALTER has given the index.
+    /// Retries `attempt` while the nodes disagree about slots or the index. Each attempt uses the latest definition, in
+    /// case of FT.ALTER.
     fn until_settled<T>(
         &self,
         index: &Arc<LiveIndex>,
@@ -191,7 +194,7 @@ impl Searches {
             let latest = set.get(index.definition.name()).filter(|latest| latest.shares_contents(index));
             match attempt(latest.unwrap_or(index)) {
                 Err(SearchError::OtherIndex) if latest.is_none() => return Err(SearchError::Unsettled),
-                // After `OtherIndex`, a newer definition is on its way here.
+                // `OtherIndex` means that this node will soon receive a newer definition.
                 Err(SearchError::Unsettled | SearchError::OtherIndex) => {}
                 result => return result,
             }

@@ -1,7 +1,7 @@
-//! Brings the catalog of indexes to all masters. Their replicas get it from the write log.
+//! Propagates the index catalog to all masters. Replicas receive it through the write log.
 //!
-//! A master sends its catalog when it has changed, and to masters that are new to it. Each second, it also compares it with that of one
-//! other master, which may have restarted without its data.
+//! A master sends its catalog after a change, and to newly discovered masters. Once a second, it also compares catalogs
+//! with one other master, which may have restarted without its data.
 
 use crate::calls::Call;
 use crate::{Deadline, Result, SearchError, Searches};
@@ -20,7 +20,7 @@ const TICKS_PER_COMPARISON: usize = 5;
 /// A master that does not answer in this time gets the catalog later.
 pub(crate) const TIMEOUT_MS: u64 = 1000;
 
-/// The checksum of the last catalog that each master has got or refused.
+/// The checksum of the last catalog that each master accepted or refused.
 pub(crate) type SentChecksums = Mutex<BTreeMap<NodeId, u64>>;
 
 fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone {
@@ -38,7 +38,8 @@ impl Searches {
             if !routing.myself().is_master || self.data.loading().is_alone() {
                 continue;
             }
-            // The master of a turn spreads its change. During a series of them, each comparison would find a difference.
+            // The master that made this change propagates it. Skip comparisons, which would all differ during a burst
+            // of changes.
             let version = self.data.indexes().current().catalog.last_version();
             if std::mem::replace(&mut last_version, version) != version && self.turns.has_granted(version) {
                 continue;
@@ -66,7 +67,7 @@ impl Searches {
         }
     }
 
-    /// Sends the catalog to a node that has another one.
+    /// Sends the catalog to a node, unless their digests already match.
     pub(crate) fn send_catalog(&self, node: &RouteNode, set: &IndexSet, deadline: &Deadline) -> Result<()> {
         if self
             .ask_about_catalog(node, &[], deadline)
@@ -77,7 +78,7 @@ impl Searches {
         self.send(node, &peers::command(&[b"FT._MERGE", &set.catalog.encode()]), deadline).reply(|_| Some(()))
     }
 
-    /// Sends a question for [`Searches::answer_about_catalog`].
+    /// Sends a request that [`Searches::answer_about_catalog`] handles.
     pub(crate) fn ask_about_catalog<'p>(
         &'p self,
         node: &RouteNode,
@@ -102,8 +103,8 @@ impl Searches {
             .is_some_and(|routing| routing.nodes.len() == 1 && self.claims.of(routing).owners.is_empty())
     }
 
-    /// Makes the records that an unattached node has from a former cluster lose against those of the next one.
-    /// Returns whether the catalog has changed.
+    /// Resets the versions of records that an unattached node kept from a former cluster, so that its next cluster's
+    /// records take precedence. Returns whether the catalog changed.
     pub fn demote_foreign_catalog(&self) -> bool {
         let is_foreign = || {
             self.is_unattached()

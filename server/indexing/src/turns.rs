@@ -1,4 +1,4 @@
-//! The messages and the clocks for the [order](crate::order) of changes.
+//! Runs the [catalog change protocol](crate::order), providing its networking and clocks.
 //!
 //! ```text
 //! FT._SHARD DIGEST sender BEGIN version checksum  ─▶ [the last version so far, the catalog or "" if it is equal]
@@ -32,7 +32,7 @@ pub(crate) struct Turns {
     /// Held while this node makes a change.
     own: Mutex<()>,
     voter: Mutex<Voter>,
-    /// Counts the changes for the save points. It is written with exclusive access.
+    /// Counts changes toward the `save` rules. Updated only with exclusive access.
     stats: OnceLock<Arc<ThreadStats>>,
 }
 
@@ -49,7 +49,7 @@ impl Turns {
         self.voter.lock().has_granted(version)
     }
 
-    /// Notes that the master of this replica may have granted turns until now.
+    /// Resets a replica's voter, because its master may have granted any version up to the current time.
     pub(crate) fn follow_master(&self) {
         *self.voter.lock() = Voter::new(clock::now_ms());
     }
@@ -60,7 +60,7 @@ struct Attempt<'a> {
     searches: &'a Searches,
     turn: &'a mut Turn,
     routing: Arc<Routing>,
-    /// The indexes from which the change is made, and its records.
+    /// The indexes that the change is based on. `records` holds the change itself.
     before: Arc<IndexSet>,
     records: Catalog,
 }
@@ -75,7 +75,8 @@ impl Searches {
         self.turns.voter.lock().next_version(catalog, clock::now_ms()).max(FIRST_CLUSTER_VERSION)
     }
 
-    /// Calls `edit` with all confirmed changes, and brings its edits to all masters that answer.
+    /// Calls `edit` on a catalog that includes all confirmed changes, and propagates its edits to all reachable
+    /// masters.
     pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
         let (mut turn, own) = (Turn::new(clock::steady_ms()), self.turns.own.lock());
         let (mut edit, mut value) = (Some(edit), None);
@@ -101,7 +102,8 @@ impl Searches {
         result.map(|()| value.expect("a confirmed turn has made its edit"))
     }
 
-    /// Answers `FT._SHARD DIGEST [sender [question]]`. A sender must be known: after a reset, the old cluster still calls.
+    /// Handles `FT._SHARD DIGEST [sender [request]]`. Unknown senders are rejected, because a node's old cluster keeps
+    /// calling after a reset.
     pub fn answer_about_catalog(&self, args: &mut Args<'_>, reply: &mut Reply<'_>) -> Result<()> {
         let is_known = |id: &NodeId| {
             self.routing().is_some_and(|routing| {
@@ -177,7 +179,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns `None` for this node.
+    /// Looks up another node. Returns `None` for this node's own ID.
     fn other(&self, id: NodeId) -> Option<&RouteNode> {
         self.routing.nodes.iter().find(|node| node.id == id && id != self.routing.myself().id)
     }
@@ -236,7 +238,7 @@ impl Attempt<'_> {
         self.turn.stored(failures)
     }
 
-    /// Returns the calls that have failed.
+    /// Sends each owner its records, and returns the failures.
     fn send_records(&self, parts: &[(NodeId, Catalog)]) -> Vec<(NodeId, SearchError)> {
         let deadline = Deadline::after(PATIENCE_MS);
         let send = |(id, records): &(NodeId, Catalog)| {

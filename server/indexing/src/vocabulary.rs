@@ -1,4 +1,4 @@
-//! The parts of shards in FT.TAGVALS and FT.SPELLCHECK.
+//! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
 use crate::question::{Query, Question, Scope};
 use crate::{Result, Searches};

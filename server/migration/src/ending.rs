@@ -1,4 +1,5 @@
-//! The end of a migration: waits for the decision about its slots, and deletes the keys of those that this node does not own.
+//! Finishes a migration: waits until slot ownership is decided, then deletes the keys in slots that this node does not
+//! own.
 
 use crate::Task;
 use crate::job::{Failure, Operation, State};
@@ -6,11 +7,11 @@ use crate::readers::{Backoff, Pace};
 use cluster_bus::{ReplicaKinds, Stage};
 use store::{SlotDeletion, encode_syncslots};
 
-/// A step of the deletion ends after this many keys.
+/// The number of keys deleted per step.
 const STEP_KEYS: usize = 1000;
 
 impl Task<'_> {
-    /// Makes the migration fail, unless that is too late.
+    /// Aborts the migration, unless it is too late to abort.
     pub(crate) fn give_up(&self, failure: Failure) {
         self.job.fail(failure);
         self.cluster.with(|machine, cx| machine.give_up_transfer(cx, &self.job.name));
@@ -19,7 +20,7 @@ impl Task<'_> {
     pub(crate) fn conclude(&self) {
         let (job, mut backoff) = (self.job, Backoff::default());
         while let Some((stage, is_known)) = self.stage() {
-            // The job waits until the shard knows the decision and the routing table shows it.
+            // Wait until the replicas know the outcome and the routing table reflects it.
             match stage {
                 _ if !is_known || !self.cluster.is_settled() => backoff.sleep(),
                 Stage::Left | Stage::Abandoned => {
@@ -39,7 +40,7 @@ impl Task<'_> {
         self.end(has_moved);
     }
 
-    /// Ends a job that the state machine does not know.
+    /// Fails a job that was never registered with the bus state machine.
     pub(crate) fn fail(&self, failure: Failure) {
         self.job.fail(failure);
         self.end(false);
@@ -53,7 +54,7 @@ impl Task<'_> {
         self.job.end(has_moved);
     }
 
-    /// Whether a replica is Valkey, and all can apply CLUSTER SYNCSLOTS.
+    /// Whether at least one replica runs Valkey, and all replicas can apply CLUSTER SYNCSLOTS.
     fn has_valkey_replicas(&self) -> bool {
         self.cluster.view(|machine| machine.replica_kinds()).0 == ReplicaKinds::WithValkey
     }
@@ -72,7 +73,8 @@ impl Task<'_> {
         self.tell_replicas(&words, || self.data.imports().begin(name, ranges.collect()));
     }
 
-    /// Ends an announced import, even if the replicas have changed since. Valkey would hide its keys for ever.
+    /// Announces the end of a previously announced import, even if the replicas have changed. Otherwise, Valkey would
+    /// hide its keys forever.
     fn announce_end(&self, has_moved: bool) {
         let (imports, name) = (self.data.imports(), self.job.name.as_bytes());
         // After a restart or a full sync, this node does not know what was announced.
@@ -83,11 +85,11 @@ impl Task<'_> {
         }
     }
 
-    /// Logs CLUSTER SYNCSLOTS and calls `record`, unless this node has become a replica.
+    /// Appends CLUSTER SYNCSLOTS to the write log and calls `record`, unless this node has become a replica.
     fn tell_replicas(&self, words: &[&[u8]], record: impl FnOnce()) {
         let mut backoff = Backoff::default();
         while !self.data.is_replica() {
-            // Writes are paused, for example until a master with its first slots has a lease.
+            // Writes may be paused, for example while a master that just got its first slots waits for a lease.
             let Some(step) = self.enter() else {
                 backoff.sleep();
                 continue;

@@ -1,4 +1,5 @@
-//! The source: sends a snapshot of one slot after the other, and the writes to the slots that it has sent.
+//! The source side of a migration: sends a snapshot of each slot in turn, and forwards later writes to the slots
+//! already sent.
 //!
 //! ```text
 //!  write log   ──────┬────────┬────────┬─────────────────────┬──
@@ -27,9 +28,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use store::Fate;
 
-/// The hold begins when at most so many bytes of writes have not been sent.
+/// The slots are paused for the ownership transfer once the unsent writes are down to this size.
 const HOLD_LAG_BYTES: u64 = 256 * 1024;
-/// About the memory of any export: an offset for each slot, and the buffers for the snapshot, the log and the connection.
+/// The approximate fixed memory cost of an export: one offset per slot, and buffers for the snapshot, the log and the
+/// connection.
 const WORK_BYTES: usize = SLOT_COUNT * size_of::<u64>() + 6 * PIECE_BYTES;
 
 struct Export<'t> {
@@ -46,7 +48,7 @@ struct Output<'t> {
     buffer: Vec<u8>,
 }
 
-/// What an export attends to while it waits.
+/// Collects new writes and checks for failure while an export waits.
 struct Watch<'t> {
     task: &'t Task<'t>,
     writes: Writes<'t>,
@@ -119,7 +121,7 @@ impl Task<'_> {
         Ok(Export { task: self, db: None, out: Output { link, watch, buffer: Vec::new() } })
     }
 
-    /// Whether commands see that they must not use the slots.
+    /// Whether the published routing table blocks commands for the slots.
     fn is_held(&self) -> bool {
         let routing = self.cluster.routing();
         let first = self.job.slots.iter().next();
@@ -128,7 +130,7 @@ impl Task<'_> {
 }
 
 impl Export<'_> {
-    /// Adds a key to a failure of the target, if it needs a module that the target has not named.
+    /// Extends a failure message with an example key, if some key needs a module that the target has not reported.
     fn with_module_key(&self, failure: Failure) -> Failure {
         let Task { job, data, .. } = self.task;
         let first_key = |module| {
@@ -144,7 +146,7 @@ impl Export<'_> {
         Failure::Other(format!("{failure} (the key '{key}' needs the module '{name}' on the target)"))
     }
 
-    /// Sends everything up to the grant.
+    /// Runs the export up to and including FAILOVER-GRANTED.
     fn send_all(&mut self) -> Result<(), Failure> {
         let (Task { job, cluster, data, .. }, name) = (self.task, &self.task.job.name);
         job.set_state(State::Snapshotting);
@@ -154,7 +156,7 @@ impl Export<'_> {
         self.db = None;
         job.set_state(State::Replicating);
         self.await_message(Message::RequestPause)?;
-        // The usage may still be due, because a short snapshot ends before the target has asked for it.
+        // A short snapshot can finish before the target's request for LRU/LFU data arrives, so check again.
         self.send_usage()?;
         let has_stock_peer = !self.out.link.peer.is_balas;
         if !has_stock_peer {
@@ -187,7 +189,7 @@ impl Export<'_> {
         self.out.send(Message::FailoverGranted)
     }
 
-    /// Returns when the slots have moved or stay, or when the connection has ended.
+    /// Waits until slot ownership is decided, or the connection closes.
     fn await_decision(&mut self) {
         let (task, link, mut backoff) = (self.task, &mut self.out.link, Backoff::default());
         let mut is_late = false;
@@ -197,7 +199,8 @@ impl Export<'_> {
             }
             if !is_late && self.out.watch.is_overdue() {
                 is_late = true;
-                // A Balas target has not been given the slots unless it has answered. A stock one takes them or closes.
+                // A Balas target gets the slots only after responding on the bus. Any other target either takes them or
+                // closes the connection.
                 task.give_up(Failure::HoldTimeout);
                 if !link.peer.is_balas {
                     link.socket.end_output();
@@ -290,7 +293,7 @@ impl Export<'_> {
         }
     }
 
-    /// Passes on the writes that are newer than the snapshots of their slots.
+    /// Forwards the writes that are newer than their slots' snapshots.
     fn forward(&mut self) -> Result<(), Failure> {
         self.out.watch.check()?;
         for _ in 0..self.out.watch.writes.pieces() {

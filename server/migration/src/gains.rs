@@ -1,5 +1,6 @@
-//! Saves the RDB file soon after the shard has got slots, because the files of their source lose the keys. This is for replicas,
-//! and for slots that move key by key. The target of an atomic migration saves before it takes the slots.
+//! Saves the RDB file soon after the shard gains slots, because the source will drop those keys from its own files.
+//!
+//! This covers replicas and key-by-key migrations. The target of an atomic migration saves before it takes the slots.
 
 use cluster::Routing;
 use config::Settings;
@@ -9,12 +10,12 @@ use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
 use store::Dataset;
 
-/// The delay of the save, so that slots that are gained within this time share one.
+/// The delay before saving, so that slots gained in quick succession share one save.
 const DELAY_MS: i64 = 1000;
 
 pub(crate) struct Gains {
     routing: Arc<Routing>,
-    /// When the next save is due, by the steady clock.
+    /// When the next save is due, in monotonic time.
     save_at_ms: Option<i64>,
 }
 

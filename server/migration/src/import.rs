@@ -1,5 +1,5 @@
-//! The target: applies the commands of the source to slots that clients cannot see, and logs them for its replicas and
-//! its AOF.
+//! The target side of a migration: applies the source's commands to slots that are hidden from clients, and logs them
+//! for the replicas and the AOF.
 
 use crate::Task;
 use crate::job::{Failure, State, log_job};
@@ -20,7 +20,8 @@ const COUNT_INTERVAL_MS: i64 = 100;
 
 /// Runs the commands of a migration.
 pub trait Applier {
-    /// Must be called when this thread has begun to prevent exclusive access, or has got it.
+    /// Starts a batch of commands. Must be called each time this thread acquires exclusive access, or the lock that
+    /// prevents it.
     fn begin_batch(&mut self);
 
     /// Runs a command. `slot` is the slot of its first argument, if that is a key.
@@ -33,22 +34,22 @@ pub trait Applier {
 
     fn select_first_db(&mut self);
 
-    /// Says that the source is Valkey, whose JSON writes have its own rules.
+    /// Switches to Valkey's semantics for JSON writes, because the source runs Valkey.
     fn follow_valkey(&mut self);
 
-    /// Completes the statistics of the commands.
+    /// Ends a batch, and finalizes its command statistics.
     fn end_batch(&mut self);
 }
 
 pub enum Applied {
     Done,
-    /// The command has not run.
+    /// The command did not run, and must be retried with exclusive access.
     NeedsExclusive,
     /// The command has failed with this error text.
     Failed(Vec<u8>),
 }
 
-/// How far the target's shard has come with the snapshot.
+/// How far the target's replicas and search indexes have caught up with the snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Progress {
     /// The sum of the offsets of the replicas.
@@ -65,14 +66,14 @@ struct Import<'t> {
     reprieve: Option<Reprieve<'t>>,
     /// The end of the snapshot in the write log.
     snapshot_end: Option<u64>,
-    /// The greatest progress after the snapshot, and its time by the steady clock.
+    /// The furthest progress since the snapshot ended, and the monotonic time at which it was reached.
     progress: Option<(Progress, i64)>,
     /// The replicas that have not reached `snapshot_end` in time.
     lagging: Vec<String>,
-    /// The count of changes at the end of the snapshot, and whether a save has been started for them.
+    /// The dataset's change count at the end of the snapshot. `is_saving` is set once a save has been started for it.
     changes_to_save: u64,
     is_saving: bool,
-    /// The lowest estimate of what the search indexes still need during the wait for them, and its time.
+    /// The lowest estimate so far of the additional memory that the search indexes need, and when it was made.
     least_growth: (u64, i64),
     counted_ms: i64,
 }
@@ -154,8 +155,8 @@ impl Import<'_> {
     fn receive_all(&mut self) -> Result<(), Failure> {
         let (Task { job, data, cluster, .. }, mut pace) = (self.task, Pace::default());
         self.link.write_unchecked(b"+OK\r\n")?;
-        // The bus can be slower than the replication stream. A replica that gets keys must know that it has to delete them
-        // if it is promoted.
+        // Wait until the replicas know about the import, because the bus can be slower than the replication stream. A
+        // replica that is promoted must know to delete the imported keys.
         let mut backoff = Backoff::default();
         while self.task.stage() != Some((Stage::Importing, true)) {
             self.task.check()?;
@@ -195,7 +196,8 @@ impl Import<'_> {
                 }
                 (_, Some(Message::Ack)) => {}
                 (State::ReceivingSnapshot, Some(Message::SnapshotEof)) if self.snapshot_end.is_none() => {
-                    // After its snapshot, Valkey assumes database 0 without a SELECT, wherever the snapshot has ended.
+                    // After its snapshot, Valkey assumes database 0 without sending SELECT, whichever database the
+                    // snapshot ended in.
                     self.applier.select_first_db();
                     self.sync_aof(true)?;
                     self.changes_to_save = data.changes();
@@ -219,7 +221,8 @@ impl Import<'_> {
         }
         job.set_state(State::FailoverGranted);
         self.await_shard()?;
-        // The reprieve ends, because this node cannot free the imported keys until the owner of the slots is decided.
+        // Stop shielding clients from the memory limit, because the imported keys cannot be freed until ownership is
+        // decided.
         self.reprieve = None;
         let has_stock_peer = !self.link.peer.is_balas;
         cluster.with(|machine, cx| machine.prepare_import(cx, &job.name, has_stock_peer));
@@ -244,12 +247,13 @@ impl Import<'_> {
         self.task.admit(self.link.peer.size)
     }
 
-    /// Keeps the connection open until the decision. The source would take its end for a failure.
+    /// Keeps the connection open until ownership is decided. The source would treat a close as a failure.
     fn await_decision(&mut self) {
         let mut backoff = Backoff::default();
         while let Some((Stage::Prepared, _)) = self.task.stage() {
             if let Err(failure) = self.link.receive(0).and_then(|_| self.link.next_message()) {
-                // A stock source may serve the slots again, so the import gives up. A Balas source still answers on the bus.
+                // A Redis or Valkey source may resume serving the slots, so abort. A Balas source still responds on the
+                // bus.
                 return if self.link.peer.is_balas {
                     self.task.job.fail(failure)
                 } else {
@@ -260,7 +264,8 @@ impl Import<'_> {
         }
     }
 
-    /// Asks the source to hold the slots once replicas, search indexes and files have the snapshot, so that the hold is short.
+    /// Asks the source to pause the slots once the replicas, search indexes and files have the snapshot, so that the
+    /// pause is short.
     fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
         let Some(offset) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
@@ -280,7 +285,8 @@ impl Import<'_> {
         self.link.send(Message::RequestPause)
     }
 
-    /// Whether the search indexes have the keys. `has_more`: there is input that they would get only after the handover.
+    /// Whether the search indexes contain the imported keys. `has_more` means that there is pending input, which would
+    /// be indexed only after the handover.
     fn can_search(&self, has_more: bool) -> bool {
         let indexes = self.task.data.indexes();
         let has_definitions = indexes.current().catalog.last_version() >= self.link.peer.catalog_version;
@@ -298,7 +304,7 @@ impl Import<'_> {
         now_ms.abs_diff(since_ms) < self.task.settings().cluster_node_timeout_ms
     }
 
-    /// Whether the keys may still turn out not to fit into the search indexes.
+    /// Whether the import must wait, because indexing the remaining keys might exceed the memory limit.
     fn awaits_indexes(&mut self) -> Result<bool, Failure> {
         let (data, now_ms) = (self.task.data, clock::steady_ms());
         let bytes = data.indexes().growth_bytes();
@@ -312,7 +318,8 @@ impl Import<'_> {
         if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
     }
 
-    /// Whether the files of this node still lack the keys, which the source deletes from its own. Starts a save if necessary.
+    /// Whether the imported keys still have to be saved before the source may delete its copy. Starts a save if
+    /// necessary.
     fn awaits_save(&mut self) -> Result<bool, Failure> {
         let (Task { data, disk, .. }, settings) = (self.task, self.task.settings());
         let (saves, aof) = (disk.saves(), disk.aof());
@@ -359,7 +366,7 @@ impl Import<'_> {
         }
     }
 
-    /// Returns the offset that the replicas will confirm.
+    /// Requests acknowledgments from the replicas, and returns the offset to wait for.
     fn request_acks(&self) -> u64 {
         let (data, replication) = (self.task.data, self.task.replication);
         let offset = data.log().end();
@@ -391,11 +398,11 @@ impl Import<'_> {
             return Ok(());
         }
         self.reprieve = (!self.task.can_evict()).then(|| data.eviction().reprieve());
-        // A command that is still arriving will need its size.
+        // Leave room to store a partially received command.
         self.task.require_room(self.link.input.len() as u64, self.link.peer.size)
     }
 
-    /// Applies the complete commands of the input, up to the next message.
+    /// Applies the complete commands in the input, up to the next control message.
     fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
         let (task, Link { input, peer, .. }) = (self.task, &mut self.link);
         let (mut step, mut last_slot) = (None, None);

@@ -1,4 +1,4 @@
-//! A migration as operators see it. The names of states and the messages are those of Valkey.
+//! A migration as operators see it. State names and messages match Valkey's.
 
 use cluster_bus::{MigrationId, NodeId, SlotSet, Stage, Transfer};
 use os::clock;
@@ -23,6 +23,8 @@ pub enum Operation {
     Import,
 }
 
+/// The state of a migration job.
+///
 /// ```text
 ///  export  Connecting ─▶ Snapshotting ─▶ Replicating ─▶ FailoverPaused ──────────────────┬─▶ FailoverGranted
 ///  import  WaitingForAck ─▶ ReceivingSnapshot ─▶ WaitingForPaused ─▶ FailoverRequested ──╯
@@ -82,7 +84,7 @@ pub struct Job {
     pub(crate) name: MigrationId,
     pub(crate) operation: Operation,
     pub(crate) slots: SlotSet,
-    /// The slots as the operator has named them.
+    /// The slot ranges, as the operator specified them.
     pub(crate) ranges: String,
     pub(crate) source: NodeId,
     pub(crate) target: NodeId,
@@ -90,16 +92,16 @@ pub struct Job {
     pub(crate) created_ms: i64,
     status: Mutex<Status>,
     pub(crate) acked_ms: AtomicI64,
-    /// The keys of the snapshot that have been sent, or the keys that the target has.
+    /// The number of snapshot keys sent (for an export), or of keys present (for an import).
     pub(crate) keys: AtomicU64,
-    /// The keys of an export when it began.
+    /// The number of keys to export, counted at the start of the snapshot.
     pub(crate) keys_total: AtomicU64,
     pub(crate) bytes: AtomicU64,
-    /// The memory of the keys of an import, if its source has told it.
+    /// The memory size of the keys to import, if the source has reported it.
     pub(crate) announced_bytes: AtomicU64,
     /// The import was admitted because keys with an expiry time can be evicted for it.
     pub(crate) evicts_volatile: AtomicBool,
-    /// The writes that an export has not sent yet.
+    /// The size of the writes that an export has not sent yet.
     pub(crate) lag_bytes: AtomicU64,
     /// The size of the values that the snapshot of an export has copied, because commands were about to change them.
     pub(crate) copied_bytes: AtomicU64,
@@ -111,7 +113,7 @@ pub struct Job {
 pub struct Status {
     pub state: State,
     pub changed_ms: i64,
-    /// The first reason to fail. The slots can still move if the target has been granted them.
+    /// The first failure. The slots can still move if they were already granted to the target.
     failure: Option<Failure>,
 }
 
@@ -132,7 +134,7 @@ impl State {
 }
 
 impl Status {
-    /// Returns why the job has failed, or nothing.
+    /// Returns why the job failed, or an empty string.
     pub fn message(&self) -> String {
         let failure = self.failure.as_ref().filter(|_| self.state == State::Failed);
         failure.map_or(String::new(), Failure::to_string)
@@ -213,7 +215,7 @@ impl Job {
         self.status.lock().failure.get_or_insert(why);
     }
 
-    /// Ends the job that has asked for slots, because the job that receives them has begun.
+    /// Ends this request job, because the `import` that it asked for has started.
     pub(crate) fn hand_over_to(&self, import: &Job) {
         import.status.lock().failure = self.failure();
         self.set_state(State::Success);

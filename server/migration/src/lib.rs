@@ -1,7 +1,9 @@
-//! Atomic slot migration: moves the keys of slots to another master, with the messages of Valkey. The state machine of the
-//! bus decides who owns the slots. `docs/internals/slot-migration.md` describes both.
+//! Atomic slot migration: moves the keys in a set of slots to another master, using Valkey's protocol. The bus state
+//! machine transfers ownership separately. `docs/internals/slot-migration.md` describes both.
 //!
-//! Each migration is a [`Job`] with a thread of its own, so no IO thread encodes, applies or deletes its keys.
+//! [`Migrations`] manages a node's migrations. Each is a [`Job`] with its own thread, so IO threads never encode, apply
+//! or delete migrated keys. Start with [`Migrations::export`] for the source side, and [`Migrations::import`] for the
+//! target side, which runs commands through an [`Applier`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod gains;
@@ -48,9 +50,9 @@ pub struct Migrations {
     replication: Arc<Replication>,
     disk: Arc<Disk>,
     cluster: Arc<Cluster>,
-    /// The jobs, the newest first. This lock is taken before that of the state machine.
+    /// The jobs, newest first. This lock is taken before the state machine's.
     jobs: Mutex<VecDeque<Arc<Job>>>,
-    /// The statistics of the threads that have ended, for the next ones.
+    /// Counters from finished threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
     gains: Mutex<Gains>,
     totals: Mutex<Totals>,
@@ -66,7 +68,7 @@ pub struct Totals {
     pub last_hold_micros: u64,
 }
 
-/// What the thread of a job works with.
+/// The context of a job's thread: the job, and the server components that it uses.
 struct Task<'a> {
     migrations: &'a Migrations,
     data: &'a Dataset,
@@ -104,7 +106,7 @@ impl Migrations {
         }
     }
 
-    /// Returns the running migrations and the last ones that have ended, the newest first.
+    /// Returns the running and recently finished migrations, newest first.
     pub fn jobs(&self) -> Vec<Arc<Job>> {
         self.jobs.lock().iter().cloned().collect()
     }
@@ -117,7 +119,8 @@ impl Migrations {
         self.jobs.lock().iter().filter(|job| job.is_running()).cloned().collect()
     }
 
-    /// Returns statistics for one thread. They are never freed, so it must [give them back](Migrations::return_stats).
+    /// Takes per-thread counters from the pool. They are never freed, so the caller must [return
+    /// them](Migrations::return_stats).
     pub fn borrow_stats(&self) -> Arc<ThreadStats> {
         self.idle_stats.lock().pop().unwrap_or_else(|| self.stats.thread())
     }
@@ -131,7 +134,7 @@ impl Migrations {
         MigrationId::random(&mut fastrand::Rng::with_seed(os::random::seed()))
     }
 
-    /// Begins to send slots to another master. `ranges` is the text by which the job shows them.
+    /// Starts exporting slots to another master. `slots` pairs the set with its display text.
     pub fn export(
         self: &Arc<Self>,
         name: MigrationId,
@@ -168,8 +171,8 @@ impl Migrations {
         name
     }
 
-    /// Receives slots on the connection of a client, which has not got the reply to ESTABLISH yet. The applier is dropped
-    /// when the connection must be closed.
+    /// Starts importing slots over a client connection that is still waiting for the reply to ESTABLISH. The applier is
+    /// dropped when the connection must be closed.
     pub fn import(
         self: &Arc<Self>,
         (name, source): (MigrationId, NodeId),
@@ -180,7 +183,7 @@ impl Migrations {
         let mut jobs = self.jobs.lock();
         let job = Job::new(name, Operation::Import, slots, (source, self.own_id()));
         job.set_state(State::WaitingForAck);
-        // The job that has asked for these slots ends.
+        // End the job that requested these slots, if there is one.
         if let Some(at) =
             jobs.iter().position(|other| other.name == name && other.status().state == State::Connecting)
         {
@@ -189,7 +192,7 @@ impl Migrations {
         self.start(&mut jobs, job, move |task| task.import(socket, applier));
     }
 
-    /// Ends a job. Returns false if it has ended, or if its slots are being handed over.
+    /// Cancels a job. Returns false if it has already finished, or its slots are being handed over.
     pub fn cancel(&self, job: &Job) -> bool {
         self.stop(job, Failure::Cancelled)
     }
@@ -214,7 +217,7 @@ impl Migrations {
             })
     }
 
-    /// Starts jobs for the migrations that this master has taken over from another process, and forgets old jobs.
+    /// Starts jobs for migrations inherited through a restart or failover, and prunes old jobs.
     pub fn cron(self: &Arc<Self>) {
         let settings = self.config.settings_shared();
         self.gains.lock().cron(self.cluster.routing(), &settings, &self.data, &self.disk);
@@ -266,7 +269,7 @@ impl Migrations {
             migrations.return_stats(task.stats);
         });
         if let Err(error) = spawned {
-            // The next cron ends what the state machine has begun.
+            // The next `cron` call cleans up the state machine's transfer.
             self.stop(&job, Failure::Other(format!("Unable to start a thread: {error}")));
             job.end(false);
             self.totals.lock().failed += 1;
@@ -279,7 +282,7 @@ impl Migrations {
 }
 
 impl Task<'_> {
-    /// Records the migration in the state machine, when earlier ones of its slots have ended.
+    /// Registers the migration with the state machine, first waiting for any earlier migration of its slots.
     fn begin(&self, stage: Stage) -> Result<(), Failure> {
         let until_ms = clock::steady_ms() + self.settings().repl_timeout_seconds as i64 * 1000;
         let mut backoff = Backoff::default();
@@ -292,7 +295,8 @@ impl Task<'_> {
         }
     }
 
-    /// Returns the stage of the migration, and whether the shard knows it. `None` if this node has become a replica.
+    /// Returns the migration's stage, and whether the replicas have confirmed it. `None` if this node has become a
+    /// replica.
     fn stage(&self) -> Option<(Stage, bool)> {
         self.cluster.view(|machine| machine.stage_of(&self.job.name)).filter(|_| !self.data.is_replica())
     }

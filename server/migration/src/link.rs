@@ -1,4 +1,4 @@
-//! The connection of a migration, for the thread of its job. Both sides send commands, and only the handshake has replies.
+//! A migration's connection, used by the job's thread. Both sides send commands, and only the handshake has replies.
 
 use crate::Task;
 use crate::job::{Failure, Operation};
@@ -15,23 +15,23 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use store::encode_syncslots;
 
-/// A thread that waits for its socket looks at its job this often.
+/// How often a thread that is waiting on the socket checks its job's status.
 pub(crate) const TICK_MS: u16 = 50;
 const ACK_INTERVAL_MS: i64 = 1000;
 const READ_BYTES: usize = 128 * 1024;
-/// The limit for a message that has arrived in part.
+/// The size limit for a partially received control message.
 const MESSAGES_MAX_BYTES: usize = 64 * 1024;
-/// Says that the sender decides about the slots on the cluster bus. Valkey ignores it.
+/// Capability: the sender transfers slot ownership over the cluster bus. Valkey ignores it.
 const HANDOVER: &[u8] = b"balas-handover";
-/// Says that the target wants the [usage](crate::usage) of the keys.
+/// Capability: the target wants the keys' [LRU/LFU data](crate::usage).
 pub(crate) const USAGE: &str = "balas-usage";
-/// With a number behind them, these tell the [`Size`] of the source's keys.
+/// Prefixes for the numbers that report the [`Size`] of the source's keys.
 pub(crate) const BYTES: &str = "balas-bytes=";
 pub(crate) const VOLATILE_BYTES: &str = "balas-volatile-bytes=";
 /// The same sizes for a target that compresses strings.
 pub(crate) const STORED_BYTES: &str = "balas-stored-bytes=";
 pub(crate) const STORED_VOLATILE_BYTES: &str = "balas-stored-volatile-bytes=";
-/// The prefix of the last version in the source's catalog of search indexes.
+/// The prefix for the latest version of the source's search index catalog.
 pub(crate) const CATALOG: &str = "balas-catalog=";
 
 /// The subcommands of CLUSTER SYNCSLOTS that follow the handshake.
@@ -51,30 +51,30 @@ pub(crate) struct Link<'t> {
     pub socket: Socket,
     pub input: Commands,
     pub peer: Introduction,
-    /// Kept by an export until the target turns out to be Balas.
+    /// Keeps the write log Valkey-compatible during an export, until the target identifies itself as Balas.
     pub valkey_reader: Option<replication::ValkeyReader>,
     /// A message that has arrived during a write.
     unread: Option<Message>,
-    /// When the other side has last sent something, by the steady clock.
+    /// When data last arrived from the peer, in monotonic time.
     heard_ms: i64,
     acked_ms: i64,
 }
 
-/// What the other side has said about itself.
+/// The capabilities and sizes that the peer has reported.
 #[derive(Default)]
 pub(crate) struct Introduction {
     pub is_balas: bool,
-    /// The modules of the other node. Only Balas names them.
+    /// The peer's modules. Only Balas reports them.
     pub modules: Modules,
     pub wants_usage: bool,
-    /// The size of the source's keys. Zero if the source has not told it.
+    /// The size of the source's keys, or zero if not reported.
     pub size: Size,
-    /// The last version in the source's catalog of search indexes. Zero if it has no index, or has not told the version.
+    /// The latest version of the source's search index catalog. Zero if it has no indexes, or did not report a version.
     pub catalog_version: u64,
 }
 
 impl Introduction {
-    /// Returns the message that a command is, or `None` for one that needs no action.
+    /// Processes a SYNCSLOTS command from the peer. Returns its message, or `None` if the caller need not act on it.
     pub(crate) fn hear(&mut self, task: &Task<'_>, argv: Argv<'_>) -> Result<Option<Message>, Failure> {
         let is = |at: usize, word: &[u8]| at < argv.len() && argv.get(at).eq_ignore_ascii_case(word);
         if !is(0, b"CLUSTER") || !is(1, b"SYNCSLOTS") {
@@ -153,7 +153,7 @@ impl<'t> Link<'t> {
         Ok(link)
     }
 
-    /// Waits for at most `wait_ms`, and adds what has arrived to the input. Returns whether anything has.
+    /// Reads into the input buffer, waiting at most `wait_ms`. Returns whether any data arrived.
     pub(crate) fn receive(&mut self, wait_ms: u16) -> Result<bool, Failure> {
         for may_wait in [wait_ms > 0, false] {
             match self.input.read_from(&mut self.socket, READ_BYTES) {
@@ -182,7 +182,8 @@ impl<'t> Link<'t> {
         self.parse_messages().map(|()| self.unread.take())
     }
 
-    /// Empties the input. Each message other than ACK needs an answer before the next one.
+    /// Parses all buffered messages. At most one non-ACK message may be pending, because the peer must wait for a
+    /// response to each.
     fn parse_messages(&mut self) -> Result<(), Failure> {
         while let Some((argv, _)) = self.input.next().map_err(|_| Failure::UnexpectedMessage)? {
             if let Some(message) = self.peer.hear(self.task, argv)?.filter(|message| *message != Message::Ack)
@@ -199,7 +200,7 @@ impl<'t> Link<'t> {
         self.write_unchecked(&encode_syncslots(&[message.into_str().as_bytes()]))
     }
 
-    /// Says that this node is Balas, and names its modules. The other side ignores the words that it does not know.
+    /// Sends CAPA to identify this node as Balas and list its modules. The peer ignores unknown capabilities.
     pub(crate) fn introduce(&mut self, more: &[&str]) -> Result<(), Failure> {
         let mut words = vec![&b"CAPA"[..], HANDOVER];
         words.extend(Module::ALL.map(|module| module.name().as_bytes()));
@@ -207,7 +208,7 @@ impl<'t> Link<'t> {
         self.write_unchecked(&encode_syncslots(&words))
     }
 
-    /// Shows the other side once a second that this one is alive. Requires: no command has been sent in part.
+    /// Sends a keepalive ACK, at most once per second. Requires: no command is partially sent.
     pub(crate) fn keep_alive(&mut self) -> Result<(), Failure> {
         if clock::steady_ms() - self.acked_ms < ACK_INTERVAL_MS {
             return Ok(());
@@ -220,7 +221,7 @@ impl<'t> Link<'t> {
         self.write(bytes, &mut || Ok(()))
     }
 
-    /// Sends all bytes. While the socket is full, it asks `check` whether to go on.
+    /// Sends all bytes. While the socket is full, calls `check`, and aborts if that fails.
     pub(crate) fn write(
         &mut self,
         mut bytes: &[u8],
@@ -228,7 +229,7 @@ impl<'t> Link<'t> {
     ) -> Result<(), Failure> {
         self.count(bytes.len());
         self.task.stats.repl_out_bytes.add(bytes.len() as u64);
-        // A source reads meanwhile, or the ACKs of its target would pile up during a long snapshot.
+        // The source also reads while writing. Otherwise, the target's ACKs would pile up during a long snapshot.
         let mut events = PollFlags::POLLOUT;
         events.set(PollFlags::POLLIN, self.task.job.operation == Operation::Export);
         while !bytes.is_empty() || self.socket.has_unsent() {
@@ -251,7 +252,7 @@ impl<'t> Link<'t> {
         Ok(())
     }
 
-    /// Tells a Balas node why the migration has failed, if its socket has room for that.
+    /// Reports a failure to a Balas peer, if this is possible without blocking.
     pub(crate) fn tell_failure(&mut self, failure: &Failure) {
         if self.peer.is_balas && !matches!(failure, Failure::Disconnected(_) | Failure::Silence) {
             let text = if matches!(failure, Failure::Cancelled) {
@@ -264,7 +265,7 @@ impl<'t> Link<'t> {
         }
     }
 
-    /// Returns the reason that the target has sent before the connection has ended, if any.
+    /// Returns the error that the target reported before closing the connection, if any.
     pub(crate) fn last_words(&mut self) -> Option<Failure> {
         let _ = self.input.read_from(&mut self.socket, MESSAGES_MAX_BYTES);
         self.parse_messages().err()

@@ -1,5 +1,5 @@
-//! The replicas and the AOF, which read what a migration appends to the write log. A migration can be faster than they are,
-//! so it waits for them. Otherwise, the writes of clients would have to.
+//! Backpressure from the write log's readers: the replicas and the AOF. A migration can append faster than they read,
+//! so it waits for them. Otherwise, client writes would be delayed instead.
 
 use crate::Task;
 use crate::job::Failure;
@@ -9,13 +9,13 @@ use threads::Locked;
 
 /// A migration waits while a reader is further behind than this.
 const LAG_MAX_BYTES: u64 = 8 << 20;
-/// A migration does not wait for replicas that have read nothing for this time.
+/// How long replicas may make no progress before a migration stops waiting for them.
 const PROGRESS_MS: i64 = 500;
 
 /// Decides when a migration may append more to the log.
 #[derive(Default)]
 pub(crate) struct Pace {
-    /// The first offset in the log, and when it has last changed.
+    /// The log's first offset, and when it last changed.
     progress: (u64, i64),
 }
 
@@ -34,7 +34,7 @@ impl Pace {
     }
 }
 
-/// Sleeps between two looks at something that usually happens at once.
+/// An increasing delay for polling a condition that is usually met quickly.
 #[derive(Default)]
 pub(crate) struct Backoff {
     slept: Duration,
@@ -49,7 +49,8 @@ impl Backoff {
 }
 
 impl Task<'_> {
-    /// Prevents exclusive access, for a step that changes keys. Returns `None` if this node must not change any now.
+    /// Starts a step that changes keys, during which no thread can get exclusive access. Returns `None` on a replica,
+    /// or while writes are paused.
     pub(crate) fn enter(&self) -> Option<Locked<'_, ()>> {
         Some(self.gate.enter_background())
             .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
@@ -68,7 +69,8 @@ impl Task<'_> {
         }
     }
 
-    /// Ends a step that [`Task::enter`] has begun, and passes its writes on as an IO thread does after a batch.
+    /// Ends a step started by [`Task::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
+    /// after a batch.
     pub(crate) fn leave(&self, step: Locked<'_, ()>) {
         let (replication, settings) = (self.replication, self.settings());
         replication.request_commit();

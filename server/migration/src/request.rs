@@ -10,7 +10,7 @@ use std::time::Duration;
 const CONNECT_BACK_MS: i64 = 10_000;
 
 impl Task<'_> {
-    /// Returns when the import has begun as a job of its own, or has failed.
+    /// Requests the export, and waits until the import starts as a separate job or the request fails.
     pub(crate) fn request(&self) {
         let Err(failure) = self.ask_source() else { return };
         let _jobs = self.migrations.jobs.lock();

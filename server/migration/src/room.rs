@@ -1,5 +1,5 @@
-//! The memory for an import. The target evicts its own keys as for any write. It cannot evict the imported ones before it owns
-//! them, because the source may still change them.
+//! Memory checks and eviction during an import. The target evicts its own keys, as for any write. It cannot evict
+//! imported keys before it owns them, because the source may still change them.
 
 use crate::Task;
 use crate::job::Failure;
@@ -11,17 +11,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use store::Invalidations;
 use store::{AtLimit, import_overshoot_bytes};
 
-/// A target that cannot evict keeps this much free. So there is room for what a failed import cannot give back: one key can
-/// allocate the slots of a database, and the deletion of its keys fills the backlog.
+/// The memory that a target keeps free if it cannot evict. It covers what a failed import cannot release: a single key
+/// can allocate a database's slots, and deleting the imported keys fills the backlog.
 const SPARE_BYTES: u64 = 2 << 20;
 /// The approximate memory that a key takes in its hash table.
 const TABLE_BYTES_PER_KEY: u64 = 12;
 
-/// The memory of some keys.
+/// The memory used by a group of keys.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Size {
     pub bytes: u64,
-    /// The part of the keys that have an expiry time.
+    /// The portion used by keys with an expiry time.
     pub volatile_bytes: u64,
 }
 
@@ -54,7 +54,7 @@ impl Task<'_> {
         })
     }
 
-    /// Whether this node may evict, and has keys that its policy allows.
+    /// Whether eviction is allowed, and the policy has keys to choose from.
     pub(crate) fn can_evict(&self) -> bool {
         let settings = self.config.settings();
         let has_volatile_keys = || self.data.keyspace().dbs().iter().any(|db| db.expires() > 0);
@@ -62,13 +62,13 @@ impl Task<'_> {
             && (!settings.maxmemory_policy.is_volatile() || has_volatile_keys())
     }
 
-    /// Fails if keys would be evicted in vain, because those that the sources have announced do not fit.
+    /// Fails early if the announced imports would not fit even with eviction, so that no keys are evicted needlessly.
     pub(crate) fn admit(&self, announced: Size) -> Result<(), Failure> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
         let settings = self.settings();
         let is_volatile = settings.maxmemory_policy.is_volatile();
-        // A new node has no keys with an expiry time, but can evict the imported ones in place of a reserve.
+        // A new node has no volatile keys of its own, but can count on evicting the imported ones later.
         let brings_reserve = is_volatile
             && AtLimit::of(self.data, &settings) == AtLimit::Evict
             && announced.volatile_bytes >= announced.bytes / 2;
@@ -84,9 +84,11 @@ impl Task<'_> {
         self.require_room(awaited.fold(0, u64::saturating_add), announced)
     }
 
-    /// Fails if so many more bytes do not fit, even after evictions. `announced` is the size of the whole import, if it is known.
+    /// Fails if an additional `bytes` would not fit, even after evictions. `announced` is the size of the whole import,
+    /// if known.
     pub(crate) fn require_room(&self, bytes: u64, announced: Size) -> Result<(), Failure> {
-        // An import keeps the rule by which it was admitted, also when the last key with an expiry time is evicted.
+        // An import that was admitted because of eviction stays on that path, even after the last volatile key is
+        // evicted.
         if !self.can_evict() && !self.job.evicts_volatile.load(Relaxed) {
             let is_full = self.data.lacks_room_for(bytes.saturating_add(SPARE_BYTES));
             return if is_full { Err(Failure::OutOfMemory) } else { Ok(()) };
@@ -111,7 +113,7 @@ impl Task<'_> {
 
     /// Whether the import must wait near the limit, so that nothing fails or is evicted for strings that will shrink.
     pub(crate) fn must_await_compression(&self) -> bool {
-        /// What the commands of one read may add.
+        /// The memory that the commands from one socket read may add.
         const NEXT_BYTES: u64 = 256 << 10;
         self.data.lacks_room_for(SPARE_BYTES + NEXT_BYTES) && self.data.is_compression_pending()
     }

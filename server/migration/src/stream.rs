@@ -6,16 +6,16 @@ use protocol::{Argv, ReplyError};
 use std::io::{self, Read};
 
 const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
-/// A larger buffer is freed when it is empty.
+/// Above this size, a mostly unused buffer is shrunk.
 const KEPT_BYTES: usize = 1 << 20;
 
 pub(crate) struct Commands {
     bytes: Vec<u8>,
-    /// The part of `bytes` that has arrived and has not been taken.
+    /// `bytes[start..end]` has been received but not consumed.
     start: usize,
     end: usize,
     progress: Progress,
-    /// `progress` has a command that has been taken.
+    /// `progress` still describes the previous command, and must be reset.
     is_taken: bool,
     charge: Charge,
 }
@@ -38,7 +38,7 @@ impl Commands {
         self.end - self.start
     }
 
-    /// Reads once, at most `most` bytes.
+    /// Performs one read of up to `most` bytes.
     pub(crate) fn read_from(&mut self, mut source: impl Read, most: usize) -> io::Result<usize> {
         if self.start > 0 {
             self.bytes.copy_within(self.start..self.end, 0);

@@ -1,4 +1,5 @@
-//! Carries the idle times and frequencies of keys to the target, so that it does not evict hot keys for cold ones.
+//! Transfers the keys' LRU idle times and LFU counters to the target, so that it does not evict hot keys before cold
+//! ones.
 //!
 //! `CLUSTER SYNCSLOTS USAGE db key usage [key usage ...]`. A usage is five bytes: the LFU counter, and the idle seconds in
 //! big-endian order.

@@ -1,11 +1,11 @@
-//! Reads the keys of slots without a snapshot, and without making commands wait.
+//! Iterates over the keys in a set of slots, without taking a snapshot or stalling commands.
 
 use keyspace::{Db, Entry};
 use protocol::Slot;
 use store::Dataset;
 
-/// Returns the results of `read`, which gets a few keys at a time with their database. No lock is held between two results.
-/// The slots of a slow script are left out.
+/// Calls `read` with each small batch of keys and its database index, and yields the results. No lock is held between
+/// batches. Slots locked by a slow script are skipped.
 pub(crate) fn walk<'d, T>(
     data: &'d Dataset,
     slots: impl Iterator<Item = Slot>,

@@ -1,5 +1,5 @@
-//! The writes that an export must pass on. They are taken from the write log even while the target is slow, so that the log does
-//! not keep those to other slots.
+//! Queues the writes that an export must forward. They are copied out of the write log even while the target is slow,
+//! so that the log need not retain writes to other slots.
 
 use crate::job::Failure;
 use crate::stream::Commands;
@@ -11,14 +11,14 @@ use replication::{EntryKind, LogEntry};
 use std::collections::VecDeque;
 use write_log::{Cursor, WriteLog};
 
-/// The size of a read of the log, and of a piece of the queue.
+/// The size of each log read, and of each queued batch.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 
 pub(crate) struct Writes<'l> {
     log: &'l WriteLog,
     cursor: Cursor,
     read: Vec<u8>,
-    /// What has been read, but is no complete entry yet.
+    /// Bytes read from the log that do not form a complete entry yet.
     entries: Commands,
     /// The offset of the next entry, and the database that is selected there.
     offset: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Writes<'l> {
     /// For each slot, the offset of its snapshot. `u64::MAX` if it has none.
     offsets: Box<[u64]>,
     queue: VecDeque<Piece>,
-    /// The bytes in `queue`.
+    /// Memory accounting for `queue`.
     charge: Charge,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Piece {
 }
 
 impl<'l> Writes<'l> {
-    /// Requires: the next entry of the log selects its database.
+    /// Starts reading at `cursor`. Requires: the next log entry selects its database.
     pub(crate) fn new(log: &'l WriteLog, cursor: Cursor) -> Writes<'l> {
         Writes {
             log,
@@ -52,7 +52,7 @@ impl<'l> Writes<'l> {
         }
     }
 
-    /// Collects the writes to a slot from the offset of its snapshot on.
+    /// Starts collecting a slot's writes, beginning at its snapshot's offset.
     pub(crate) fn follow(&mut self, slot: Slot, offset: u64) {
         self.offsets[slot.index()] = offset;
     }
@@ -126,7 +126,8 @@ impl<'l> Writes<'l> {
     }
 }
 
-/// Returns the expiry of set members without the script in which an older server would ignore it. Such a target must fail instead.
+/// Extracts SPEXPIREAT from the EVAL wrapper that lets older servers ignore it. A target without that command must fail
+/// instead.
 fn unwrapped_expiry(argv: Argv<'_>) -> Option<Vec<u8>> {
     let plan = Plan::of(argv).filter(|plan| plan.first.as_argv().name() == b"SPEXPIREAT")?;
     let mut command = Vec::new();

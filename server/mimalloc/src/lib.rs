@@ -1,21 +1,22 @@
-//! The allocator mimalloc, with block sizes in steps of 8 bytes.
+//! Bindings to the mimalloc allocator, built with size classes in 8-byte steps. `os::memory` wraps them as the global
+//! allocator.
 //!
-//! `build.rs` compiles the C sources that `libmimalloc-sys` contains. The library of that crate has steps of 16 bytes: only the
-//! variable CFLAGS could change this, and a package cannot set it for `cargo install`. No code names that crate, so its library is
-//! not linked.
+//! `build.rs` compiles the C sources bundled with `libmimalloc-sys`. That crate's own build uses 16-byte steps. Only
+//! CFLAGS could change that, and a package cannot set CFLAGS for `cargo install`. No code refers to that crate, so its
+//! library is not linked.
 #![no_std]
 #![allow(unsafe_code)]
 
 use core::ffi::{c_char, c_void};
 
-/// The alignment that every block has. `mimalloc.c` has the same value. A greater one needs `mi_malloc_aligned`, which
-/// takes larger blocks.
+/// The alignment guaranteed for every block. Must match `mimalloc.c`. A larger alignment needs `mi_malloc_aligned`,
+/// which uses larger blocks.
 pub const PLAIN_ALIGN: usize = 8;
 
-/// Receives a part of a text, and the pointer that was given with this function.
+/// A callback that receives a piece of output, and the context pointer that was passed with the callback.
 pub type Output = unsafe extern "C" fn(text: *const c_char, context: *mut c_void);
 
-// As in `mimalloc.h`, except for the last one, which is in `mimalloc.c`.
+// Declared in `mimalloc.h`, except for `balas_is_in_sparse_page`, which is in `mimalloc.c`.
 unsafe extern "C" {
     pub fn mi_malloc(size: usize) -> *mut c_void;
     pub fn mi_malloc_aligned(size: usize, align: usize) -> *mut c_void;

@@ -1,4 +1,4 @@
-//! The `in-sync` thread, which watches the replicas of a synchronous master, and what operators see of that.
+//! The `in-sync` thread, which monitors the replicas of a synchronous master, and the status reported to operators.
 
 use crate::stall::Stalls;
 use cluster::Cluster;
@@ -12,7 +12,7 @@ use store::Commits;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const IDLE_PERIOD: Duration = Duration::from_secs(60);
-/// During a batch that takes longer, acknowledgements may be unread.
+/// An IO thread is considered busy once its batch runs this long. It may then have unread acknowledgments.
 const BUSY_MS: i64 = 100;
 /// A status is logged when it has lasted longer than a replica needs to join.
 const LOG_AFTER_MS: i64 = 700;
@@ -24,12 +24,12 @@ const NO_ELECTIONS: &str = "Outside a cluster, replies wait for the in-sync repl
                             Sentinel or an operator from promoting another one, or this master from continuing \
                             after a failover. So a failover can lose acknowledged writes";
 
-/// The part of this node in synchronous replication, as INFO shows it.
+/// This node's role in synchronous replication, as shown by INFO.
 pub struct InSyncReport {
     pub status: &'static str,
     /// The replicas in the set: their node IDs in a cluster, and otherwise their addresses.
     pub replicas: Vec<String>,
-    /// Why the promise is not kept, or the shard waits.
+    /// Why the durability guarantee does not hold, or why the shard is waiting.
     pub warning: Option<String>,
 }
 
@@ -65,7 +65,7 @@ pub fn run(
     cluster: Option<&Cluster>,
     stalls: &Stalls,
 ) {
-    // The present status, and from when on it is worth a line in the log.
+    // The current status, and the time at which to log it if it persists.
     let (mut status, mut due_ms) = (OFF, None);
     loop {
         if commits.term().is_none() {

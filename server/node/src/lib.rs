@@ -1,4 +1,8 @@
-//! Connects the parts of a node, and watches what no single part can see.
+//! Connects the components of a node, and monitors conditions that span several of them.
+//!
+//! Start with [`Server`], which owns the components and is shared by all threads. [`Stalls`] detects a node that is
+//! running but cannot serve requests. [`InSyncReport`] describes the state of synchronous replication. [`Sentinel`]
+//! connects the Sentinel state machine to sockets and its configuration file.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod stall;

@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use store::Dataset;
 use threads::MAX_IO_THREADS;
 
-/// Each part uses only parts above it.
+/// The components of a server. Each depends only on the fields declared before it.
 pub struct Server {
     pub config: Arc<Config>,
     pub stats: Arc<Stats>,
@@ -54,7 +54,7 @@ pub struct Server {
 impl Server {
     /// Creates a server in the state "loading". Fails if nodes.conf cannot be read or written.
     ///
-    /// A Sentinel has `sentinel_conf`: the `sentinel` lines of its file.
+    /// In Sentinel mode, `sentinel_conf` holds the `sentinel` lines of the configuration file.
     pub fn new(config: Config, sentinel_conf: Option<sentinel::Conf>) -> io::Result<Server> {
         let (settings, tls) = (config.settings_shared(), Arc::new(Tls::default()));
         tls.configure(&settings.tls)
@@ -81,7 +81,7 @@ impl Server {
     }
 
     /// Creates a server with the same settings and users, but without keys, clients, threads or other nodes.
-    /// Nothing that happens to its keys leaves it.
+    /// Changes to its keys are not replicated, persisted or published.
     pub fn empty_twin(&self) -> Server {
         let Server { config, tls, acl, run_id, .. } = self;
         let shared = new_shared(config.clone(), 1);
@@ -132,7 +132,7 @@ impl Server {
 
     /// Changes the number of IO threads in use.
     ///
-    /// Requires: further threads were started, and those that go out of use have no connections.
+    /// Requires: any added threads have been started, and any removed threads have no connections.
     pub fn use_threads<'a>(&'a self, exclusive: &mut Exclusive<'a>, threads: usize) {
         self.gate.set_threads(exclusive, threads);
         self.mailboxes.set_in_use(exclusive.proof(), threads);

@@ -1,4 +1,4 @@
-//! Reads the clock. All other code gets the time as an argument or from here.
+//! The system clocks. All other code reads the time through this module, or receives it as an argument.
 #![allow(clippy::disallowed_methods)]
 
 use rustix::time::{ClockId, clock_gettime};
@@ -6,16 +6,16 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// How long even urgent background work rests between its steps. Otherwise, an IO thread on the same core would wait until
-/// the scheduler interrupts it.
+/// The minimum sleep between steps of background work, even if it is urgent. Without it, an IO thread on the same core
+/// would have to wait for the scheduler to preempt the work.
 pub const MIN_REST: Duration = Duration::from_micros(20);
 
 thread_local! {
     static HAS_WAITED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Records that this thread waits, or does slow work, so that its next command reads the clock. Short commands that follow
-/// each other share one reading.
+/// Marks this thread's cached time as stale after blocking or slow work, so that the next command reads the clock
+/// again. Consecutive short commands share one reading.
 #[inline]
 pub fn note_wait() {
     HAS_WAITED.set(true);
@@ -54,8 +54,8 @@ fn wall() -> (i64, u32) {
     (now.tv_sec, now.tv_nsec as u32)
 }
 
-/// Returns the time of a clock that cannot be set, in milliseconds. It continues while the process is stopped
-/// and while the machine sleeps. All deadlines use this clock.
+/// Returns the steady clock in milliseconds. It cannot be set, and keeps running while the process is stopped or the
+/// machine is suspended. All deadlines use this clock.
 pub fn steady_ms() -> i64 {
     let now = clock_gettime(platform::server::STEADY_CLOCK);
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000
@@ -73,7 +73,7 @@ pub fn process_cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Returns what the wall clock would show if nobody had set it since the first call, in milliseconds.
+/// Returns Unix time in milliseconds, ignoring any changes to the system clock since the first call.
 pub fn stable_wall_ms() -> i64 {
     static DIFFERENCE_MS: OnceLock<i64> = OnceLock::new();
     let steady_ms = steady_ms();

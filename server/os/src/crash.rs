@@ -1,5 +1,4 @@
-//! Crash reports. A panic ends the process, because a server that only works in part would be worse than
-//! none.
+//! Crash reports. A panic terminates the process, because a partly working server is worse than one that is down.
 
 use crate::{identity, log};
 use nix::sys::signal::Signal;
@@ -13,7 +12,7 @@ static REPORTED: AtomicBool = AtomicBool::new(false);
 /// otherwise by SIGABRT.
 pub fn report_panics(exit_on_panic: bool) {
     std::panic::set_hook(Box::new(move |info| {
-        // A stemmer has no state, and its only caller catches the panic.
+        // Let stemmer panics unwind: the stemmer is stateless, and its only caller catches them.
         if info.location().is_some_and(|location| location.file().contains("rust-stemmers")) {
             return;
         }
@@ -25,11 +24,11 @@ pub fn report_panics(exit_on_panic: bool) {
     }));
 }
 
-/// Logs a report and ends the process by a signal that means a crash. The signal was sent to the process, or
-/// requested by DEBUG.
+/// Logs a crash report, and terminates the process with `signal`, which was either sent to the process or requested by
+/// DEBUG.
 pub fn by_signal(signal: Signal) -> ! {
     report(&[format!("{} crashed by signal: {}, si_code: 0", identity::title_and_version(), signal as i32)]);
-    // Ends the process by the default action of the signal, so that its exit status names this signal.
+    // Use the signal's default action, so that the exit status reports this signal.
     let _ = signal_hook::low_level::emulate_default_handler(signal as i32);
     std::process::abort();
 }

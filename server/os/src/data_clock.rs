@@ -1,4 +1,4 @@
-//! The time that data sees: TTLs, TIME, stream IDs, and the idle times of keys and pending entries.
+//! The clock for data: TTLs, TIME, stream IDs, and the idle times of keys and pending entries.
 //!
 //! It equals the [wall clock](crate::clock), except on a node of `balas cluster control` whose test has moved it.
 //! Connections, replication, the cluster bus, save points, logs and statistics never use it.

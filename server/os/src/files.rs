@@ -1,4 +1,4 @@
-//! The names of temporary files in the data folder, and which files can be run or written.
+//! Temporary file names in the data directory, and file permission checks.
 
 use crate::log;
 use nix::errno::Errno;
@@ -31,8 +31,8 @@ pub fn is_executable(path: &str) -> bool {
     access(path, AccessFlags::X_OK).is_ok()
 }
 
-/// Fails if this process could neither write nor create a file. Does not touch it. A read-only mount causes only a
-/// warning, because a check is often given one on purpose.
+/// Checks that this process could write or create `path`, without touching it. A read-only mount only logs a warning,
+/// because configuration checks often run with one on purpose.
 pub fn check_writable(path: &Path) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let verdict = match path.metadata() {
@@ -56,7 +56,7 @@ pub fn check_writable(path: &Path) -> io::Result<()> {
 /// Removes the files of unfinished background saves and full syncs when the process ends.
 pub fn remove_temporary() {
     for name in [temporary_background_dump(), temporary_full_sync(), temporary_received()] {
-        // Most do not exist.
+        // Ignore errors, because these files usually do not exist.
         let _: io::Result<()> = std::fs::remove_file(name);
     }
 }

@@ -13,11 +13,12 @@ pub struct HttpListeners(Mutex<Sockets>);
 
 #[derive(Default)]
 struct Sockets {
-    /// The sockets that the `http` thread has not seen yet. Only it can register them with its runtime.
+    /// New sockets, waiting for the `http` thread to register them with its runtime.
     new: Option<Vec<std::net::TcpListener>>,
     registered: Vec<TcpListener>,
     waker: Option<Waker>,
-    /// The number of connections so far. The sockets take turns, so that a busy one cannot starve the others.
+    /// The number of accepted connections. Used to poll the sockets round-robin, so that a busy one cannot starve the
+    /// others.
     accepted: usize,
 }
 
@@ -29,7 +30,7 @@ pub enum HttpEvent {
 }
 
 impl HttpListeners {
-    /// Replaces the sockets by those for `http-port` and `bind`. After an error, none is open.
+    /// Rebinds the sockets according to `http-port` and `bind`. After an error, no socket is open.
     pub fn listen_to(&self, settings: &Settings) -> io::Result<()> {
         let mut sockets = self.0.lock();
         // The old sockets are closed first, because the new addresses may overlap with them.
@@ -42,7 +43,8 @@ impl HttpListeners {
         Ok(())
     }
 
-    /// Frees the port for the next process. The kernel would close it only after it has freed all memory.
+    /// Releases the port for the next process. At exit, the kernel would release it only after freeing all of this
+    /// process's memory.
     pub fn close(&self) {
         let mut sockets = self.0.lock();
         sockets.registered.clear();
@@ -51,7 +53,7 @@ impl HttpListeners {
 
     /// Waits for the next event.
     ///
-    /// Requires: the caller runs in a tokio runtime, and is the only one.
+    /// Requires: called from a tokio runtime, by only one task.
     pub async fn next(&self) -> io::Result<HttpEvent> {
         std::future::poll_fn(|cx| self.0.lock().poll(cx)).await
     }

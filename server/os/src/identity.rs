@@ -1,7 +1,7 @@
 //! The name and the version under which this process presents itself (`server-identity`).
 //!
-//! Like the role in the log, this belongs to the process: crash reports and errors of the configuration need it when
-//! there are no settings. The code has the texts of Redis, and [`texts`] has those of Valkey that differ.
+//! The identity is global, because crash reports and configuration errors need it when no settings are available.
+//! Messages in the code use Redis' wording, and [`texts`] lists the replacements for Valkey.
 
 mod texts;
 
@@ -10,7 +10,7 @@ use protocol::ReplyError;
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// The `redis_version` of every Valkey.
+/// The `redis_version` that all Valkey releases report.
 const REDIS_VERSION_OF_VALKEY: &str = "7.2.4";
 
 static IS_VALKEY: AtomicBool = AtomicBool::new(false);
@@ -41,12 +41,12 @@ pub fn version_of(fork: Identity) -> &'static str {
     }
 }
 
-/// As [`version_of`], as a number with one byte per part.
+/// Like [`version_of`], but encoded as an integer with one byte per component.
 pub fn version_number_of(fork: Identity) -> i64 {
     version_of(fork).split('.').fold(0, |number, part| number << 8 | part.parse::<i64>().unwrap_or(0))
 }
 
-/// Returns the text of the [own] identity.
+/// Selects the text for the [configured](own) identity.
 pub fn choose(of_redis: &'static str, of_valkey: &'static str) -> &'static str {
     if own() == Identity::Valkey { of_valkey } else { of_redis }
 }
@@ -56,7 +56,7 @@ pub fn title_and_version() -> String {
     format!("{} {}", own().title(), version_of(own()))
 }
 
-/// Returns an error that names the server, such as LOADING or BUSY, with the name of [`in_replies`].
+/// Rewrites the server name in an error such as LOADING or BUSY, according to [`in_replies`].
 #[cold]
 pub fn naming_server(of_redis: ReplyError) -> ReplyError {
     match in_replies() {
@@ -68,19 +68,19 @@ pub fn naming_server(of_redis: ReplyError) -> ReplyError {
     }
 }
 
-/// Returns the text of an error of a command, a script or the configuration in the words of the [own] identity.
+/// Rewords a command, script or configuration error for the [configured](own) identity.
 #[cold]
 pub fn error_text(of_redis: &[u8]) -> Vec<u8> {
     str::from_utf8(of_redis)
         .map_or(of_redis.to_vec(), |text| reworded(text, texts::ERRORS).as_bytes().to_vec())
 }
 
-/// As [`error_text`], for a reply.
+/// Like [`error_text`], for an error reply.
 pub fn error_reply(of_redis: ReplyError) -> ReplyError {
     ReplyError::new(error_text(of_redis.as_bytes())).with_kind(of_redis.kind())
 }
 
-/// Returns a message of the log in the words of the [own] identity.
+/// Rewords a log message for the [configured](own) identity.
 pub fn log_text(of_redis: &str) -> Cow<'_, str> {
     reworded(of_redis, texts::LOG)
 }

@@ -1,4 +1,8 @@
-//! What a node asks of the operating system: time, memory, sockets, certificates, the log file, and its own end.
+//! Operating system services for a node: clocks, memory, sockets, TLS certificates, logging and shutdown.
+//!
+//! The modules are mostly independent. The most widely used are [`clock`], [`log`] and [`memory`], which holds the
+//! global allocator. [`Listeners`] accepts connections, [`Socket`] is a connected socket, and [`Shutdown`] coordinates
+//! the exit.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 /// Prints a line to standard output. Ignores errors.
@@ -58,8 +62,8 @@ pub use socket::{Socket, write_some};
 pub use text::{breaks_line, one_line, truncated};
 pub use tls::{Tls, seconds_left};
 
-/// The newest version of Redis whose core commands are all here. From 8.4 on, `redis-cli` would move slots with CLUSTER
-/// MIGRATION, which works only between Balas nodes.
+/// The Redis version that Balas reports: the newest whose core commands are all implemented. With 8.4 or later,
+/// `redis-cli` would move slots with CLUSTER MIGRATION, which works only between Balas nodes.
 pub const REDIS_VERSION: &str = "8.2.3";
 /// The version under `server-identity valkey`.
 pub const VALKEY_VERSION: &str = "9.1.0";

@@ -15,20 +15,22 @@ const RESERVED_FILES: u64 = 32;
 /// File descriptors that are requested in addition if the hard limit allows it: for many IO threads, for the links of a
 /// large cluster, and for `maxclients-reserved`.
 const SPARE_FILES: u64 = 4096;
-/// The last file descriptors, which clients never get, so that files can be saved.
+/// The number of file descriptors just below the limit that are withheld from clients, so that files can still be
+/// saved.
 const LAST_FILES: u64 = 10;
 
-/// The kernel's estimate of the available memory can be too low, so it counts only from this size on.
+/// Only allocations of at least this size are checked against the kernel's estimate of available memory, which can be
+/// too low.
 const ESTIMATED_BYTES_MIN: u64 = 256 << 20;
 /// More memory than any machine has.
 const MEMORY_BYTES_MAX: u64 = 1 << 46;
 
-/// Whether so many more bytes would exceed the whole memory of the container or the machine.
+/// Whether allocating `bytes` more would exceed the total memory of the container or machine.
 pub fn exceeds_memory(bytes: u64) -> bool {
     bytes > MEMORY_BYTES_MAX || (1..memory::used_bytes() + bytes).contains(&usable_memory_bytes())
 }
 
-/// Whether the process can get so many more bytes, beside other processes and within `ulimit`. This reads several files.
+/// Whether the process can allocate `bytes` more, given `ulimit` and other processes' usage. This reads several files.
 pub fn has_memory_for(bytes: u64) -> bool {
     let is_within = |(resource, label)| match getrlimit(resource) {
         Ok((RLIM_INFINITY, _)) | Err(_) => true,
@@ -42,14 +44,14 @@ pub fn has_memory_for(bytes: u64) -> bool {
         && (bytes < ESTIMATED_BYTES_MIN || available().is_none_or(|available| bytes <= available))
 }
 
-/// Whether a new connection has got one of the last file descriptors. The kernel gives out the lowest one that is free.
+/// Whether `descriptor` is in the reserved range just below the limit. The kernel always assigns the lowest free
+/// descriptor.
 pub fn is_among_last_files(descriptor: RawFd) -> bool {
     let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     u64::from(descriptor.unsigned_abs()) + LAST_FILES >= limit
 }
 
-/// Allows the process to open enough files for `maxclients` connections. The error is the number of clients
-/// that are possible.
+/// Raises the open file limit to fit `maxclients` connections. On failure, returns the number of clients that do fit.
 pub fn raise_open_files(maxclients: usize) -> Result<(), usize> {
     let wanted = maxclients as u64 + RESERVED_FILES;
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return Ok(()) };
@@ -64,8 +66,8 @@ pub fn raise_open_files(maxclients: usize) -> Result<(), usize> {
     if now >= wanted { Ok(()) } else { Err(now.saturating_sub(RESERVED_FILES) as usize) }
 }
 
-/// Like [`raise_open_files`], when the process starts. Logs the result, and returns the number of clients that
-/// are possible. Fails if it is 0.
+/// Like [`raise_open_files`], for startup. Logs the result, and returns the number of clients that fit. Fails if none
+/// do.
 pub fn open_files_at_start(maxclients: usize) -> Result<usize, String> {
     let before = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft);
     let wanted = maxclients as u64 + RESERVED_FILES;
@@ -115,30 +117,30 @@ pub struct CpuSeconds {
     pub user: f64,
 }
 
-/// Returns the time of the whole process.
+/// Returns the CPU time of the whole process.
 pub fn cpu_of_process() -> CpuSeconds {
     cpu(UsageWho::RUSAGE_SELF)
 }
 
-/// Returns the time of child processes that have ended.
+/// Returns the CPU time of child processes that have exited.
 pub fn cpu_of_children() -> CpuSeconds {
     cpu(UsageWho::RUSAGE_CHILDREN)
 }
 
-/// Returns the time of the calling thread. If the system reports only the total, it counts as user time.
+/// Returns the calling thread's CPU time. If the system reports only a total, all of it counts as user time.
 pub fn cpu_of_thread() -> CpuSeconds {
     let total = || CpuSeconds { system: 0.0, user: clock::thread_cpu_nanos() as f64 / 1e9 };
     platform::server::THREAD_USAGE.map_or_else(total, cpu)
 }
 
-/// Returns the time of the thread `io-0`, in steps of 10 ms. Without `/proc`, it is 0.
+/// Returns the CPU time of the `io-0` thread, with 10 ms resolution. Returns 0 if `/proc` is unavailable.
 pub fn cpu_of_first_io_thread() -> CpuSeconds {
     /// The unit of times in `/proc`.
     const TICKS_PER_SECOND: f64 = 100.0;
     static FILE: OnceLock<PathBuf> = OnceLock::new();
     let read = |file: &PathBuf| {
         let line = std::fs::read_to_string(file).ok()?;
-        // The fields 14 and 15. The name is the second one.
+        // Read fields 14 (utime) and 15 (stime). The thread name is field 2.
         let mut fields = line.split_once("(io-0) ")?.1.split(' ').skip(11);
         let mut seconds = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
         Some(CpuSeconds { user: seconds()?, system: seconds()? })

@@ -70,8 +70,8 @@ impl Listeners {
         Ok((listeners, poll))
     }
 
-    /// Fails where [`Listeners::bind`] and [`bind_each`] would for these ports and their purposes, unless a port is in use.
-    /// Does not bind them, and listens nowhere.
+    /// A dry run of [`Listeners::bind`] and [`bind_each`] for the given `(port, purpose)` pairs. It does not bind those
+    /// ports, so it cannot detect that another process is using one.
     pub fn check(settings: &Settings, ports: &[(u16, &str)]) -> io::Result<()> {
         let (mut taken, mut has_clients) = (Vec::new(), false);
         for &(port, what) in ports {
@@ -81,7 +81,7 @@ impl Listeners {
                 }
                 taken.push(addr);
                 let socket = RawSocket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
-                // Whether the machine has any other address shows only when it is bound.
+                // For other addresses, binding is the only way to check that they are local.
                 let is_everywhere = addr.ip().is_unspecified() || addr.ip() == Ipv4Addr::LOCALHOST;
                 if is_everywhere { Ok(()) } else { socket.bind(&SocketAddr::new(addr.ip(), 0).into()) }
             })?;
@@ -166,8 +166,8 @@ fn remove_old_socket(path: &Path) {
     }
 }
 
-/// Binds `port` on all addresses in `bind`. An address that starts with `-` may be missing, and so may the
-/// protocol of any address. `what` is the purpose of the port, for error messages.
+/// Binds `port` on all addresses in `bind`. Skips unavailable addresses prefixed with `-`, and addresses whose protocol
+/// is not supported. `what` names the port's purpose in error messages.
 pub fn bind_each(
     settings: &Settings,
     port: u16,
@@ -204,8 +204,7 @@ fn open_each<T>(
     Ok(bound)
 }
 
-/// Returns the IP address for a word of `bind`. As in Redis, a host name stands for its IPv4 address. Only if it has none,
-/// it stands for its IPv6 address.
+/// Resolves a `bind` entry. As in Redis, a host name resolves to its IPv4 address if it has one, and to IPv6 otherwise.
 pub fn bind_address(name: &str) -> io::Result<IpAddr> {
     match name {
         "*" => Ok(Ipv4Addr::UNSPECIFIED.into()),
@@ -226,14 +225,14 @@ fn failure(error: &io::Error) -> String {
     }
 }
 
-/// Whether the machine does not support the protocol of the address, such as IPv6. This is no error.
+/// Whether the error means that the address family, such as IPv6, is not supported. Such addresses are skipped.
 fn is_family_absent(error: &io::Error) -> bool {
     use libc::{EAFNOSUPPORT, ENOPROTOOPT, EPFNOSUPPORT, EPROTONOSUPPORT, ESOCKTNOSUPPORT};
     let absent = [ENOPROTOOPT, EPROTONOSUPPORT, ESOCKTNOSUPPORT, EPFNOSUPPORT, EAFNOSUPPORT];
     error.raw_os_error().is_some_and(|number| absent.contains(&number))
 }
 
-/// Connections inherit the options of this socket, which saves five system calls for each of them.
+/// Opens a listening socket. Accepted connections inherit its options, which saves five system calls each.
 fn listen(addr: SocketAddr, backlog: i32, keepalive_seconds: u64) -> io::Result<std::net::TcpListener> {
     let socket = RawSocket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     if addr.is_ipv6() {
@@ -248,8 +247,8 @@ fn listen(addr: SocketAddr, backlog: i32, keepalive_seconds: u64) -> io::Result<
     Ok(socket.into())
 }
 
-/// As in Redis, the first probe is sent after `seconds` without data. After three probes without an answer, which takes as
-/// long again, the connection is closed. 0 means no probes.
+/// Configures TCP keepalive like Redis: probing starts after `seconds` of silence, and three unanswered probes over
+/// another `seconds` close the connection. 0 disables keepalive.
 fn set_keepalive(socket: &RawSocket, seconds: u64) {
     const KERNEL_MAX: u64 = 32_767;
     let seconds = seconds.min(KERNEL_MAX);

@@ -1,13 +1,13 @@
-//! The log. Lines have the format of Redis, `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, and its texts, because tools
-//! search for them. A message is one line, whatever text of clients it contains.
+//! The server log. Lines use Redis' format, `PID:ROLE DD Mon YYYY HH:MM:SS.mmm LEVEL message`, and its wording, because
+//! tools search for it. A message is always one line, even if it contains client input.
 //!
-//! Messages are events of the crate `tracing`, which three formatters receive:
+//! Messages are `tracing` events, which go to these formatters:
 //!
 //! | formatter | if |
 //! |---|---|
 //! | lines in the `log-format`, to the log file or standard output | always |
 //! | one JSON object per line, in their place | the environment variable `BALAS_LOG_FORMAT` is `json`, and `log-format` is `legacy` |
-//! | syslog, besides | `syslog-enabled` |
+//! | syslog, in addition | `syslog-enabled` |
 
 mod format;
 
@@ -33,7 +33,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// The level of a log line. Its number is that of `redis.log`.
+/// A log level. The numeric values match `redis.log`.
 #[repr(i32)]
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString, strum::FromRepr,
@@ -67,7 +67,7 @@ pub struct LogFile {
     pub path: PathBuf,
     /// The permissions of a new file.
     mode: u32,
-    /// The file that was opened first. It gets the lines if no other can be opened.
+    /// The originally opened file, used when reopening fails.
     fallback: File,
 }
 
@@ -77,7 +77,7 @@ impl LogFile {
         Ok(LogFile { path: path.to_owned(), mode, fallback })
     }
 
-    /// Returns how the file is opened.
+    /// Returns the options for opening a log file.
     pub fn options(mode: u32) -> OpenOptions {
         let mut options = OpenOptions::new();
         options.create(true).append(true).mode(mode);
@@ -92,7 +92,7 @@ impl LogFile {
     }
 }
 
-/// Sets the minimum level and the format of lines, and whether they may contain data of users.
+/// Applies the log level, format and user data redaction settings.
 pub fn configure(settings: &Settings) {
     *STYLE.write() = (settings.log_format, settings.log_timestamps);
     HIDES_USER_DATA.store(settings.hide_user_data_from_log, Ordering::Relaxed);
@@ -100,23 +100,24 @@ pub fn configure(settings: &Settings) {
     LEVEL.store(level, Ordering::Relaxed);
 }
 
-/// Like [`configure`], for a check: it prints the warnings of a start, whatever `loglevel` is.
+/// Like [`configure`], for a configuration check, which prints startup warnings regardless of `loglevel`.
 pub fn configure_for_check(settings: &Settings) {
     configure(settings);
     LEVEL.store(Level::Warning as u8, Ordering::Relaxed);
 }
 
-/// Returns a key, a value or a name of a client for a message, unless `hide-user-data-from-log` forbids it.
+/// Returns `text` for logging, or a placeholder if `hide-user-data-from-log` is set. Use it for keys, values and client
+/// names.
 pub fn user_data(text: &str) -> &str {
     if HIDES_USER_DATA.load(Ordering::Relaxed) { "*redacted*" } else { text }
 }
 
-/// Returns a key for a message, as [`user_data`].
+/// Escapes a key for logging, and redacts it like [`user_data`].
 pub fn key(key: &[u8]) -> String {
     user_data(&key.escape_ascii().to_string()).to_owned()
 }
 
-/// Returns an error reply for a message. The arguments that it quotes are [`user_data`].
+/// Formats an error reply for logging. Quoted arguments are redacted like [`user_data`].
 pub fn error_reply(error: &[u8]) -> String {
     const BEFORE_ARGUMENTS: &str = "with args beginning with: ";
     let error = String::from_utf8_lossy(error);
@@ -126,7 +127,7 @@ pub fn error_reply(error: &[u8]) -> String {
     }
 }
 
-/// Returns a line of CLIENT LIST for a message. The names of the client and of its user are [`user_data`].
+/// Formats a CLIENT LIST line for logging. The client name and user name are redacted like [`user_data`].
 pub fn client_line(line: &str) -> String {
     let shown = |field: &str| match field.split_once('=') {
         Some((name @ ("name" | "user"), value)) => format!("{name}={}", user_data(value)),
@@ -161,7 +162,7 @@ pub fn warning(message: &str) {
     line(Level::Warning, &log_text(message));
 }
 
-/// Logs a line that programs can find by its `event`: `event!(Notice, "name", "a format string", fields of tracing…)`.
+/// Logs a structured event with a stable name: `event!(Notice, "name", "a format string", tracing fields…)`.
 ///
 /// Only JSON lines show the name and the fields. `docs/reference/log.md` lists them.
 #[macro_export]
@@ -183,7 +184,7 @@ pub fn is_enabled(level: Level) -> bool {
     START.call_once(|| {
         let is_json = std::env::var_os("BALAS_LOG_FORMAT").is_some_and(|format| format == "json");
         let subscriber = tracing_subscriber::registry().with(Formatter { is_json });
-        // Fails if the program that this library is part of has its own.
+        // This fails if the host program has already installed a subscriber.
         let _ = tracing::subscriber::set_global_default(subscriber);
     });
     level as u8 >= LEVEL.load(Ordering::Relaxed)
@@ -200,7 +201,7 @@ pub fn line(level: Level, message: &str) {
     }
 }
 
-/// Messages of other crates are not logged.
+/// The `tracing` target of our messages. Events with other targets are ignored.
 pub const TARGET: &str = "balas";
 
 struct Formatter {
@@ -229,7 +230,7 @@ impl<S: Subscriber> Layer<S> for Formatter {
             _ => line.text(format, timestamps),
         });
         if let Some(syslog) = SYSLOG.get() {
-            // An error of the log cannot be logged.
+            // There is nowhere to report a logging error.
             let _ = syslog.make_writer_for(event.metadata()).write_all(one_line(&message).as_bytes());
         }
     }

@@ -1,7 +1,7 @@
-//! The allocator, which counts the memory in use. The sum is `used_memory` of INFO, and the figure for
+//! The global allocator, which counts the memory in use. The total is reported as `used_memory` in INFO, and drives
 //! eviction.
 //!
-//! The IO threads and the first other threads have their own counters, each in its own cache line.
+//! The IO threads, and the first few other threads to start, each have a counter on its own cache line.
 //!
 //! Very large blocks and long growing strings do not come from mimalloc, but directly from the operating system, which can enlarge them
 //! without copying. Otherwise, an APPEND to a string of 500 MB would sometimes take half a second.
@@ -26,14 +26,14 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 /// The number of counters. Each except the last belongs to one thread.
 const LINES: usize = 256;
-/// The counter of all threads for which there is no other.
+/// The index of the counter shared by threads that have none of their own.
 const SHARED: usize = LINES - 1;
-/// In place of a counter, while a thread runs a [search](as_search).
+/// A pseudo-index, used while a thread runs a [search](as_search).
 const SEARCHING: usize = LINES;
-/// A search changes the shared counters in steps of this size.
+/// A search updates the shared counters only when its usage has changed by this much.
 const SEARCH_STEP_BYTES: i64 = 16 << 10;
-/// So many threads get a counter without asking. Counters are never given back, and [`used_bytes`] reads them all, so
-/// short-lived threads must not use them up.
+/// The number of threads that get their own counter automatically. Counters are never released, and [`used_bytes`]
+/// reads them all, so short-lived threads must not exhaust them.
 const FIRST_THREADS: usize = 24;
 
 static COUNTS: [CachePadded<AtomicI64>; LINES] = [const { CachePadded::new(AtomicI64::new(0)) }; LINES];
@@ -41,7 +41,8 @@ static NEXT_LINE: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static LINE: Cell<usize> = const { Cell::new(usize::MAX) };
-    /// What the thread's search has allocated: the part that is in the shared counters, and the rest.
+    /// The memory allocated by this thread's search: the part already added to the shared counters, and the pending
+    /// part.
     static SEARCH_BYTES: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -56,9 +57,9 @@ enum Source {
     Plain,
     /// From mimalloc, with an alignment above [`PLAIN_ALIGN`].
     Aligned,
-    /// From mimalloc, [`LARGE_OFFSET`] bytes after its allocation.
+    /// From mimalloc, starting [`LARGE_OFFSET`] bytes into the allocation.
     Large,
-    /// From the operating system, likewise.
+    /// From `mmap`, with the same offset.
     Mapped,
 }
 
@@ -108,7 +109,7 @@ fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
 
 #[inline(always)]
 fn mi_allocate(layout: Layout, is_zeroed: bool) -> *mut c_void {
-    // mimalloc has free blocks that are aligned already if their size is a multiple of the alignment.
+    // Pad the size to a multiple of the alignment, because mimalloc's blocks of such sizes are already aligned.
     let padded_bytes = || layout.pad_to_align().size();
     // SAFETY: these functions accept any size, and the alignment of a layout is a power of two.
     unsafe {
@@ -136,7 +137,8 @@ fn allocate_large(bytes: usize, is_zeroed: bool) -> *mut u8 {
             && mapping != libc::MAP_FAILED
             && bytes >= types::MAPPED_BYTES
         {
-            // Huge pages are faster to get and to return. A smaller block is often a sparse bitmap, which they would fill.
+            // Huge pages are faster to map and unmap. Smaller blocks are often sparse bitmaps, which huge pages would
+            // make fully resident.
             libc::madvise(mapping, len, advice);
         }
         block_in(mapping)
@@ -158,7 +160,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         allocate(layout, true)
     }
 
-    // Inlined, this would be a part of every `drop`, and make the program much larger.
+    // Inlining this into every `drop` would make the binary much larger.
     #[inline(never)]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(-counted(layout.size()));
@@ -214,7 +216,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
 #[inline]
 fn count(bytes: i64) {
-    // A thread that is ending has lost its counter, so it uses the shared one.
+    // An exiting thread may have lost its thread-local storage, so it uses the shared counter.
     let line = LINE.try_with(line_of).unwrap_or(SHARED);
     match line {
         // There is only one writer, so no atomic instruction is necessary.
@@ -233,14 +235,14 @@ fn count_for_search(bytes: i64) {
     }
     // A search can free more than it has allocated, such as an old state of its index.
     let change = rest.max(-shared);
-    // In this order, the memory that counts for `maxmemory` is never too high.
+    // This order ensures that the memory counted toward `maxmemory` is never overstated, even briefly.
     SEARCHES.add(change.max(0));
     COUNTS[SHARED].fetch_add(rest, Ordering::Relaxed);
     SEARCHES.add(change.min(0));
     SEARCH_BYTES.set((shared + change, 0));
 }
 
-/// Runs a search. What the thread allocates meanwhile is in [`SEARCHES`] until the end.
+/// Runs a search. This thread's allocations are charged to [`SEARCHES`] until it returns.
 pub fn as_search<R>(search: impl FnOnce() -> R) -> R {
     let result = with_line(SEARCHING, search);
     let (shared, rest) = SEARCH_BYTES.take();
@@ -249,12 +251,12 @@ pub fn as_search<R>(search: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Runs a part of a search whose memory belongs to the data: the update of an index.
+/// Runs the part of a search that updates an index. Its allocations count as data, not as search memory.
 pub fn as_data<R>(work: impl FnOnce() -> R) -> R {
     with_line(LINE.with(line_of).min(SHARED), work)
 }
 
-/// Returns about what the thread's search has allocated.
+/// Returns the approximate memory allocated by this thread's search.
 pub fn search_bytes() -> u64 {
     SEARCH_BYTES.get().0 as u64
 }
@@ -281,7 +283,7 @@ fn take_line(limit: usize) -> usize {
     NEXT_LINE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or(SHARED)
 }
 
-/// Gives the calling thread a counter of its own, however late it has started.
+/// Gives the calling thread its own counter, even if it started too late to get one automatically.
 pub fn use_own_counter() {
     if LINE.with(line_of) == SHARED {
         LINE.set(take_line(SHARED));
@@ -301,8 +303,8 @@ pub fn allocated_by_thread() -> i64 {
     COUNTS[LINE.try_with(line_of).unwrap_or(SHARED).min(SHARED)].load(Ordering::Relaxed)
 }
 
-/// Returns free memory to the operating system: that of the calling thread, and what other threads have given back to the
-/// allocator. They can continue meanwhile.
+/// Returns free memory to the operating system: this thread's, and any that other threads have released to the
+/// allocator. Other threads keep running.
 pub fn purge() {
     collect(true);
 }
@@ -313,7 +315,7 @@ pub fn release_free_pages() {
 }
 
 fn collect(purges: bool) {
-    // SAFETY: a spare block is one of mimalloc that nobody uses. mi_collect has no preconditions.
+    // SAFETY: spare blocks come from mimalloc and are not in use. `mi_collect` has no preconditions.
     unsafe {
         std::iter::from_fn(spares::take_any).for_each(|block| mi::mi_free(block.as_ptr().cast()));
         mi::mi_collect(purges);
@@ -322,14 +324,15 @@ fn collect(purges: bool) {
 
 /// Whether the block that contains `value` should be moved, because its page has much free memory.
 pub fn is_in_sparse_page(value: &dyn InBlock) -> bool {
-    // SAFETY: the value has a size, so the reference keeps a block in use.
+    // SAFETY: the value is not zero-sized, so the reference points into a live block.
     size_of_val(value) > 0 && unsafe { mi::balas_is_in_sparse_page(std::ptr::from_ref(value).cast()) }
 }
 
 /// Returns the statistics of the allocator as text.
 pub fn allocator_stats() -> String {
     unsafe extern "C" fn append(text: *const c_char, into: *mut c_void) {
-        // SAFETY: mimalloc passes a C string, and as `into` what it was given below: a vector without other users.
+        // SAFETY: mimalloc passes a C string, and `into` is the pointer to the vector below, which nothing else
+        // accesses.
         let (text, into) = unsafe { (CStr::from_ptr(text), &mut *into.cast::<Vec<u8>>()) };
         into.extend_from_slice(text.to_bytes());
     }

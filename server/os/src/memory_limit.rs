@@ -1,14 +1,14 @@
-//! Tells in the log how `maxmemory` relates to the limit of the container.
+//! Warns when `maxmemory` does not suit the container's memory limit.
 
 use crate::log;
 use config::Config;
 use config::container::{self, Container};
 use keyspace::evict::Policy;
 
-/// The largest `maxmemory` that leaves room for fragmentation.
+/// The largest `maxmemory`, as a percentage of the container limit, that leaves room for fragmentation.
 const FITTING_PERCENT: u64 = 80;
 
-/// Logs a warning if `maxmemory` is missing in a container with a limit, or does not fit into it.
+/// Warns if the container has a memory limit, and `maxmemory` is unset or too close to it.
 pub fn check_maxmemory(config: &Config) {
     let settings = config.settings();
     let Some(limit_bytes) = Container::own().limit_bytes() else { return explain_percentage(config) };
@@ -17,7 +17,7 @@ pub fn check_maxmemory(config: &Config) {
     }
 }
 
-/// Logs a warning if `maxmemory` is a percentage, and no limit of a container is known.
+/// Warns if `maxmemory` is a percentage, but no container limit was found.
 pub fn explain_percentage(config: &Config) {
     let container = Container::own();
     let Some(percent) = config.maxmemory_percent().filter(|_| container.last_limit_bytes().is_none()) else {

@@ -13,7 +13,7 @@ const RANGE: std::ops::RangeInclusive<i32> = -1000..=1000;
 /// The original score of the process; `None` if it has not been changed.
 static BASE: Mutex<Option<i32>> = Mutex::new(None);
 
-/// Sets the score by the settings and the role, or restores the original one.
+/// Sets the score according to the settings and role, or restores the original score.
 pub fn adjust(settings: &Settings, is_replica: bool) -> io::Result<()> {
     let mut base = BASE.lock();
     let score = match settings.oom_score_adj {

@@ -8,7 +8,7 @@ pub fn seeds_of(text: &[u8]) -> [u64; 2] {
 
 /// Fills a buffer with random bytes.
 pub fn fill(bytes: &mut [u8]) {
-    // Linux fails only if a filter forbids the system call. The server is not secure without random numbers.
+    // On Linux, this fails only if seccomp blocks the system call. The server cannot run securely without randomness.
     getrandom::fill(bytes).expect("the operating system gives random numbers");
 }
 

@@ -1,4 +1,4 @@
-//! Returns the memory of collections that were large once. It counts for `maxmemory`.
+//! Shrinks collections that were once large, because their spare capacity counts toward `maxmemory`.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, Hash};
@@ -7,7 +7,8 @@ use std::hash::{BuildHasher, Hash};
 const KEPT_LEN: usize = 64;
 
 pub trait Shrink {
-    /// Frees room if less than an eighth is in use. After each removal, this takes constant time on average.
+    /// Releases capacity if less than an eighth is in use. Calling this after every removal takes amortized constant
+    /// time.
     fn shrink_if_sparse(&mut self);
 }
 

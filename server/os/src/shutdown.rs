@@ -1,4 +1,4 @@
-//! The state of the shutdown.
+//! Coordinates shutdown requests from clients, signals and fatal errors.
 
 use crate::{clock, log};
 use parking_lot::{Condvar, Mutex};
@@ -20,7 +20,7 @@ pub struct ShutdownOptions {
     pub saving: SaveMode,
     /// Do not wait for lagging replicas.
     pub now: bool,
-    /// End even if saving fails.
+    /// Exit even if saving fails.
     pub force: bool,
     /// Fail if this is a master with slots, unless `force` is set.
     pub safe: bool,
@@ -49,9 +49,9 @@ struct State {
     clients: Vec<u64>,
     under_way: bool,
     aborted: bool,
-    /// A signal requested it.
+    /// Whether a signal requested the shutdown.
     by_signal: bool,
-    /// An error because of which the server cannot continue.
+    /// A fatal error that stops the server.
     failed: Option<io::Error>,
     /// The time until which the shutdown waits for replicas.
     deadline_ms: Option<i64>,
@@ -71,7 +71,7 @@ impl Shutdown {
         state.asked.is_some() || state.under_way
     }
 
-    /// Requests a shutdown. Returns whether there was already one.
+    /// Requests a shutdown. Returns true if one was already requested or in progress.
     pub fn ask(&self, how: ShutdownOptions, client: Option<u64>) -> bool {
         let mut state = self.state.lock();
         // An aborted shutdown may not have ended yet.

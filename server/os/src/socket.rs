@@ -50,7 +50,7 @@ impl Socket {
         Ok(Received { bytes, more: bytes == buf.len() })
     }
 
-    /// Whether encrypted data waits for the socket. It belongs to bytes that [`Write::write`] has accepted.
+    /// Whether bytes accepted by [`Write::write`] are still buffered in the TLS session.
     #[inline]
     pub fn has_unsent(&self) -> bool {
         match self {
@@ -66,7 +66,7 @@ impl Socket {
         let _ = SockRef::from(self).shutdown(Shutdown::Both);
     }
 
-    /// Makes the connection end with a reset, also if the process is killed. Unsent data is lost then.
+    /// Makes the connection close with a reset, even if the process is killed. Any unsent data is discarded.
     pub fn reset_on_close(&self) -> io::Result<()> {
         match self {
             Socket::Tcp(stream) | Socket::Tls(stream, _) => {
@@ -76,8 +76,8 @@ impl Socket {
         }
     }
 
-    /// Tells a TLS peer that the connection ends on purpose (`close_notify`), as far as the socket accepts it. Before a reset,
-    /// the peer would take this for an orderly close.
+    /// Sends TLS `close_notify` on a best-effort basis. Skipped before a reset, which the peer would otherwise mistake
+    /// for an orderly close.
     fn end_tls(&self) {
         if let Socket::Tls(stream, session) = self
             && !SockRef::from(stream).linger().is_ok_and(|linger| linger == Some(Duration::ZERO))
@@ -96,7 +96,7 @@ impl Socket {
         }
     }
 
-    /// Sends what is held back, and the end of the stream.
+    /// Sends any corked data, and shuts down the write side.
     pub fn end_output(&mut self) {
         if let Socket::Tls(stream, session) = self {
             session.lock().close(stream);
@@ -166,7 +166,7 @@ impl Write for Socket {
         }
     }
 
-    /// Sends encrypted data, as far as the socket accepts it.
+    /// Sends as much buffered TLS data as the socket accepts.
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Socket::Tcp(_) | Socket::Unix(_) => Ok(()),

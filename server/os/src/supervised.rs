@@ -1,4 +1,4 @@
-//! The service manager that supervises the process. systemd is informed about its state by datagrams.
+//! Integration with service managers. Status updates are sent to systemd as datagrams.
 
 use crate::log;
 use std::io;
@@ -21,7 +21,7 @@ pub fn manager() -> Manager {
     *MANAGER.get().unwrap_or(&Manager::None)
 }
 
-/// Determines the service manager by the parameter `supervised` and the environment.
+/// Detects the service manager from the `supervised` directive and the environment.
 pub fn detect(parameter: &str) -> Manager {
     let has = |name: &str| std::env::var_os(name).is_some();
     let found = match parameter {

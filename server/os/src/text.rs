@@ -1,4 +1,4 @@
-//! Text of clients in output that consists of lines.
+//! Escapes and truncates client input for line-oriented output.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(line)
 }
 
-/// Returns the first `len_max` bytes of an argument, and says how many more it has.
+/// Truncates an argument to `len_max` bytes, and appends the number of bytes omitted.
 pub fn truncated(arg: &[u8], len_max: usize) -> Vec<u8> {
     match arg.len().checked_sub(len_max) {
         None | Some(0) => arg.to_vec(),

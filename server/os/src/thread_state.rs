@@ -1,4 +1,4 @@
-//! Whether another thread of this process works or waits, as the kernel sees it.
+//! Asks the kernel whether another thread of this process is running or blocked.
 
 use platform::kernel_file::{THIS_THREAD, THREADS};
 use std::fs;
@@ -13,7 +13,7 @@ pub fn own_id() -> u32 {
     ID.with(|id| id.unwrap_or(0))
 }
 
-/// Whether a thread waits, for example for a lock. One that waits only for a CPU does not sleep.
+/// Whether a thread is blocked, for example on a lock. A thread that is only waiting for a CPU does not count.
 pub fn is_asleep(id: u32) -> bool {
     let line = THREADS.path().and_then(|threads| fs::read_to_string(threads.join(format!("{id}/stat"))));
     line.is_ok_and(|line| line.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('S')))

@@ -6,8 +6,8 @@
 //!      │ balas *:6379 [cluster]\0\0 │
 //! ```
 //!
-//! The system shows the memory in which it has stored the command line. So the title is written there,
-//! through /proc/self/mem as a debugger would do it. At this time, the command line has been read already.
+//! `ps` reads the memory that holds the command line, so the title is written there through /proc/self/mem, as a
+//! debugger would. The arguments have already been parsed by then.
 //!
 //! The environment follows the command line, and libraries may read it at any time. So a title that is longer
 //! than the command line is truncated.
@@ -46,7 +46,7 @@ fn bounds(stat: &str) -> Option<(u64, u64)> {
     Some((fields.next()??, fields.next()??))
 }
 
-/// Sets the title of the process. If this is not possible, it keeps its title.
+/// Sets the process title, ignoring failures.
 /// `mode` is the value of [`Config::mode_name`](config::Config::mode_name).
 pub fn set(settings: &Settings, mode: &str, config_file: Option<&Path>) {
     let Some(line) = COMMAND_LINE.get_or_init(CommandLine::find) else { return };

@@ -10,7 +10,7 @@ use transport::rustls::ClientConfig;
 use transport::{FileStamp, TlsContext, TlsError};
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// The log contains a warning each day if the certificate expires within this time.
+/// A warning is logged daily once the certificate is this close to expiry.
 const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
 
 /// TLS as configured. Existing connections keep the certificates that they began with.
@@ -23,7 +23,7 @@ pub struct Tls {
 
 #[derive(Default)]
 struct Files {
-    /// The stamps of the files when they were loaded.
+    /// The files' metadata when they were loaded, for detecting changes.
     stamps: Vec<Option<FileStamp>>,
     /// The day of the last warning.
     warned_day: i64,
@@ -40,7 +40,7 @@ impl Tls {
             self.context.store(None);
             return Ok(());
         }
-        // Before the files are read: a change meanwhile is noticed later.
+        // Record the metadata before reading, so that the next check detects a concurrent change.
         files.stamps = settings.options.file_stamps();
         let context = TlsContext::load(&settings.options, settings.connects_to_others());
         let context = context.inspect_err(|error| log::warning(&error.to_string()))?;
@@ -79,12 +79,12 @@ impl Tls {
         self.context.load_full()
     }
 
-    /// Returns the configuration of a connection to another server, or `None` if it shall not be encrypted.
+    /// Returns the TLS configuration for an outgoing connection, or `None` if `is_encrypted` is false.
     pub fn client(&self, is_encrypted: bool) -> io::Result<Option<Arc<ClientConfig>>> {
         self.client_verifying(is_encrypted, false)
     }
 
-    /// As [`Tls::client`]. With `verifies_host`, the server's certificate must name the host of the connection.
+    /// Like [`Tls::client`]. With `verifies_host`, the server's certificate must match the host being connected to.
     pub fn client_verifying(
         &self,
         is_encrypted: bool,

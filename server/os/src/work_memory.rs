@@ -1,26 +1,27 @@
-//! The memory of work in progress. It is a part of the used memory, but does not count for `maxmemory`: evicting keys
-//! would not free it, and often adds to it.
+//! Accounts for the memory of work in progress. It is part of used memory, but does not count toward `maxmemory`,
+//! because evicting keys would not free it, and often increases it.
 
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
-/// What only the running snapshot still needs.
+/// Memory that is retained only for the running snapshot.
 pub static SNAPSHOT: Account = Account::new();
 /// The parts of large values that the snapshot shared with the keyspace when they were last measured. Commands may have
 /// copied or deleted them since.
 pub static SHARED_WITH_SNAPSHOT: Account = Account::new();
-/// What the snapshot may keep of evicted or flushed keys, besides [`SNAPSHOT`]. The next measurement replaces this guess.
+/// An estimate of the evicted or flushed data that the snapshot retains, in addition to [`SNAPSHOT`]. The next
+/// measurement replaces it.
 pub static UNMEASURED: Account = Account::new();
-/// The messages that wait in the cluster bus, in both directions.
+/// Queued cluster bus messages, both incoming and outgoing.
 pub static BUS: Account = Account::new();
-/// Messages on their way to the buffers of clients, values that wait to be freed, and buffers that soon will be.
+/// Messages queued for clients, and values and buffers that are about to be freed.
 pub static QUEUED: Account = Account::new();
 /// The Lua states of all threads, with their garbage.
 pub static LUA: Account = Account::new();
-/// What the running searches have [allocated](crate::memory::as_search).
+/// Memory [allocated](crate::memory::as_search) by running searches.
 pub static SEARCHES: Account = Account::new();
 
-/// A number of bytes, to which any thread can add.
+/// A thread-safe byte counter.
 #[derive(Default)]
 pub struct Account(CachePadded<AtomicI64>);
 
@@ -34,7 +35,7 @@ impl Account {
         self.0.load(Relaxed).max(0) as u64
     }
 
-    /// Adds bytes for as long as the result lives.
+    /// Adds `bytes` until the returned guard is dropped.
     pub fn charge(&'static self, bytes: usize) -> Charge {
         self.add(bytes as i64);
         Charge { account: self, bytes }
@@ -45,7 +46,7 @@ impl Account {
         self.charge(sizes.into_iter().map(keyspace::types::counted).sum())
     }
 
-    /// Adds bytes that the caller takes away again itself.
+    /// Adjusts the counter without a guard. The caller must undo the change later.
     pub fn add(&self, change_bytes: i64) {
         if change_bytes != 0 {
             self.0.fetch_add(change_bytes, Relaxed);
@@ -53,7 +54,7 @@ impl Account {
     }
 }
 
-/// Bytes that are in an [`Account`] until this is dropped.
+/// A guard that counts bytes in an [`Account`] until it is dropped.
 pub struct Charge {
     account: &'static Account,
     bytes: usize,

@@ -1,10 +1,10 @@
-//! Connections that are kept for the next call. The other side may have closed them.
+//! A pool of idle connections for reuse. The peer may have closed a pooled connection.
 
 use os::clock;
 use parking_lot::Mutex;
 
 pub struct IdleConnections<T> {
-    /// Each with the name of its peer, and the time of its last use.
+    /// The peer name, connection and time of last use for each entry.
     idle: Mutex<Vec<(String, T, i64)>>,
     idle_max_ms: i64,
 }
@@ -24,7 +24,7 @@ impl<T> IdleConnections<T> {
         self.idle.lock().push((name.to_owned(), connection, clock::steady_ms()));
     }
 
-    /// Closes those that were idle for too long, and returns the number of the others.
+    /// Closes connections that have been idle for too long, and returns how many remain.
     pub fn close_old(&self) -> usize {
         let (mut idle, now_ms) = (self.idle.lock(), clock::steady_ms());
         idle.retain(|(.., used_ms)| now_ms - used_ms < self.idle_max_ms);

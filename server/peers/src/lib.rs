@@ -1,6 +1,9 @@
-//! How a node calls another server: the source address, TLS, the login, timeouts and limits.
+//! Outgoing connections to other servers: source address, TLS, authentication, timeouts and limits.
 //!
-//! The cluster bus and Sentinel serve many connections with one thread, so they use only [`Source`].
+//! Start with [`Route::connect`], which opens a socket. [`Peer`] is a blocking client on top of it, and a [`Patience`]
+//! decides when to give up. [`IdleConnections`] pools connections for reuse.
+//!
+//! The cluster bus and Sentinel multiplex many connections on one thread, so they use only [`Source`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod source;

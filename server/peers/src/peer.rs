@@ -1,4 +1,4 @@
-//! A connection to the client port of another server, for a thread that waits for it.
+//! A blocking connection to another server's client port.
 
 use crate::wait::{Patience, Waiting};
 use config::{Settings, bytes_of};
@@ -10,9 +10,9 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 const LINE_MAX_BYTES: usize = 64 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 
-/// Sends commands and reads replies, for as long as its [`Patience`] lasts.
+/// Sends commands and reads replies, with timeouts set by a [`Patience`].
 pub struct Peer<'p> {
-    /// For data that is no reply, such as a snapshot.
+    /// The raw input stream, for reading data other than replies, such as a snapshot.
     pub input: BufReader<Waiting<'p>>,
 }
 
@@ -54,11 +54,11 @@ impl<'p> Peer<'p> {
         let (user, password) = (bytes_of(user), bytes_of(password));
         let words = [&b"AUTH"[..], &user, &password].into_iter().filter(|word| !word.is_empty());
         let reply = self.ask(&Vec::from_iter(words))?;
-        // A server that does not know AUTH repeats its arguments.
+        // A server without AUTH echoes the arguments in its error. Strip them, because they include the password.
         Ok(reply.split(", with args").next().filter(|reply| !reply.starts_with('+')).map(str::to_owned))
     }
 
-    /// Reads a line, and removes its end. Skips empty lines, which a busy master sends to show that it is alive.
+    /// Reads a line, without its terminator. Skips empty lines, which a busy master sends as keepalives.
     pub fn line(&mut self) -> io::Result<String> {
         let mut line = Vec::new();
         while line.is_empty() {

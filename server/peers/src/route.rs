@@ -1,4 +1,4 @@
-//! Opens a connection: finds the addresses, connects from `bind-source-addr`, and encrypts.
+//! Opens a connection: resolves the host, connects from `bind-source-addr`, and performs the TLS handshake.
 
 use crate::source::Source;
 use crate::wait::{Patience, Waiting};
@@ -15,17 +15,17 @@ pub struct Route<'a> {
     pub host: &'a str,
     pub port: u16,
     pub is_encrypted: bool,
-    /// The time for one address of the host to accept the connection.
+    /// The connect timeout for each of the host's addresses.
     pub timeout: Duration,
 }
 
 impl<'a> Route<'a> {
-    /// The route that a replica would take.
+    /// Returns a route with the same settings as a replica's connection to its master.
     pub fn to_node(host: &'a str, port: u16, settings: &Settings) -> Route<'a> {
         Route { host, port, is_encrypted: settings.tls.replication, timeout: Duration::from_secs(5) }
     }
 
-    /// Connects to the first address that accepts. Otherwise returns the last error. This can wait for the DNS.
+    /// Connects to the first address that accepts, or returns the last error. May block on DNS.
     pub fn connect(&self, settings: &Settings, tls: &Tls, patience: &dyn Patience) -> io::Result<Socket> {
         let source = Source::resolve(&settings.bind_source_addr).unwrap_or_default();
         let mut connected = Err(ErrorKind::NotFound.into());

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 /// The addresses of `bind-source-addr`.
 ///
-/// As in Redis, it is no reason for a connection to fail. The system chooses the source if there is none of the target's
-/// family, if this machine does not have it, or if no route leads from it to the target.
+/// As in Redis, binding is best-effort. The OS chooses the source if no address matches the target's family, the
+/// address is not local, or it has no route to the target.
 #[derive(Default)]
 pub struct Source(Vec<IpAddr>);
 
@@ -19,7 +19,7 @@ impl Source {
         if text.is_empty() { Some(Source::default()) } else { text.parse().ok().map(|ip| Source(vec![ip])) }
     }
 
-    /// Parses the directive. This can wait for the DNS.
+    /// Parses the directive, and resolves it if it is a host name. May block on DNS.
     pub fn resolve(text: &str) -> io::Result<Source> {
         if let Some(source) = Source::without_lookup(text) {
             return Ok(source);
@@ -34,7 +34,7 @@ impl Source {
         self.0.iter().copied().find(|source| source.is_ipv4() == target.is_ipv4())
     }
 
-    /// Returns the addresses of a host in the order in which to try them: those of a source's family first.
+    /// Sorts a host's addresses so that those in the same family as a source address are tried first.
     pub fn order(&self, targets: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
         let mut targets: Vec<SocketAddr> = targets.collect();
         targets.sort_by_key(|target| self.for_target(target).is_none());
@@ -46,7 +46,7 @@ impl Source {
         self.open(target, |socket| socket.connect_timeout(&target.into(), timeout))
     }
 
-    /// Begins a connection. The socket does not block, and is writable when it is established or has failed.
+    /// Starts a nonblocking connect. The socket becomes writable when the connection succeeds or fails.
     pub fn begin_to_connect(&self, target: SocketAddr) -> io::Result<TcpStream> {
         self.open(target, |socket| {
             socket.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! Waits for a socket that does not block, so that the caller can give up at any time.
+//! Blocking IO on a nonblocking socket, so that the caller can cancel at any time.
 
 use nix::poll::{PollFd, PollFlags, poll};
 use os::{Socket, clock};
@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-/// A thread that waits asks its [`Patience`] at least this often.
+/// The maximum interval at which a waiting thread consults its [`Patience`].
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// Decides how long a thread waits for a peer.
@@ -15,11 +15,11 @@ pub trait Patience {
     /// cancels the call, even if it makes progress.
     fn left(&self, silence: Duration) -> io::Result<Duration>;
 
-    /// Is told of all bytes that arrive.
+    /// Called after each read with the number of bytes received.
     fn note_read(&self, _bytes: usize) {}
 }
 
-/// A timeout for each step.
+/// A fixed timeout for each IO operation.
 impl Patience for Duration {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         Ok(self.saturating_sub(silence))
@@ -51,7 +51,7 @@ impl Waiting<'_> {
     ) -> io::Result<T> {
         let started = clock::monotonic();
         loop {
-            // Before the step, so that a pause of this process is no timeout.
+            // Check the time before trying the operation, so that a stall of this process does not cause a timeout.
             let left = self.patience.left(started.elapsed())?;
             match step(&mut self.socket) {
                 Ok(Some(result)) => return Ok(result),

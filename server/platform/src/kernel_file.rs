@@ -25,7 +25,7 @@ pub const AVAILABLE_CLOCKS: KernelFile =
 pub struct KernelFile(&'static str);
 
 impl KernelFile {
-    /// Fails in the portable build.
+    /// Returns the path, or an error in the portable build.
     pub fn path(self) -> io::Result<&'static Path> {
         if crate::IS_PORTABLE { Err(io::ErrorKind::Unsupported.into()) } else { Ok(Path::new(self.0)) }
     }

@@ -24,11 +24,12 @@ pub const MULTIPLEXING_API: &str = if cfg!(target_os = "linux") { "epoll" } else
 #[derive(Clone, Copy, Default)]
 pub struct Resident {
     pub total_bytes: u64,
-    /// The part that belongs to no file. Apart from the stacks of the threads, it is that of the allocator.
+    /// The part that is not file-backed: the allocator's memory and the thread stacks.
     pub anonymous_bytes: u64,
 }
 
-/// The system call that resizes a mapping without copying it. The allocator makes the call, because it is unsafe.
+/// `mremap`, which resizes a mapping without copying. It is exposed as a pointer, because this crate forbids unsafe
+/// code.
 pub struct Remap {
     pub call: unsafe extern "C" fn(*mut c_void, usize, usize, c_int, ...) -> *mut c_void,
     /// The last argument, which allows the mapping to move.

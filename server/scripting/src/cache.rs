@@ -9,8 +9,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The maximum number of scripts that only EVAL has added, as in Valkey 8. Clients that write values into their
-/// scripts would otherwise fill the memory.
+/// The maximum number of scripts cached by EVAL rather than SCRIPT LOAD, as in Valkey 8. Without a limit, clients that
+/// embed values in their scripts would exhaust memory.
 const EVICTABLE_MAX: usize = 500;
 
 /// The SHA1 of a script, as 40 hex digits in lower case.
@@ -36,7 +36,7 @@ impl Sha {
         Sha(hex)
     }
 
-    /// Parses an argument of a command. Returns `None` if it has another length.
+    /// Parses a command argument. Returns `None` unless it is 40 bytes long.
     pub fn parse(text: &[u8]) -> Option<Sha> {
         let mut hex: [u8; 40] = text.try_into().ok()?;
         hex.make_ascii_lowercase();
@@ -52,13 +52,13 @@ pub struct Script {
     pub sha: Sha,
     pub body: Box<[u8]>,
     pub flags: ScriptFlags,
-    /// The length of the first line if that is not Lua code.
+    /// The length of the shebang line, or 0 if there is none.
     pub head_len: usize,
     /// See [`names_search_command`].
     pub may_search: bool,
-    /// Set when it is first compiled.
+    /// The keys that the script can access. Set when it is first compiled.
     pub(crate) reach: OnceLock<Reach>,
-    /// The number of its last use among those of evictable scripts. 0 if it never was one.
+    /// A logical timestamp for LRU eviction, or 0 if the script was never evictable.
     last_use: AtomicU64,
 }
 
@@ -88,8 +88,8 @@ impl Script {
 pub enum Retention {
     /// Until SCRIPT FLUSH.
     Pinned,
-    /// Until [`EVICTABLE_MAX`] other such scripts were used more recently, or until they need its part of `limit_bytes`,
-    /// if that is not 0.
+    /// Until evicted in LRU order, when evictable scripts exceed [`EVICTABLE_MAX`] in number or `limit_bytes` in size.
+    /// A `limit_bytes` of 0 means no size limit.
     Evictable { limit_bytes: u64 },
 }
 
@@ -112,7 +112,7 @@ struct Entries {
 }
 
 impl ScriptCache {
-    /// Returns a script that is about to run.
+    /// Returns a script, and marks it as recently used.
     pub fn get(&self, sha: &Sha) -> Option<Arc<Script>> {
         let script = self.entries.read().by_sha.get(sha).cloned()?;
         let last_use = script.last_use.load(Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl ScriptCache {
         self.entries.read().by_sha.get(sha).map(|script| script.flags)
     }
 
-    /// Adds a script. If the cache has it already, this can only pin it.
+    /// Adds a script. If it is already cached, the only effect is to pin it if requested.
     pub fn add(&self, script: Arc<Script>, retention: Retention) {
         let mut entries = self.entries.write();
         if entries.by_sha.contains_key(&script.sha) {

@@ -13,7 +13,8 @@ use std::sync::Arc;
 pub enum RunResult {
     /// The reply has been written.
     Replied,
-    /// An error, without the `-`. If `counted`, the statistics include it already.
+    /// The script failed. `text` has no leading `-`. If `counted` is set, the error statistics already include the
+    /// error.
     Failed { text: Vec<u8>, counted: bool },
     /// The host ended the run ([`Verdict::Abort`]) while the script was at this `chunk:line`.
     Aborted { at: Option<String> },
@@ -73,18 +74,19 @@ pub trait Host {
     /// Returns the reply of the last command.
     fn reply(&self) -> &[u8];
     fn forget_reply(&mut self);
-    /// Called after each millisecond or less of a script's work.
+    /// Called at least about once per millisecond while a script runs.
     fn tick(&mut self) -> Verdict;
-    /// Serves other clients if the run is slow. Called in place of `tick` while its garbage is freed.
+    /// Serves other clients if the script is slow. Called instead of `tick` while a finished script's garbage is
+    /// collected.
     fn serve_others(&mut self);
     /// Returns where to write the script's own reply.
     fn writer(&mut self) -> Reply<'_>;
-    /// Whether the client's limit allows so many more bytes in the script's reply.
+    /// Whether the client's output limit allows `bytes` more in the script's reply.
     fn has_room_for(&mut self, bytes: usize) -> bool;
     /// redis.setresp: sets the protocol version of replies to the script.
     fn set_resp(&mut self, resp: Resp);
     fn resp(&self) -> Resp;
-    /// redis.set_repl: sets who receives the writes from now on.
+    /// `redis.set_repl`: selects whether subsequent writes go to the AOF and to replicas.
     fn set_propagated(&mut self, aof: bool, replicas: bool);
     /// Counts a run whose reply contains errors. `uncounted` are the errors that the script created itself,
     /// which the statistics do not include yet.

@@ -10,7 +10,7 @@ bitflags::bitflags! {
         const ALLOW_OOM = 1 << 1;
         const ALLOW_STALE = 1 << 2;
         const NO_CLUSTER = 1 << 3;
-        /// The script has no such line. The rules from before Redis 7 apply to it.
+        /// The script has no shebang line, so the pre-Redis 7 rules apply.
         const COMPAT = 1 << 4;
         const ALLOW_CROSS_SLOT_KEYS = 1 << 5;
     }
@@ -32,8 +32,8 @@ impl ScriptFlags {
     }
 }
 
-/// Returns the flags of a script, and the length of its first line if that is not Lua code. The length
-/// excludes the line feed, so that Lua counts the lines correctly.
+/// Returns a script's flags, and the length of its shebang line or 0. The length excludes the line feed, so that Lua's
+/// line numbers stay correct.
 pub fn flags_of_script(body: &[u8]) -> Result<(ScriptFlags, usize), Vec<u8>> {
     if !body.starts_with(b"#!") {
         return Ok((ScriptFlags::COMPAT, 0));

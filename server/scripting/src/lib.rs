@@ -1,13 +1,13 @@
-//! Scripts and functions.
+//! Lua scripts (EVAL) and function libraries (FCALL).
 //!
 //! ```text
-//!  EVAL, EVALSHA, FCALL ──▶ Run: check flags, lock slots  ──▶ Interpreter (one per thread)
+//!  EVAL, EVALSHA, FCALL ──▶ check flags, lock slots ────────▶ Interpreter (one per thread)
 //!                            ▲                                   │ redis.call
 //!                            └──── check, lock, call ◀───────────┘
 //! ```
 //!
-//! [`Scripts`] is shared by all threads: the cache of scripts by SHA1, the function libraries, and the list
-//! of slow scripts. Each thread that serves clients has its own interpreter, and compiles the scripts that it runs.
+//! Start with [`Scripts`], which all threads share: it holds the script cache and the function libraries. Each thread
+//! that serves clients has its own interpreter, and compiles the scripts that it runs.
 //!
 //! **Invariant:** only `lua/` depends on Lua. The rest of the server uses the interpreter through
 //! [`engine::with`], and the interpreter uses the server through [`engine::Host`].
@@ -28,7 +28,7 @@ use cache::ScriptCache;
 use libraries::Libraries;
 use std::sync::Arc;
 
-/// The state about scripts that all threads share.
+/// The scripting state shared by all threads.
 #[derive(Default)]
 pub struct Scripts {
     pub cache: ScriptCache,
@@ -38,13 +38,13 @@ pub struct Scripts {
 }
 
 impl Scripts {
-    /// SCRIPT FLUSH: forgets all scripts, and what they have set.
+    /// SCRIPT FLUSH: removes all scripts, and resets their cjson settings.
     pub fn flush(&self) {
         self.cache.flush();
         self.cjson_of_scripts.reset();
     }
 
-    /// Frees the garbage and the removed scripts of this thread, which may not run another script for long.
+    /// Frees this thread's Lua garbage and removed scripts, because it may not run another script for a long time.
     pub fn tidy_thread(&self) {
         engine::with(self, lua::Interpreter::tidy);
     }

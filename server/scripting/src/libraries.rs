@@ -22,14 +22,14 @@ pub struct FunctionSpec {
 }
 
 pub struct Library {
-    /// Never used again, because threads keep compiled functions by this id.
+    /// Never reused, because threads cache compiled functions under this ID.
     pub id: u64,
     pub name: Vec<u8>,
     /// The code including its first line.
     pub body: Box<[u8]>,
     pub functions: Vec<FunctionSpec>,
-    /// Its functions can keep values from one call to the next. These are in the interpreter of one thread, so only the first
-    /// thread runs them.
+    /// Whether the functions can keep state between calls. That state lives in one thread's interpreter, so only the
+    /// first thread runs them.
     pub keeps_state: bool,
     /// See [`names_search_command`].
     pub may_search: bool,
@@ -138,7 +138,7 @@ impl Libraries {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Finds a function by its name in any case. Returns its library and its index there.
+    /// Finds a function by name, ignoring case. Returns its library and its index there.
     pub fn find(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
         self.set.read().functions.get(&name.to_ascii_lowercase()).cloned()
     }
@@ -148,7 +148,8 @@ impl Libraries {
         self.change(sole, |set| set.take(name).ok_or(())).is_ok()
     }
 
-    /// Changes the set. It is copied only if a reader still has it. Requires: a change that fails leaves it as it was.
+    /// Modifies the set, copying it first if a reader still holds it. Requires: `change` leaves the set unchanged if it
+    /// fails.
     fn change<T, E>(
         &self,
         _: &SoleAccess<'_>,

@@ -1,4 +1,4 @@
-//! The number of connections of each address, for `maxclients-per-address` and `priority-subnets`.
+//! Connection counts per IP address, for `maxclients-per-address` and `priority-subnets`.
 
 use acl::network;
 use foldhash::HashMap;
@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
 
-/// The number of connections of each address that has any.
+/// The number of open connections from each address.
 #[derive(Default)]
 pub struct Addresses {
     counts: Counts,
-    /// Each connection from `priority-subnets` has a clone.
+    /// Each connection from `priority-subnets` holds a clone, so the reference count tracks their number.
     priority: Arc<()>,
 }
 
@@ -30,7 +30,7 @@ impl Addresses {
         Some(AddressCount { counts: self.counts.clone(), address, _priority: None })
     }
 
-    /// Lets a connection also count for [`Addresses::with_priority`].
+    /// Includes a connection in [`Addresses::with_priority`].
     pub fn prioritize(&self, mut count: AddressCount) -> AddressCount {
         count._priority = Some(self.priority.clone());
         count
@@ -42,7 +42,7 @@ impl Addresses {
     }
 }
 
-/// A connection that counts for its address until this value is dropped.
+/// Counts a connection against its address until dropped.
 pub struct AddressCount {
     counts: Counts,
     address: IpAddr,

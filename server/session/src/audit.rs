@@ -5,8 +5,8 @@
 //!                  └─ the queue is full: the event is lost, and counted
 //! ```
 //!
-//! So a slow disk delays no client. When the thread has written the queue, it writes how many events were lost after
-//! it, and new events are accepted again.
+//! A slow disk therefore never delays clients. After an overflow, the thread drains the queue, logs the number of lost
+//! events, and accepts new events again.
 
 use crate::Session;
 use acl::{Acl, Denial, Reason, shown_rules};
@@ -50,7 +50,7 @@ pub struct Audit {
 #[derive(Default)]
 struct Queue {
     bytes: AtomicUsize,
-    /// The number of events that were lost since the queue was full. Until they are reported, all are lost.
+    /// The number of events dropped since the queue overflowed. All events are dropped until this count is logged.
     lost: AtomicU64,
 }
 
@@ -58,11 +58,11 @@ enum Message {
     Line(Arc<LogFile>, String),
     /// Events after this message were lost.
     Lost(Arc<LogFile>),
-    /// Everything before this message is written when the other end of the channel is closed.
+    /// A flush request. The thread drops the sender once all earlier messages are written.
     End(Sender<()>),
 }
 
-/// An event, as the beginning of a JSON object.
+/// An event under construction: a JSON object without its closing brace.
 pub(crate) struct Event(String);
 
 impl Event {
@@ -124,7 +124,7 @@ impl Audit {
         });
     }
 
-    /// Records the end of the server, and waits until everything is written.
+    /// Records the server's shutdown, and waits until everything is written.
     pub fn stopped(&self) {
         self.record(|| Event::new("stop").field("pid", std::process::id()));
         let Some(to_thread) = self.to_thread.get() else { return };
@@ -153,7 +153,7 @@ impl Audit {
         });
     }
 
-    /// Records what the ACL log records, except failed logins.
+    /// Records an ACL denial, as in ACL LOG. Failed logins go through `login` instead.
     pub fn denied(&self, session: &Session, command: &Command, argv: Argv<'_>, denial: &Denial) {
         debug_assert_ne!(denial.reason, Reason::Auth);
         self.record(|| {
@@ -177,7 +177,7 @@ impl Audit {
         let event = Event::of_client("command", session, user).field("command", shown_args(command, argv));
         let event = match result {
             Ok(()) => event.field("result", "ok"),
-            // The error of a command with passwords may repeat them.
+            // The error message might echo a password, so log only its code.
             Err(error) if !secrets::of(command, argv).is_empty() => {
                 event.field("result", "failed").field("reason", text(error.code()))
             }
@@ -236,7 +236,7 @@ impl Writer {
         }
     }
 
-    /// Writes a line with this number of events, after the number of lost events, if there are any.
+    /// Writes `line`, preceded by a record of any lost events. If the write fails, adds `events` to the lost count.
     fn write(&mut self, file: &LogFile, line: &str, events: u64) {
         let lost = match self.unwritten {
             0 => String::new(),
@@ -265,7 +265,8 @@ fn text(bytes: &[u8]) -> String {
 
 /// Returns the arguments of a command without passwords.
 fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
-    // SLOWLOG hides all arguments of these commands. But the audit log must tell who has got which rights.
+    // SLOWLOG hides all arguments of user management commands, but the audit log must show which user received which
+    // permissions.
     let all: Vec<&[u8]> = argv.iter().collect();
     let args: Vec<Cow<'_, [u8]>> = match command.spec.secrets {
         Secrets::UserRules if all.len() > 3 => {
@@ -288,7 +289,7 @@ fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
             break;
         }
         shown.push(String::from_utf8_lossy(&truncated(arg, room)).into_owned());
-        // Many short arguments must have a limit, too.
+        // Count an extra byte per argument, so that empty arguments are bounded too.
         room = room.saturating_sub(arg.len() + 1);
     }
     shown
@@ -296,6 +297,6 @@ fn shown_args(command: &Command, argv: Argv<'_>) -> Vec<String> {
 
 /// Checks whether the file can be opened.
 pub fn check_audit_file(path: &Path) -> io::Result<()> {
-    // Without this flag, opening a named pipe that nobody reads would not return.
+    // Without O_NONBLOCK, opening a named pipe with no reader would block.
     LogFile::options(MODE).custom_flags(libc::O_NONBLOCK).open(path).map(drop)
 }

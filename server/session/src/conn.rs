@@ -1,7 +1,7 @@
 //! A connection: its socket, its session and its buffers.
 //!
-//! An idle connection has no buffers. Its thread reads and writes with its own buffers. Only the rest of
-//! incomplete commands and unsent replies moves into the connection.
+//! An idle connection has no buffers, because IO goes through its thread's buffers. Only incomplete commands and unsent
+//! replies are copied into the connection.
 
 mod input;
 mod output;
@@ -32,7 +32,7 @@ const BYTES_PER_COMMAND: u64 = 1024;
 pub struct Conn {
     socket: Socket,
     pub(crate) session: Box<Session>,
-    /// The place in its thread's [`IoState`](crate::IoState), which the events of the socket name, too.
+    /// The connection's index in its thread's [`IoState`](crate::IoState), also used as its poll token.
     pub(crate) token: usize,
     /// The query buffer: bytes that were read, but have not run yet.
     pub(crate) input: Vec<u8>,
@@ -54,17 +54,17 @@ pub struct Conn {
     soft_limit_since_ms: Option<i64>,
     /// The memory of this connection that [`ClientMemory`](crate::memory::ClientMemory) has counted.
     pub(crate) counted_bytes: u64,
-    /// Counts this connection for its address. `None` for a Unix socket, and for a connection that this node has opened.
+    /// Counts this connection against its address. `None` for Unix sockets and outgoing connections.
     _address_count: Option<AddressCount>,
     /// The client has closed the connection, or its side of it. What it sent before may still have to be read.
     peer_closed: bool,
-    /// [`LinkEnd::Closed`] after a read or write has shown that the peer has closed the connection in order.
+    /// [`LinkEnd::Closed`] once a read or write has shown that the peer closed the connection gracefully.
     end: LinkEnd,
-    /// Its thread closes the connection without running or sending anything more.
+    /// The connection is marked for closing: no more commands run, and nothing more is sent.
     is_closing: bool,
     /// Another thread has served the connection before.
     pub(crate) has_moved: bool,
-    /// The part of [`Conn::work`] that is not recent.
+    /// The part of [`Conn::work`] that has decayed, and is excluded from `recent_work`.
     old_work: u64,
 }
 
@@ -147,7 +147,7 @@ impl Conn {
         &mut self.session
     }
 
-    /// Returns the socket, for requesting its events.
+    /// Returns the socket for registration with the poller.
     pub fn source(&mut self) -> &mut dyn mio::event::Source {
         self.socket.source()
     }
@@ -163,13 +163,13 @@ impl Conn {
         self.is_closing = true;
     }
 
-    /// Like [`Conn::close_asap`], and frees the buffers at once.
+    /// Like [`Conn::close_asap`], but also frees the buffers immediately.
     pub fn abort(&mut self) {
         self.close_asap();
         (self.input, self.large, self.output) = Default::default();
     }
 
-    /// Notes that the peer has closed its side, and how, if a read has shown that.
+    /// Records that the peer has closed its side. `end` says how, if known.
     pub fn note_peer_closed(&mut self, end: Option<LinkEnd>) {
         (self.peer_closed, self.end) = (true, end.unwrap_or(self.end));
     }
@@ -181,19 +181,19 @@ impl Conn {
         (self.peer_closed, self.output) = (true, Output::default());
     }
 
-    /// Whether this server may end its output in order. If not, only dropping the connection ends it.
+    /// Whether the server may close the connection gracefully. If not, it must be dropped, which resets it.
     pub fn may_close_in_order(&self) -> bool {
         !self.session.is(SessionFlags::RESET_ON_CLOSE)
     }
 
-    /// Ends the output in order, if that is allowed.
+    /// Gracefully shuts down the sending side, if that is allowed.
     pub fn end_output(&mut self) {
         if self.may_close_in_order() {
             self.socket.end_output();
         }
     }
 
-    /// Notes why a write has failed. Only a peer that has closed in order causes EPIPE; a bare reset causes ECONNRESET.
+    /// Records why a write failed. EPIPE means that the peer closed gracefully; a bare reset causes ECONNRESET.
     pub fn note_write_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::BrokenPipe {
             self.end = LinkEnd::Closed;
@@ -221,7 +221,7 @@ impl Conn {
         self.old_work += self.recent_work().div_ceil(2);
     }
 
-    /// Frees the spare room in the buffers if the client `is_idle`, and in any case the sent part of a long reply.
+    /// Frees the sent part of a long reply and, if `is_idle`, all spare buffer capacity.
     pub fn shrink(&mut self, is_idle: bool) {
         self.output.trim();
         if is_idle {

@@ -1,7 +1,7 @@
 //! A debugging session: SCRIPT DEBUG YES or SYNC, then EVAL. While the script is stopped at a line, the debugger
 //! reads commands from the client's socket. They are RESP arrays, and the replies are arrays of status lines.
 //!
-//! Commands that need the interpreter are returned to it as an [`Act`].
+//! Commands that need the interpreter are returned to it as [`Act`] values.
 
 use os::Socket;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const CONTEXT: i64 = 5;
 /// Longer values and replies are truncated, unless `maxlen` sets another limit.
 const LEN_MAX: usize = 256;
-/// The limits of a command: its bytes, the bytes of each word, and the number of words.
+/// Limits for a debugger command: total size, size per word, and number of words.
 const COMMAND_BYTES: usize = 1 << 20;
 const WORD_BYTES: usize = 1024;
 const WORDS: usize = 1024;

@@ -21,7 +21,7 @@ use write_log::{Cursor, Lost, WriteLog};
 /// The maximum size of one write to the socket.
 const PIECE_BYTES: usize = 256 * 1024;
 
-/// The maximum size if the socket did not accept everything last time.
+/// The maximum write size after a partial write, when the socket is probably still full.
 const TRIED_BYTES: usize = 4 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,14 +109,14 @@ impl Feed {
         self.stream.lock().close();
     }
 
-    /// Sends `mark` as the last bytes, if the socket accepts the whole log before it.
+    /// Sends the rest of the log followed by `mark`, then ends the stream. Omits the mark if the socket is full.
     pub fn end_with(&self, write_log: &WriteLog, mark: &[u8]) {
         let mut stream = self.stream.lock();
         if stream.state == FeedState::Online
             && stream.send(write_log, write_log.end()).is_ok()
             && !stream.is_full
         {
-            // A replica that misses the mark takes the end for a crash.
+            // If this fails, the replica treats the disconnect as a crash.
             let _ = write_some(&mut stream.socket, mark);
             stream.state = FeedState::Closed;
         }
@@ -143,7 +143,7 @@ impl Feed {
 
     /// Sends the new part of the log, as far as the socket accepts it. The rest stays in the log.
     pub fn send(&self, write_log: &WriteLog, settings: &Settings, now_ms: i64, stats: &ThreadStats) {
-        // Later writes are left to their threads. Otherwise, this one might never get back to its clients.
+        // Stop at the current end of the log. Chasing other threads' writes could starve this thread's clients.
         let end = write_log.end();
         let mut stream = self.stream.lock();
         if stream.is_too_far_behind(write_log, settings, now_ms) {

@@ -1,4 +1,5 @@
-//! Pauses of commands. A pause is a set of *holds*, each with an owner and a scope. It ends when the last hold has ended.
+//! Command pauses, such as CLIENT PAUSE. A pause consists of *holds*, each with an owner and a scope, and ends with the
+//! last hold.
 
 use crate::Mailboxes;
 use crossbeam_utils::atomic::AtomicCell;
@@ -8,17 +9,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed};
 use strum::EnumCount;
 
-/// The end of a hold that lasts until it is released.
+/// The end time of a hold that lasts until it is explicitly released.
 pub const UNTIL_RELEASED: i64 = i64::MAX;
 
-/// Who makes commands wait. Each owner has at most one hold.
+/// The subsystem that requested a pause. Each owner has at most one hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::EnumCount)]
 pub enum HoldOwner {
     ClientPause,
     /// FAILOVER or CLUSTER FAILOVER, while a replica catches up.
     Failover,
     Shutdown,
-    /// The other masters. This hold begins when the lease (`cluster_bus::Machine::writes_until_ms`) ends.
+    /// The write lease from the other masters. This hold takes effect when the lease
+    /// (`cluster_bus::Machine::writes_until_ms`) expires.
     Lease,
     /// The Sentinels, until they have confirmed that this server is the master.
     Sentinels,
@@ -28,7 +30,7 @@ pub enum HoldOwner {
     Backup,
 }
 
-/// Which commands wait. Expiry and eviction are writes.
+/// Which commands are paused. Expiry and eviction count as writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum PauseScope {
     #[default]
@@ -39,12 +41,12 @@ pub enum PauseScope {
     All,
 }
 
-/// The holds of a node. All times are those of [`clock::steady_ms`].
+/// The holds of a node. All times use [`clock::steady_ms`].
 pub struct Holds {
-    /// A bit for each owner that has a hold. Without one, commands need not read the clock.
+    /// One bit per owner with a hold. While it is zero, commands need not read the clock.
     owners: AtomicU8,
     by_owner: [Hold; HoldOwner::COUNT],
-    /// The number of changes of the slots that are held for migrations. The routing table has these slots.
+    /// Incremented whenever the set of slots paused for migration changes. The set itself is in the routing table.
     slot_changes: AtomicU64,
     /// The cause of a hold that has lasted too long. Writes then fail instead of waiting.
     overdue: AtomicCell<Option<RestartWait>>,
@@ -109,7 +111,7 @@ impl Holds {
         self.mailboxes.wake_all();
     }
 
-    /// Begins a hold. If the owner has one, it can only become longer and stricter.
+    /// Begins a hold. If the owner already has one, that hold can only be extended or widened.
     pub fn hold(&self, owner: HoldOwner, scope: PauseScope, until_ms: i64) {
         let hold = &self.by_owner[owner as usize];
         hold.scope.store(scope.max(hold.scope_at(clock::steady_ms())));
@@ -129,14 +131,15 @@ impl Holds {
         if is_held { self.hold(owner, PauseScope::Writes, UNTIL_RELEASED) } else { self.release(owner) }
     }
 
-    /// Sets the time before which the present and later holds of an owner have no effect.
+    /// Sets the time before which an owner's current and future holds have no effect.
     pub fn defer(&self, owner: HoldOwner, from_ms: i64) {
         if self.by_owner[owner as usize].from_ms.load(Relaxed) != from_ms {
             self.shorten(owner, |hold| hold.from_ms.store(from_ms, Relaxed));
         }
     }
 
-    /// Moves the beginning or the end of a hold. If that ends its effect, the IO threads check their waiting clients at once.
+    /// Changes a hold's start or end time. If this lifts the hold, wakes the IO threads to resume their waiting
+    /// clients.
     fn shorten(&self, owner: HoldOwner, change: impl FnOnce(&Hold)) {
         let (hold, now_ms) = (&self.by_owner[owner as usize], clock::steady_ms());
         let before = hold.scope_at(now_ms);
@@ -146,7 +149,7 @@ impl Holds {
         }
     }
 
-    /// Whether an owner has begun a hold and not released it. Its time may be over, or not have come yet.
+    /// Whether an owner has an unreleased hold, even one that has expired or is deferred.
     pub fn has(&self, owner: HoldOwner) -> bool {
         self.owners.load(Relaxed) & owner.bit() != 0
     }
@@ -156,7 +159,7 @@ impl Holds {
         self.by_owner[owner as usize].scope_at(clock::steady_ms()) != PauseScope::Nothing
     }
 
-    /// Whether the time that [`Holds::defer`] has set is still to come.
+    /// Whether the start time set by [`Holds::defer`] is in the future.
     pub fn is_deferred(&self, owner: HoldOwner) -> bool {
         clock::steady_ms() < self.by_owner[owner as usize].from_ms.load(Relaxed)
     }
@@ -176,7 +179,8 @@ impl Holds {
         widest
     }
 
-    /// Describes the strictest of the holds that Redis has too, and of those the longest.
+    /// Describes the widest hold for INFO, breaking ties by end time. Considers only the pause reasons that Redis also
+    /// has.
     pub fn summary(&self) -> Summary {
         let now_ms = clock::steady_ms();
         let named = [

@@ -5,7 +5,7 @@ use foldhash::HashMap;
 use os::Shrink;
 use threads::ProvesExclusive;
 
-/// The connections of one IO thread. They are protected by its lock of the gate.
+/// The connections of one IO thread, protected by that thread's gate lock.
 #[derive(Default)]
 pub struct IoState {
     /// The connections by token. A connection is removed while it is being served.
@@ -43,7 +43,7 @@ impl IoState {
         self.free.push(conn.token);
     }
 
-    /// Frees the room of closed connections, if they far outnumber the open ones.
+    /// Shrinks the table if free entries far outnumber open connections.
     pub fn shrink(&mut self) {
         if self.free.len() > 8 * self.by_id.len() {
             self.free.sort_unstable();

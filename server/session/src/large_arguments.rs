@@ -1,5 +1,5 @@
-//! Arguments of 32 KB or more. Each is received into memory of its own, which the keyspace and the write log then share
-//! with the command, so that a large value is not copied.
+//! Arguments of 32 KB or more. Each is received into its own allocation, which the command shares with the keyspace and
+//! the write log, so a large value is never copied.
 //!
 //! ```text
 //!  socket ──▶ Arriving ──▶ LargeArgument ──┬──▶ Argv, for the command's handler
@@ -7,7 +7,7 @@
 //!                                          └──▶ write log ──▶ AOF, replicas
 //! ```
 //!
-//! The command's other bytes lie in the connection's input as always, without those of its large arguments.
+//! The rest of the request stays in the connection's query buffer, with the large arguments' contents left out.
 
 use keyspace::SharedObject;
 use keyspace::object::Object;
@@ -19,12 +19,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use transport::Received;
 use write_log::{Part, Shared};
 
-/// The minimum length of a large argument. In Redis, it is the same.
+/// The minimum length of a large argument, as in Redis.
 pub(crate) const LARGE_ARGUMENT_BYTES: usize = 32 * 1024;
-/// The memory that is allocated for an argument when only its length has arrived. When this memory is full, it is enlarged to
-/// the whole length at once, because growing step by step takes up to twice as much.
+/// The maximum allocation based on the announced length alone. Once it fills up, the buffer grows directly to the full
+/// length, because incremental growth can use twice the memory.
 const AHEAD_BYTES: usize = 1 << 20;
-/// The whole length is also allocated once this fraction of it has arrived, so that little must be copied then.
+/// The full length is also allocated once `1 / SERIOUS_FRACTION` of it has arrived, while there is still little to
+/// copy.
 const SERIOUS_FRACTION: usize = 256;
 
 /// An argument that has arrived completely.
@@ -32,7 +33,7 @@ const SERIOUS_FRACTION: usize = 256;
 pub(crate) struct LargeArgument {
     /// A string, ready to be the value of a key.
     object: SharedObject,
-    /// Where it belongs among the command's other bytes.
+    /// The offset in the rest of the request at which this argument was left out.
     at: usize,
 }
 
@@ -75,7 +76,7 @@ impl LargeArguments {
         self.total_bytes
     }
 
-    /// Returns the size of the last argument if it belongs at `at` among the command's other bytes, and 0 otherwise.
+    /// Returns the last argument's size if its request offset is `at`, and 0 otherwise.
     pub(crate) fn bytes_at(&self, at: usize) -> usize {
         self.arguments.last().filter(|last| last.at == at).map_or(0, |last| last.as_ref().len())
     }
@@ -85,7 +86,7 @@ impl LargeArguments {
         self.arguments.push(argument);
     }
 
-    /// Returns the value to store for `argument` if it is one of these arguments, and not only equal to one.
+    /// Returns the shared value that backs `argument`, if any. Compares by address, not by contents.
     #[cold]
     pub fn object(&self, argument: &[u8]) -> Option<SharedObject> {
         let index = self.position(argument)?;
@@ -116,7 +117,7 @@ impl LargeArguments {
         Some(index)
     }
 
-    /// Inserts the large arguments into the ranges of the command's arguments. The parser has found empty arguments there.
+    /// Replaces the parser's empty placeholder ranges with references to the large arguments.
     pub fn mark(&self, ranges: &mut [Range]) {
         let mut large = self.arguments.iter().enumerate().peekable();
         for range in ranges {
@@ -126,7 +127,7 @@ impl LargeArguments {
         }
     }
 
-    /// Returns the parts that must be inserted into the command's other bytes to restore it, for the write log.
+    /// Returns the parts that the write log must splice into the rest of the request to reconstruct it.
     pub fn parts(&self) -> impl Iterator<Item = (std::ops::Range<usize>, Part)> {
         self.arguments.iter().map(|argument| {
             let shared: Shared = Box::new(argument.clone());
@@ -134,7 +135,7 @@ impl LargeArguments {
         })
     }
 
-    /// Appends the complete command to `out`. `bytes` are its other bytes.
+    /// Appends the complete command to `out`. `bytes` is the request without its large arguments.
     pub(crate) fn append_command(&self, bytes: &[u8], out: &mut Vec<u8>) {
         let mut at = 0;
         for argument in &self.arguments {
@@ -146,7 +147,7 @@ impl LargeArguments {
     }
 }
 
-/// What a connection has received of the large arguments of the command at the front of its input.
+/// The large arguments received so far for the first command in a connection's query buffer.
 #[derive(Default)]
 pub(crate) struct LargeInput {
     pub(crate) whole: LargeArguments,
@@ -160,12 +161,12 @@ struct Arriving {
 }
 
 impl LargeInput {
-    /// Begins an argument of `len` bytes, which belongs at `at` among the command's other bytes.
+    /// Begins receiving an argument of `len` bytes at request offset `at`.
     pub(crate) fn begin(&mut self, at: usize, len: usize) {
         self.arriving = Some(Arriving { bytes: Vec::new(), len, at });
     }
 
-    /// Adds bytes to the argument that is arriving. Returns those behind it.
+    /// Appends bytes to the argument in progress. Returns any bytes beyond its end.
     pub(crate) fn receive<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let Some(arriving) = &mut self.arriving else { return bytes };
         let (own, rest) = bytes.split_at(bytes.len().min(arriving.len - arriving.bytes.len()));
@@ -174,8 +175,8 @@ impl LargeInput {
         rest
     }
 
-    /// Reads from a socket directly into the argument that is arriving. Returns `None` if there is no argument, or not enough
-    /// is missing: it is then faster to read the rest together with what follows it.
+    /// Reads from a socket directly into the argument in progress. Returns `None` if there is none, or if it is nearly
+    /// complete, because reading its tail together with the following data is faster.
     pub(crate) fn read_from(&mut self, socket: impl AsFd) -> Option<io::Result<Received>> {
         let arriving = self.arriving.as_mut()?;
         if arriving.len - arriving.bytes.len() < LARGE_ARGUMENT_BYTES {
@@ -183,7 +184,7 @@ impl LargeInput {
         }
         arriving.make_room(1);
         if arriving.bytes.capacity() > arriving.len {
-            // The socket may have more than the argument.
+            // Reading into the spare capacity could go past the end of the argument.
             return None;
         }
         let room = arriving.bytes.capacity() - arriving.bytes.len();
@@ -200,7 +201,7 @@ impl LargeInput {
         }
     }
 
-    /// If the last argument belongs at `at` among the command's other bytes, returns how many of its bytes are missing.
+    /// If the last argument's request offset is `at`, returns how many of its bytes have yet to arrive.
     pub(crate) fn missing_at(&self, at: usize) -> Option<usize> {
         match &self.arriving {
             Some(arriving) => (arriving.at == at).then(|| arriving.len - arriving.bytes.len()),

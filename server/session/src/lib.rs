@@ -1,12 +1,17 @@
-//! A client: its connection, its session, and the messages from other threads.
+//! Per-client state: connections, sessions, and the messages that other threads send to them.
 //!
-//! A [`Conn`] and its [`Session`] change only through `&mut`, which these have:
+//! Start with [`Session`], the state that commands use (user, database, transaction, subscriptions), and [`Conn`],
+//! which adds the socket and buffers. The crate also implements command pauses ([`Holds`]), client memory accounting
+//! ([`ClientMemory`]) and the audit log ([`Audit`]).
 //!
-//! - the IO thread in whose [`IoState`] the connection is. It lends only the session to the client's commands.
-//! - a thread with [`Exclusive`] access, while all IO threads stand still.
-//! - before its IO thread has it: the acceptor or the link to the master, which create it, or a thread that answers BUSY for a slow script.
+//! A [`Conn`] and its [`Session`] are modified only through `&mut`, by one of the following:
 //!
-//! Every other thread posts [`Mail`]. Only the [`Feed`] of a replica and the [flag of WATCH](Session::watch_flag) are shared.
+//! - The IO thread whose [`IoState`] contains the connection. Commands get access only to the session.
+//! - A thread with [`Exclusive`] access, while all IO threads are stopped.
+//! - Before an IO thread takes it over: the acceptor or replication thread that created it, or a thread that replies
+//!   BUSY during a slow script.
+//!
+//! All other threads post [`Mail`]. Only a replica's [`Feed`] and the [WATCH flag](Session::watch_flag) are shared.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
@@ -62,7 +67,7 @@ pub use wait::{BlockedOn, Disks, Wait};
 
 use std::sync::Arc;
 
-/// What all parts of a server share. The constructor of a part keeps the handles that the part uses.
+/// Handles shared by all server components. Each component's constructor clones the ones that it needs.
 pub struct Shared {
     pub config: Arc<config::Config>,
     pub stats: Arc<stats::Stats>,

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 pub enum Mail {
     /// A new connection for this thread.
     Connection(Box<Conn>),
-    /// The thread must give connections to others, after its batch.
+    /// Asks the thread to move connections to other threads after its batch.
     Reassign(Reassignment),
     /// The thread must not sleep: it has work left, or the wait of one of its clients may be over.
     Wake,
@@ -22,7 +22,7 @@ pub enum Mail {
     Arrived { client: u64 },
     /// The reply for a blocked client, which ends the wait, and the offset of its write in the log.
     Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: Ticket },
-    /// A key that clients wait for was removed. This thread must serve those that want an error then.
+    /// A key that clients are blocked on was removed. The thread must unblock those that get an error in this case.
     KeyReady { db: usize, key: Box<[u8]> },
     /// A Pub/Sub message. The clients in `served` have received it already.
     Deliver { delivery: Box<Delivery>, served: Vec<u64> },
@@ -49,7 +49,7 @@ pub enum Mail {
     Kill { client: u64 },
     /// The write log has grown, or one of its readers has advanced or failed: send it to replicas, and release replies.
     LogMoved,
-    /// A slow script has ended, which has served the connections of this thread meanwhile.
+    /// A slow script has ended, during which another worker served this thread's connections.
     ServedBesideScript,
     /// Sent every second: check idle clients and output buffers.
     Sweep,
@@ -61,7 +61,7 @@ pub enum Mail {
 }
 
 impl Mail {
-    /// Returns the message that ends the wait of a client with a reply that shows no keys.
+    /// Creates a message that unblocks a client with a reply that does not depend on any key.
     pub fn unblock(client: u64, reply: Vec<u8>) -> Mail {
         Mail::Unblock { client, reply, write_offset: None, ticket: Ticket::default() }
     }
@@ -85,12 +85,12 @@ impl Mail {
     }
 }
 
-/// Which connections a thread gives to which others. A parked thread that gets some is in use again.
+/// A request to move connections to other threads. A parked thread that receives connections becomes active again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reassignment {
     /// The thread gives away the connections that cause `percent` of its work.
     Share { to: usize, percent: u64 },
-    /// The thread distributes all its connections among the first threads. If it is not one of these, it parks.
+    /// The thread spreads all its connections over the first `threads` threads, and parks if it is not one of them.
     Distribute { threads: usize },
 }
 
@@ -104,14 +104,15 @@ pub struct Delivery {
     pub name: Arc<[u8]>,
     /// A string with the message in RESP2. In RESP3, only the first byte is different.
     pub message: SharedObject,
-    /// Not empty while an event that no client has caused waits in a mailbox. Evicting keys for it would cause more events.
+    /// Excludes a queued server-generated event from `maxmemory`, because evicting keys for it would cause more events.
+    /// Zero for other messages.
     pub charge: Charge,
-    /// The writes that the message tells of.
+    /// The writes that must be committed before the message is sent.
     pub ticket: Ticket,
 }
 
 impl Delivery {
-    /// Counts the message as work in progress, with its place in a mailbox.
+    /// Counts the message and its mailbox entry as work-in-progress memory.
     pub fn charge(&mut self) {
         let message_bytes = self.message.unshared_bytes() + size_of::<keyspace::Object>();
         self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<Mail>());
@@ -152,7 +153,7 @@ fn first_byte(resp: Resp) -> u8 {
 pub struct Invalidation {
     /// The keys as a RESP array; `None` means that all keys are invalid.
     pub keys: Option<Arc<[u8]>>,
-    /// For BCAST, the same keys one by one. The client has not read them, so its user may lack the permission.
+    /// For BCAST, the individual keys, for ACL filtering: the client never read them, so it may lack permission.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
     pub receipts: Receipts,
     _charge: Charge,
@@ -164,7 +165,7 @@ impl Invalidation {
         unread: Option<Arc<Vec<Arc<[u8]>>>>,
         receipts: Receipts,
     ) -> Invalidation {
-        /// The message in a mailbox, whose capacity doubles, and the beginning of its blocks.
+        /// The mailbox entry, doubled to allow for spare capacity, plus allocation headers.
         const OVERHEAD_BYTES: usize = 2 * size_of::<Mail>() + 64;
         let key_bytes = keys.as_ref().map_or(0, |keys| keys.len()) * (1 + usize::from(unread.is_some()));
         Invalidation { keys, unread, receipts, _charge: QUEUED.charge(OVERHEAD_BYTES + key_bytes) }

@@ -1,7 +1,7 @@
 //! The mailboxes of all IO threads.
 //!
-//! A sender names the thread on which it has last seen a client. If the connection has moved since, the message goes to
-//! its present thread. Messages to one client keep their order during a move.
+//! A sender addresses a client by its last known thread. If the connection has since moved, the message is routed to
+//! its current thread. Messages to one client stay in order during a move.
 
 use crate::Delivery;
 use crate::receipt::{Confirm, Receipt};
@@ -19,7 +19,7 @@ pub struct Mailboxes {
     by_thread: [OnceLock<Arc<Mailbox>>; MAX_IO_THREADS],
     /// The number of threads that are not parked.
     in_use: AtomicUsize,
-    /// The threads of the clients that have moved. It is locked for writing during a move.
+    /// Maps each moved client to its current thread. Write-locked during a move.
     moved: RwLock<HashMap<u64, usize>>,
     last_client_id: AtomicU64,
 }
@@ -46,7 +46,8 @@ impl Mailboxes {
         Arc::new(Receipt { to: self.clone(), client: session.id, thread: session.thread })
     }
 
-    /// Returns the receipt that a client waits for, which may be a new one. Nobody reads the replies to the master and the AOF.
+    /// Returns the receipt that a client's replies wait for, creating one if needed. Returns `None` for the master and
+    /// the AOF, which get no replies.
     pub fn receipt_of(self: &Arc<Self>, session: &mut Session) -> Option<Arc<Receipt>> {
         if session.must_obey() {
             return None;
@@ -58,7 +59,7 @@ impl Mailboxes {
 
     /// Sets the mailbox of a thread.
     ///
-    /// Requires: called once for each thread, in their order.
+    /// Requires: called once per thread, in index order.
     pub fn open(&self, thread: usize, mailbox: Arc<Mailbox>) {
         assert!(self.by_thread[thread].set(mailbox).is_ok(), "called twice");
     }
@@ -110,7 +111,7 @@ impl Mailboxes {
         }
     }
 
-    /// Like [`Mailboxes::deliver`], for a thread outside the gate. No connection moves while `address` runs.
+    /// Like [`Mailboxes::deliver`], for a thread that holds no gate lock. No connection moves while `address` runs.
     pub fn address_and_deliver(&self, address: impl FnOnce(&mut Vec<Delivery>)) {
         let (_no_moves, mut deliveries) = (self.moved.read(), Vec::new());
         address(&mut deliveries);
@@ -144,7 +145,7 @@ impl Mailboxes {
 
     /// Begins to move connections away from a thread. Messages to clients wait until the result is dropped.
     ///
-    /// Requires: called by this thread, between two of its batches.
+    /// Requires: called by thread `from`, between batches.
     pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> Moves<'a> {
         let moved = self.moved.write();
         let source = self.by_thread[from].get().expect("the thread was started");
@@ -170,12 +171,12 @@ impl Mailboxes {
     }
 }
 
-/// Connections that leave one thread. When this value is dropped, their unread messages follow them.
+/// A guard for moving connections away from one thread. Dropping it forwards their unread messages.
 pub struct Moves<'a> {
     mailboxes: &'a Mailboxes,
     source: &'a Mailbox,
     moved: RwLockWriteGuard<'a, HashMap<u64, usize>>,
-    /// The clients with an unread message that cannot follow them.
+    /// Clients that cannot move, because they have an unread message that cannot be forwarded.
     staying: HashSet<u64>,
     /// The new thread of each client that leaves.
     targets: HashMap<u64, usize>,
@@ -187,7 +188,7 @@ impl Moves<'_> {
         conn.is_movable() && !self.staying.contains(&conn.session.id)
     }
 
-    /// Assigns a connection to thread `to`, and tells that thread.
+    /// Assigns a connection to thread `to`, and notifies that thread.
     pub fn assign(&mut self, conn: &mut Conn, to: usize) {
         let client = conn.session.id;
         (conn.session.thread, conn.has_moved) = (to, true);
@@ -196,7 +197,7 @@ impl Moves<'_> {
         self.mailboxes.post_to(to, Mail::Arrived { client });
     }
 
-    /// Removes the subscribers that leave from a published message, and posts it to their new threads.
+    /// Splits a Pub/Sub delivery, and forwards the moving subscribers' share to their new threads.
     fn divide(&self, delivery: &mut Delivery, served: &[u64]) {
         let mut by_thread: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
         for &client in delivery.clients.iter() {

@@ -23,7 +23,8 @@ pub struct MasterLink {
 impl MasterLink {
     reader!(held: &[u8]);
 
-    /// Appends a command to the log, or holds it until its transaction `is_whole`. The AOF gets it if it `is_stored`.
+    /// Appends a command to the log, or buffers it until its transaction is complete (`is_whole`). The command reaches
+    /// the AOF only if `is_stored` is set.
     #[inline]
     pub fn append(
         &mut self,
@@ -54,7 +55,7 @@ impl MasterLink {
         self.json_writes.push(self.held.len());
     }
 
-    /// Gives each JSON write that is held its mark.
+    /// Applies `marks` to the command names of the buffered JSON writes. See `protocol::json_rules`.
     pub fn mark_held(&mut self, marks: &[Option<Mark>]) {
         for (&start, mark) in self.json_writes.iter().zip(marks) {
             if let Some((mark, name)) = mark.zip(json_rules::name_offset(&self.held[start..])) {

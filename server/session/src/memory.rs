@@ -18,11 +18,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The estimated memory of a subscription, a watched key or a prefix, without the name, which is shared.
 const NAME_BYTES: usize = 64;
-/// INFO shows the largest buffers of this many seconds.
+/// The window, in seconds, for the peak buffer sizes in INFO.
 const RECENT_SECONDS: usize = 8;
 
-/// The memory of a connection in bytes. Buffers count with their contents, not with their capacity. As in Redis, a
-/// large argument counts with the room that is reserved for its announced length.
+/// A connection's memory usage in bytes. Buffers are measured by length, not capacity. As in Redis, a large argument is
+/// measured by the space reserved for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Footprint {
     /// The query buffer, without complete arguments.
@@ -35,7 +35,7 @@ pub(crate) struct Footprint {
     pub multi: usize,
     /// The output buffer.
     pub output: usize,
-    /// The same, with the sent beginning of a shared string.
+    /// Like `output`, but including the already sent part of a shared string.
     pub output_room: usize,
     pub total: usize,
 }
@@ -123,7 +123,8 @@ impl ClientMemory {
         self.threads[..self.started.load(Relaxed)].iter()
     }
 
-    /// Updates the memory of a connection of `thread`. Only the holder of a thread's connections changes its account.
+    /// Remeasures a connection of `thread`. Requires: the caller holds that thread's gate lock, so each account has a
+    /// single writer.
     pub fn count(&self, thread: usize, conn: &mut Conn) {
         let counts = matches!(ClientType::of(&conn.session), ClientType::Normal | ClientType::Pubsub);
         let bytes = if counts && !conn.is_closing() { Footprint::of(conn).total as u64 } else { 0 };

@@ -8,34 +8,35 @@ use std::io::{self, IoSlice, Write};
 use std::mem;
 use std::ops::Range;
 
-/// The maximum number of pieces in one write: 32 strings, with the lines before and after them.
+/// The maximum number of slices in one vectored write: 32 strings, plus the RESP framing around them.
 const MAX_PARTS: usize = 65;
 /// The size of the blocks of a large buffer.
 const BLOCK_BYTES: usize = 32 * 1024;
 /// The number of bytes after which no further compressed string is decoded for one write.
 const DECODED_BYTES: usize = 64 * 1024;
-/// A buffer whose replies were moved to an [`Output`] is used again up to this capacity.
+/// The largest reply buffer that is reused. An [`Output`] takes ownership of larger ones instead of copying them.
 pub(crate) const REUSED_BYTES_MAX: usize = 1 << 20;
 
 /// Replies that wait for the socket: `pieces`, and then `tail`.
 ///
-/// **Invariant:** no buffer of more than a block grows. A growing `Vec` would take up to twice its bytes, and keep them
-/// until the last one is sent. A long reply stays in its buffer, without the spare room, until [`Output::trim`].
+/// **Invariant:** a buffer larger than one block never grows. A growing `Vec` could use twice the memory, and would
+/// keep it until the last byte is sent. A long reply stays in its original buffer, shrunk to fit, until
+/// [`Output::trim`].
 #[derive(Default)]
 pub struct Output {
-    /// None of them is empty. Each is freed when it was sent.
+    /// Non-empty pieces, each freed as soon as it is sent.
     pieces: VecDeque<Piece>,
     /// The length of all `pieces`.
     piece_bytes: usize,
     tail: Vec<u8>,
-    /// The length of the beginning that was sent: of the first piece, or of `tail` if there is none.
+    /// The number of bytes already sent from the first piece, or from `tail` if there are no pieces.
     sent: usize,
     /// Some of the `pieces` may be compressed strings.
     has_compressed: bool,
 }
 
-/// A part of a published message, or of a string of the keyspace. If a command changes the string before it was sent, the
-/// keyspace gets a copy.
+/// A slice of a published message or a string value. If a command modifies the string before it is sent, the keyspace
+/// copies it first.
 #[derive(Clone)]
 pub struct SharedString {
     pub object: SharedObject,
@@ -103,14 +104,16 @@ impl Output {
         replies.clear();
     }
 
-    /// Appends a large buffer. A copy would double its memory for a moment, although most clients read it at once.
+    /// Takes ownership of a large buffer. Copying it into blocks would briefly double its memory, and most clients read
+    /// it immediately anyway.
     #[cold]
     fn adopt(&mut self, replies: Vec<u8>) {
         self.close_tail();
         self.push(Piece::Block(replies.into_boxed_slice()));
     }
 
-    /// Divides a long reply into blocks if an eighth of it was sent, so that a slow client keeps only the rest.
+    /// Splits a long reply into blocks once an eighth of it has been sent, so that a slow client retains only the
+    /// unsent part.
     pub fn trim(&mut self) {
         let Some(Piece::Block(first)) = self.pieces.front_mut() else { return };
         if first.len() <= BLOCK_BYTES || self.sent < first.len() / 8 {
@@ -233,7 +236,7 @@ impl Output {
         }
     }
 
-    /// Writes up to `max_bytes`, as far as the socket accepts them. Returns the number of bytes.
+    /// Writes up to `max_bytes`, stopping when the socket would block. Returns the number of bytes written.
     pub(crate) fn write_to(&mut self, socket: &mut impl Write, max_bytes: usize) -> io::Result<usize> {
         if self.has_compressed {
             return self.write_decoded(socket, max_bytes);
@@ -298,7 +301,7 @@ impl Output {
     }
 }
 
-/// The first `sent` bytes of a reply were sent already.
+/// Creates an output buffer from a reply whose first `sent` bytes have already been written.
 impl From<(Vec<u8>, usize)> for Output {
     fn from((bytes, sent): (Vec<u8>, usize)) -> Output {
         let mut output = Output::default();

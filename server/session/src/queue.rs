@@ -139,7 +139,7 @@ impl Default for Multi {
     }
 }
 
-/// Larger buffers are freed after the transaction.
+/// Buffers larger than this are freed after the transaction instead of being reused.
 const KEPT_BYTES: usize = 16 * 1024;
 
 thread_local! {
@@ -181,7 +181,7 @@ impl Multi {
         self.selected_db = Some(db);
     }
 
-    /// Returns the places of the `watched` keys, and of all keys that the queued commands name in `db`.
+    /// Returns the (database, slot) pairs of the `watched` keys, and of all keys that the queued commands use in `db`.
     #[inline]
     pub fn places(&mut self, db: usize, watched: &[(usize, Box<[u8]>)]) -> &mut Vec<DbSlot> {
         self.places.clear();
@@ -196,7 +196,7 @@ impl Multi {
         &mut self.places
     }
 
-    /// Ends a transaction, and keeps its buffers.
+    /// Ends a transaction, keeping its buffers for reuse if they are small.
     pub fn end(mut self: Box<Multi>) {
         if self.memory_bytes() > KEPT_BYTES {
             return;

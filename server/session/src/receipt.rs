@@ -1,5 +1,5 @@
-//! Lets the reply to a write wait until its invalidation messages have been sent. A client that has the reply may tell
-//! another one, which must not answer from its cache then.
+//! Delays the reply to a write until its invalidation messages have been sent. Once the writer has the reply, it may
+//! notify another client, which must no longer use its cached value.
 //!
 //! ```text
 //!  the write ─▶ each of its messages has a reference to the receipt ─▶ the message is offered to a socket
@@ -8,12 +8,12 @@
 
 use std::sync::Arc;
 
-/// Tells the thread of a client that its replies may leave.
+/// Notifies a client's IO thread that the client's replies can be sent.
 pub(crate) trait Confirm: Send + Sync {
     fn confirm(&self, thread: usize, client: u64);
 }
 
-/// Holds the output of a client for as long as it exists.
+/// Holds back a client's output until dropped.
 pub struct Receipt {
     pub(crate) to: Arc<dyn Confirm>,
     pub(crate) client: u64,
@@ -26,5 +26,6 @@ impl Drop for Receipt {
     }
 }
 
-/// The receipts of the clients whose writes a message is about. They must be kept until it has been sent.
+/// The receipts of the clients whose writes caused an invalidation message. They must be kept until the message is
+/// sent.
 pub type Receipts = Option<Arc<[Arc<Receipt>]>>;

@@ -1,4 +1,4 @@
-//! What a command leaves for the IO thread of its client to do.
+//! Follow-up work that a command requests from its client's IO thread.
 
 use crate::output::SharedString;
 use write_log::Cursor;
@@ -18,13 +18,14 @@ pub enum Request {
     ShareSocket(Box<dyn FnOnce(os::Socket) + Send + Sync>),
     /// Answers REPLCONF GETACK of the master.
     AckMaster,
-    /// The client has another user from now on.
+    /// The client has switched to a different user.
     UserChanged,
-    /// Sends large strings within the reply. Each belongs before the byte with this index in the buffer for replies.
+    /// Splices large strings into the reply, each at the given offset in the reply buffer.
     SendStrings(Vec<(usize, SharedString)>),
     /// Delays the reply, because the address of the client has sent too many wrong passwords.
     LoginFailed { delay_ms: u64 },
-    /// Lets the client wait for the search indexes. The function gets the reply, and sends it by mail afterwards.
+    /// Makes the client wait for the search indexes. The callback receives the reply, and posts it when the wait is
+    /// over.
     AwaitIndexes(Box<dyn FnOnce(Vec<u8>) + Send + Sync>),
 }
 
@@ -46,18 +47,18 @@ pub struct ReplicaHandshake {
     pub functions_only: bool,
     /// A tool that needs only the snapshot, not the writes after it.
     pub snapshot_only: bool,
-    /// The tool also takes the snapshot of a replica that has no link to its master.
+    /// The tool accepts a snapshot even from a replica that is disconnected from its master.
     pub accepts_stale: bool,
     /// What the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,
-    /// The replica understands the mark with which a master announces its orderly stop.
+    /// The replica understands the marker that announces a master's clean shutdown.
     pub knows_stop_mark: bool,
     /// The replica knows the [marks](protocol::json_rules) of JSON writes.
     pub reads_json_marks: bool,
     /// The replica has neither save points nor an AOF.
     pub persists_nothing: bool,
-    /// The modules that the replica has named. Only Balas does so.
+    /// The modules that the replica supports. Only Balas replicas report them.
     pub modules: protocol::Modules,
     /// The node ID of the replica in a cluster.
     pub node_id: Option<String>,

@@ -20,7 +20,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 bitflags::bitflags! {
-    /// A summary of a session in one word, so that a command needs one test for all rare cases.
+    /// Session state packed into one integer, so that a command can rule out all rare cases with a single test.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub struct SessionFlags: u32 {
         const AUTHENTICATED = 1 << 0;
@@ -55,21 +55,22 @@ bitflags::bitflags! {
         const TRACKING = 1 << 17;
         /// The connection is encrypted.
         const TLS = 1 << 18;
-        /// The user has a limit of a rate or of memory.
+        /// The user has a rate or memory limit.
         const LIMITED = 1 << 19;
-        /// With `LIMITED`: the present command is one between nodes, to which the rates of the user do not apply.
+        /// With `LIMITED`: the current command is node-to-node traffic, which is exempt from the user's rate limits.
         const BETWEEN_NODES = 1 << 22;
         /// The connection was accepted above `maxclients`, and its user has not been checked yet.
         const RESERVED = 1 << 20;
-        /// The client has named itself as Sentinels do, and its user may change the role of this server.
+        /// The client has a Sentinel-style name, and its user may change this server's role.
         const SENTINEL = 1 << 24;
-        /// The client has used keys. Sentinels never do, so its name cannot make it one.
+        /// The client has accessed keys. Sentinels never do, so it is not treated as one, regardless of its name.
         const NO_SENTINEL = 1 << 26;
         /// A command has changed the cluster. nodes.conf must have the change before the reply is sent.
         const CHANGED_CLUSTER = 1 << 27;
-        /// The client is or was a Sentinel that watches this server. After an orderly close, it would assume that the process has ended.
+        /// Close with a TCP reset. The client is or was a Sentinel, which would take a graceful close to mean that the
+        /// process has exited.
         const RESET_ON_CLOSE = 1 << 25;
-        /// SCRIPT DEBUG YES: no script of EVAL may run on the dataset.
+        /// SCRIPT DEBUG YES: EVAL scripts must run on a copy, not on the real dataset.
         const DEBUGS_ON_COPY = 1 << 21;
         /// CLIENT CAPA REDIRECT: a replica outside of a cluster redirects the client to its master.
         const FOLLOWS_REDIRECTS = 1 << 28;
@@ -77,7 +78,8 @@ bitflags::bitflags! {
         const IMPORT_SOURCE = 1 << 29;
         /// RESTORE-STATE CLAIM: the commands of this client evict no keys.
         const RESTORES = 1 << 23;
-        /// CLIENT CAPA balas-peek, for `balas memory`: GETRANGE is neither a use of its key, nor a hit or a miss.
+        /// CLIENT CAPA balas-peek, for `balas memory`: GETRANGE updates neither the key's LRU/LFU data nor the hit and
+        /// miss counters.
         const PEEKS = 1 << 31;
     }
 }
@@ -130,10 +132,10 @@ pub struct Session {
     pub(crate) last_used_ms: i64,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) totals: Totals,
-    /// The server that has logged the JSON writes which this session repeats.
+    /// The kind of server that logged the JSON writes that this session replays.
     json_writer: Writer,
     pub json_evidence: JsonEvidence,
-    /// For each JSON write of the master that is not in the log yet, the mark that it gets there.
+    /// The case marks to apply to the master's JSON writes when they are logged, one per pending write.
     json_marks: Vec<Option<Mark>>,
     pub(crate) multi: Option<Box<Multi>>,
     /// Watched keys, with their databases.
@@ -148,9 +150,10 @@ pub struct Session {
     receipt: Option<Weak<Receipt>>,
     /// Set while the client is blocked on keys.
     pub(crate) blocked: Option<Arc<Waiter>>,
-    /// Tells a search in another thread that the client still waits.
+    /// A liveness token, with which a search on another thread detects that the client has disconnected.
     presence: Option<Arc<()>>,
-    /// Tells which keys were stale when the current command arrived, if it has had to [wait for them](crate::Wait::Backlog).
+    /// Identifies the keys that were awaiting indexing when the current command arrived, if it had to [wait for
+    /// them](crate::Wait::Backlog).
     pub(crate) stale_mark: Option<u64>,
     /// The offset in the write log after the client's last write, for WAIT and held replies.
     pub(crate) last_write_offset: u64,
@@ -164,7 +167,8 @@ pub struct Session {
     request: Option<Box<Request>>,
     /// Earlier replies are waiting in the output buffer of the connection.
     pub(crate) has_queued_output: bool,
-    /// The errors of the last command and of those that it has called, if nobody reads the replies. The caller must take them.
+    /// Errors from the last command and its nested calls, for sessions whose replies are discarded. The caller must
+    /// take them.
     failures: Vec<Failure>,
     /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies ignore what nodes announce only for clients.
     wants_internal_addresses: bool,
@@ -172,7 +176,7 @@ pub struct Session {
 
 /// The error of a command from the AOF, the master, a replica or the source of a migration.
 pub struct Failure {
-    /// `None` if it is unknown.
+    /// `None` for an unknown command.
     pub command: Option<&'static Command>,
     pub error: protocol::ReplyError,
 }
@@ -248,7 +252,8 @@ impl Session {
         Session { flags, thread: self.thread, ..session }
     }
 
-    /// Makes this the session of an accepted socket, with the default user. `is_reserved`: `maxclients` was reached.
+    /// Initializes the session for an accepted socket, with the default user. `is_reserved` means that `maxclients` has
+    /// been reached.
     pub fn accept(&mut self, socket: &Socket, acl: &Acl, is_reserved: bool) {
         self.fd = socket.as_fd().as_raw_fd();
         self.log_out(acl);
@@ -257,7 +262,8 @@ impl Session {
         self.flags.set(SessionFlags::RESERVED, is_reserved);
     }
 
-    /// Gives a new session its first IO thread. Later moves go through the [`Mailboxes`](crate::Mailboxes), so that mail follows.
+    /// Assigns a new session to its first IO thread. Later moves must go through [`Mailboxes`](crate::Mailboxes), so
+    /// that mail is forwarded.
     pub fn start_on(&mut self, thread: usize) {
         self.thread = thread;
     }
@@ -266,7 +272,8 @@ impl Session {
         self.wants_internal_addresses = true;
     }
 
-    /// RESET. It changes neither how the client is connected or what it has done, nor SCRIPT DEBUG, CLIENT CAPA and IMPORT-SOURCE.
+    /// Handles RESET. Preserves the flags for the connection type and past activity, and the effects of SCRIPT DEBUG,
+    /// CLIENT CAPA and CLIENT IMPORT-SOURCE.
     ///
     /// Requires: the client does not watch, track, subscribe or monitor.
     pub fn reset(&mut self, acl: &Acl) {
@@ -315,7 +322,7 @@ impl Session {
     /// Returns the length from which it is faster to send a [`SharedString`] than to copy it.
     #[inline]
     pub fn min_shared_bytes(&self) -> usize {
-        // With TLS, the lines before and after the string need system calls of their own.
+        // With TLS, the RESP framing around the string costs extra system calls.
         if self.is(SessionFlags::TLS) { 128 * 1024 } else { 32 * 1024 }
     }
 
@@ -332,7 +339,7 @@ impl Session {
     }
 }
 
-/// What the client chooses.
+/// Options that the client sets.
 impl Session {
     #[inline]
     pub fn switch(&mut self, mode: ClientMode, is_on: bool) {
@@ -369,7 +376,7 @@ impl Session {
     }
 }
 
-/// What a command leaves for the IO thread.
+/// State that a command passes to the IO thread.
 impl Session {
     /// Ends the connection when its output has been sent. No further command runs.
     pub fn close_after_reply(&mut self) {
@@ -386,7 +393,7 @@ impl Session {
         self.request.take().map(|request| *request)
     }
 
-    /// Sends a large string before the byte at index `at` in the buffer for replies.
+    /// Queues a large string for insertion at offset `at` of the reply buffer.
     #[inline]
     pub fn send_string(&mut self, at: usize, string: SharedString) {
         match self.request.as_deref_mut() {
@@ -408,13 +415,13 @@ impl Session {
         strings.iter().rev().take_while(|(at, _)| *at > start).map(|(_, string)| string.range.len()).sum()
     }
 
-    /// Notes where the client's writes end in the log, if it has written.
+    /// Records the log offset after the client's latest write. Does nothing for `None`.
     #[inline]
     pub fn note_write(&mut self, end: Option<u64>) {
         self.last_write_offset = end.unwrap_or(self.last_write_offset);
     }
 
-    /// Lets the new replies wait for the writes of a ticket, too.
+    /// Makes the new replies also wait until `ticket` is committed.
     #[inline]
     pub fn await_commit(&mut self, ticket: Ticket) {
         self.ticket.add(ticket);
@@ -440,7 +447,7 @@ impl Session {
         Arc::downgrade(self.presence.get_or_insert_default())
     }
 
-    /// Keeps a mark until the current command has ended.
+    /// Sets `stale_mark` for the duration of the current command.
     pub fn set_stale_mark(&mut self, mark: u64) {
         self.stale_mark = Some(mark);
     }
@@ -462,12 +469,12 @@ impl Session {
         self.json_writer = writer;
     }
 
-    /// Records that a JSON write of the master has run. With `None`, its name stays as it is.
+    /// Records the case mark for a JSON write from the master. `None` leaves the command name unchanged.
     pub fn note_json_mark(&mut self, mark: Option<Mark>) {
         self.json_marks.push(mark);
     }
 
-    /// Whether one of the recorded JSON writes gets a mark. Otherwise, they are forgotten.
+    /// Returns whether any recorded JSON write needs a mark. If none does, clears the list.
     #[inline]
     pub fn keeps_json_marks(&mut self) -> bool {
         if self.json_marks.iter().all(Option::is_none) {

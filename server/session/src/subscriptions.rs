@@ -17,7 +17,7 @@ impl SubscriptionKind {
     pub const ALL: [SubscriptionKind; 3] =
         [SubscriptionKind::Channels, SubscriptionKind::Patterns, SubscriptionKind::Shard];
 
-    /// Returns the first element of messages.
+    /// Returns the type name that begins each message, such as `pmessage`.
     pub fn message_kind(self) -> &'static [u8] {
         match self {
             SubscriptionKind::Channels => b"message",
@@ -46,7 +46,7 @@ impl SubscriptionKind {
 /// The subscriptions of one client.
 pub struct Subscriptions {
     names: [HashSet<Arc<[u8]>>; 3],
-    /// Its reference count is the number of subscribed clients.
+    /// Shared by all subscribed clients, so that the reference count tracks their number.
     _counter: Arc<()>,
 }
 

@@ -1,18 +1,18 @@
-//! The parts of a connection's output that show writes which the in-sync replicas do not have yet.
+//! Tracks which parts of a connection's output depend on writes that have not reached the in-sync replicas.
 //!
 //! ```text
 //!  output   ├─ may be sent ─┼─ waits for ticket 1 ─┼─ waits for ticket 2 ─┤
 //! ```
 //!
-//! Each part waits only for what it and the earlier ones show. So a client that never stops writing still gets replies.
+//! Each part waits only for its own ticket and earlier ones, so a client that writes continuously still gets replies.
 
 use std::collections::VecDeque;
 
-/// The writes that a reply or message shows: those before an offset of the log. The default stands for none.
+/// The log offset that must be committed before a reply or message is sent. The default ticket waits for nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ticket {
     pub offset: u64,
-    /// The term of `store::Commits` in which the offset counts.
+    /// The `store::Commits` term that the offset belongs to.
     pub term: u32,
     /// The reply confirms a write, so `min-sync-replicas` applies.
     pub confirms_write: bool,
@@ -24,7 +24,7 @@ impl Ticket {
         self.offset == 0
     }
 
-    /// Adds the writes of another ticket. Of two terms the earlier one counts, because its writes may be lost.
+    /// Merges another ticket into this one. If the terms differ, the earlier one wins, because its writes may be lost.
     pub fn add(&mut self, other: Ticket) {
         if self.is_none() || !other.is_none() && other.term < self.term {
             *self = other;
@@ -34,7 +34,7 @@ impl Ticket {
         }
     }
 
-    /// Returns the ticket for others who hear of these writes.
+    /// Returns the ticket for clients that only observe these writes, to which `min-sync-replicas` does not apply.
     pub fn for_readers(self) -> Ticket {
         Ticket { confirms_write: false, ..self }
     }
@@ -43,7 +43,7 @@ impl Ticket {
 /// The tickets of a connection's output.
 #[derive(Default)]
 pub struct Uncommitted {
-    /// Each with the position at which its part begins, counted from the same point as `sent_bytes`.
+    /// Each ticket with the output position at which it starts to apply, on the same scale as `sent_bytes`.
     tickets: VecDeque<(u64, Ticket)>,
     sent_bytes: u64,
 }
@@ -54,7 +54,7 @@ impl Uncommitted {
         self.tickets.is_empty()
     }
 
-    /// Holds the output that follows its first `free_bytes`.
+    /// Holds the output beyond the first `free_bytes` until `ticket` is committed.
     pub(crate) fn hold(&mut self, free_bytes: usize, ticket: Ticket) {
         let position = self.sent_bytes + free_bytes as u64;
         match self.tickets.back_mut() {

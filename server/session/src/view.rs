@@ -49,15 +49,15 @@ impl<'a> View<'a> {
         if self.session.is(SessionFlags::FOLLOWS_REDIRECTS) { "r" } else { "" }
     }
 
-    /// Returns the line of the client for logs.
+    /// Returns the client's CLIENT LIST line, for log messages.
     pub fn line(&self, now_ms: i64) -> String {
         let mut line = String::new();
         self.append_line(now_ms, Identity::Redis, &mut line);
         line
     }
 
-    /// Appends the line in CLIENT LIST. The fields are those of Redis 7.2, because older clients refuse others, or those of
-    /// Valkey.
+    /// Appends the client's CLIENT LIST line. Depending on `identity`, it has Valkey's fields or exactly Redis 7.2's,
+    /// because older clients reject unknown fields.
     pub fn append_line(&self, now_ms: i64, identity: Identity, out: &mut String) {
         let (s, held) = (self.session, &self.held);
         let is_valkey = identity == Identity::Valkey;

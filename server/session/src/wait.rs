@@ -2,7 +2,7 @@
 
 use keyspace::Type;
 
-/// All variants can be copied and need not be dropped, because every command returns this type.
+/// The event that a suspended client is waiting for. This type is `Copy` because it is part of every command's result.
 #[derive(Clone, Copy)]
 pub enum Wait {
     /// `replicas` replicas must acknowledge the write log up to `offset` (WAIT, WAITAOF). If this `is_required`, the reply
@@ -27,20 +27,20 @@ pub enum Wait {
     /// The client is blocked on the keys of its [`Waiter`](crate::Waiter). The thread that makes a key ready runs the
     /// command and sends the reply.
     Keys,
-    /// The client's user has used up one of its rates (`limit:ops=…` and others). Afterwards, the next command runs.
+    /// The client's user has exceeded a rate limit, such as `limit:ops=…`. Afterwards, the next command runs.
     Delayed,
     /// The client has sent a wrong password, and gets the reply later.
     LoginFailed,
     /// Another thread uses the client's socket until the connection ends: the script debugger, or the import of slots.
     HandedOver,
-    /// The slot of the command is being handed over. The command runs as if it had just arrived when the held slots have changed
-    /// more often than this.
+    /// The command's slot is being handed over. The command is retried once `Holds::slot_changes` exceeds `changes`.
     SlotHeld { changes: u64 },
     /// A write lacks memory that pending compression may free. Afterwards, the command runs as if it had just arrived.
     Compression,
     /// Another thread runs the search, and sends the reply.
     Search,
-    /// The client has written faster than the search indexes follow. Another thread updates them, and sends the reply.
+    /// The client is writing faster than the search indexes can keep up. Another thread updates them, then sends the
+    /// reply.
     Indexing,
     /// Another thread indexes the keys that a transaction or script would search. Afterwards, the command runs as if it had just
     /// arrived.
@@ -50,7 +50,8 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// The wait of SHUTDOWN, which lasts for ever: either the process ends, or the shutdown fails and replies.
+    /// The wait for SHUTDOWN. It never completes by itself: either the process exits, or the shutdown fails and sends
+    /// an error.
     pub const SHUTDOWN: Wait = Wait::Replicas {
         replicas: usize::MAX,
         offset: u64::MAX,
@@ -59,7 +60,7 @@ impl Wait {
         is_required: false,
     };
 
-    /// Whether this is the wait of WAIT or WAITAOF.
+    /// Whether the client is blocked in WAIT or WAITAOF.
     pub fn is_for_replicas(&self) -> bool {
         matches!(self, Wait::Replicas { offset, .. } if *offset != u64::MAX)
     }
@@ -77,18 +78,18 @@ impl Wait {
         )
     }
 
-    /// Whether a thread `search` works for the client, and ends the wait by mail.
+    /// Whether a `search` thread is working for the client, and will end the wait by mail.
     pub fn is_for_search(&self) -> bool {
         matches!(self, Wait::Search | Wait::Backlog)
     }
 
-    /// Whether the client's thread checks again and again if the wait is over.
+    /// Whether the client's IO thread must poll for the end of the wait.
     pub fn is_polled(&self) -> bool {
         self.repeats_command() && !self.is_for_search()
             || matches!(self, Wait::Replicas { .. } | Wait::Snapshot { .. } | Wait::Answered)
     }
 
-    /// Whether a command has begun, and ends with the wait. The other waits are between commands.
+    /// Whether the wait is part of a running command, as opposed to a pause between commands.
     pub fn is_inside_command(&self) -> bool {
         !self.repeats_command() && !matches!(self, Wait::Delayed | Wait::LoginFailed | Wait::Indexing)
     }
@@ -113,11 +114,12 @@ pub struct Disks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BlockedOn {
     List,
-    /// A list of some length. Other clients do not queue behind this one, because it can wait although there are elements.
+    /// A list with a minimum length. Other clients do not queue behind this one, because it can stay blocked on a
+    /// non-empty list.
     LongerList,
     SortedSet,
     Stream,
-    /// A stream with a consumer group. The command also ends when they are deleted.
+    /// A stream with a consumer group. Deleting the stream or the group also unblocks the command.
     Group,
 }
 

@@ -38,7 +38,7 @@ pub struct Entry {
 #[derive(Default)]
 struct Log {
     next_id: i64,
-    /// The latest comes first.
+    /// Newest first.
     entries: VecDeque<Entry>,
 }
 

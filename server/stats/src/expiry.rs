@@ -1,4 +1,4 @@
-//! What the active expire cycle has seen, for INFO.
+//! Active expiry statistics, for INFO.
 
 use keyspace::expire::Step;
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The weight of the last cycle in the share of expired keys, as in Redis.
+/// The weight of the latest cycle in the moving average of the expired fraction, as in Redis.
 const STALE_WEIGHT: f64 = 0.05;
 /// The weight of the last cycle in the average time to live.
 const TTL_WEIGHT: f64 = 0.1;
@@ -38,7 +38,7 @@ impl ExpirySample {
 
 #[derive(Clone, Copy, Default)]
 pub struct Totals {
-    /// The moving average of the share of visited keys that had expired.
+    /// The moving average of the fraction of visited keys that had expired.
     pub stale_share: f64,
     /// The number of cycles that ended because their time was used up.
     pub time_cap_reached: u64,
@@ -89,7 +89,7 @@ impl ExpiryStats {
         *self.totals.lock()
     }
 
-    /// Returns the estimated time to live of the keys in a database that expire; 0 if none was visited.
+    /// Returns the estimated average TTL of a database's volatile keys, or 0 if none has been sampled.
     pub fn average_ttl_ms(&self, db: usize) -> i64 {
         self.ttl_ms.lock().get(&db).map_or(0, |&ms| ms as i64)
     }

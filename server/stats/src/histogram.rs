@@ -1,8 +1,8 @@
-//! The distribution of the running times of a command, for LATENCY HISTOGRAM and for the percentiles in INFO.
+//! Command latency histograms, for LATENCY HISTOGRAM and the percentiles in INFO.
 //!
-//! A histogram counts calls in buckets. Each bucket is for a range of times, in nanoseconds. From 256 ns on, each
-//! range from one power of two to the next is divided into 128 buckets, so a bucket is narrower than a hundredth of
-//! its times. Redis uses an HdrHistogram with the same buckets, so both show the same percentiles.
+//! Each bucket counts the calls in a range of durations, in nanoseconds. From 256 ns up, each power-of-two range is
+//! divided into 128 buckets, which keeps the relative error below 1%. Redis uses an HdrHistogram with the same buckets,
+//! so both report the same percentiles.
 //!
 //! ```text
 //!  time in ns         0 … 255 │ 256 … 511 │ 512 … 1023 │ …
@@ -16,13 +16,14 @@ use std::sync::OnceLock;
 
 /// The number of buckets from one power of two to the next.
 const PER_DOUBLING: u64 = 128;
-/// Longer times are counted as this time.
+/// Longer durations are clamped to this value.
 const MAX_NANOS: u64 = 1_000_000_000;
 const BUCKETS: usize = bucket_of(MAX_NANOS) + 1;
 /// The number of buckets that are created together.
 const PER_GROUP: usize = 128;
 
-/// The histogram of one command on one thread. All buckets would need 24 KB, so each group is created with its first call.
+/// The histogram of one command on one thread. Groups of buckets are allocated on first use, because all of them would
+/// take 24 KB.
 #[derive(Default)]
 pub struct Histogram {
     groups: Box<[OnceLock<Box<Group>>; BUCKETS.div_ceil(PER_GROUP)]>,
@@ -30,7 +31,8 @@ pub struct Histogram {
 
 type Group = [Counter; PER_GROUP];
 
-/// Groups are allocated in batches. Defragmentation cannot move them, so each single one between keys would keep a page in use.
+/// Returns a zeroed group of buckets. Groups are allocated in batches: defragmentation cannot move them, so groups
+/// scattered among keys would each pin a page.
 #[cold]
 fn empty_group() -> Box<Group> {
     const BATCH: usize = 32;
@@ -107,7 +109,7 @@ impl Distribution {
         self.total
     }
 
-    /// Returns the rows of LATENCY HISTOGRAM: those of [`Self::all_doublings`] with more calls than the row before.
+    /// Returns the rows of LATENCY HISTOGRAM: [`Self::all_doublings`] without the rows that add no calls.
     pub fn by_doublings(&self) -> Vec<(u64, u64)> {
         let mut rows = self.all_doublings();
         rows.retain(|&(_, calls)| calls > 0);

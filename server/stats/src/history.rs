@@ -1,4 +1,4 @@
-//! The load of the last hour, for the charts of the dashboard. INFO HISTORY shows it.
+//! Load samples from the last hour, for the dashboard's charts and INFO HISTORY.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 pub const HISTORY_PERIOD_MS: u64 = 5000;
 pub const READINGS_MAX: usize = (3_600_000 / HISTORY_PERIOD_MS) as usize;
 
-/// Counters since the start or since CONFIG RESETSTAT.
+/// Counters since startup or CONFIG RESETSTAT.
 #[derive(Clone, Copy, Default)]
 pub struct Traffic {
     pub commands: u64,
@@ -21,7 +21,7 @@ pub struct Traffic {
     pub cpu_micros: u64,
 }
 
-/// The node at one moment.
+/// A point-in-time sample of the node's load.
 #[derive(Clone, Copy, Default)]
 pub struct Reading {
     pub steady_ms: i64,
@@ -31,9 +31,9 @@ pub struct Reading {
     pub maxmemory_bytes: u64,
     pub keys: u64,
     pub clients: u64,
-    /// Of the commands since the reading before. `None` if there were none.
+    /// The p99 latency of the commands since the previous sample. `None` if there were none.
     pub p99_micros: Option<u64>,
-    /// The most bytes that a replica of this node has not acknowledged. `None` without replicas.
+    /// The unacknowledged bytes of the replica that lags most. `None` without replicas.
     pub replica_lag_bytes: Option<u64>,
     pub traffic: Traffic,
 }

@@ -20,17 +20,17 @@ pub struct Options {
     /// How many keys are shown.
     pub count: usize,
     pub duration_ms: Option<i64>,
-    /// One of so many commands is looked at.
+    /// One in `sample_ratio` commands is sampled.
     pub sample_ratio: u32,
-    /// `None` for all.
+    /// The slots to track, or `None` for all slots.
     pub slots: Option<SlotSet>,
 }
 
-/// What commands have used.
+/// The CPU time and network traffic of commands.
 #[derive(Clone, Copy, Default)]
 pub struct Usage {
     pub nanos: u64,
-    /// Of requests and replies.
+    /// The total size of requests and replies.
     pub bytes: u64,
 }
 
@@ -46,13 +46,13 @@ pub struct Recording {
     pub options: Options,
     pub started_ms: i64,
     cpu_at_start: CpuSeconds,
-    /// The time and the CPU time of the process at the end.
+    /// The wall-clock time and process CPU time when the recording stopped.
     end: Option<(i64, CpuSeconds)>,
-    /// Of all commands with keys.
+    /// The total for all commands with keys.
     pub all: Usage,
-    /// Of those in the selected slots.
+    /// The total for commands in the selected slots.
     pub selected: Usage,
-    /// Of those among them that were looked at.
+    /// The total for sampled commands in the selected slots.
     pub sampled: Usage,
     pub by_nanos: TopKeys,
     pub by_bytes: TopKeys,
@@ -64,7 +64,7 @@ impl Recording {
         self.end.is_none()
     }
 
-    /// Returns how long it has run, and the CPU time of the process meanwhile.
+    /// Returns the recording's duration, and the CPU time that the process used during it.
     pub fn elapsed(&self, now_ms: i64) -> (i64, CpuSeconds) {
         let (end_ms, cpu) = self.end.unwrap_or_else(|| (now_ms, cpu_of_process()));
         let (system, user) = (cpu.system - self.cpu_at_start.system, cpu.user - self.cpu_at_start.user);

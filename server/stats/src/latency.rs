@@ -34,9 +34,9 @@ pub struct Sample {
 #[derive(Clone, Default)]
 pub struct Series {
     pub samples: VecDeque<Sample>,
-    /// The maximum since the start or the last reset.
+    /// The maximum since startup or the last reset.
     pub max_millis: u64,
-    /// The sum and the number of all events in that time.
+    /// The total duration of all events since startup or the last reset.
     pub sum_millis: u64,
     pub count: u64,
 }

@@ -1,4 +1,8 @@
-//! Statistics. Each thread has its own counters, so that threads share no cache lines. INFO adds them up.
+//! Server statistics for INFO, SLOWLOG, LATENCY, HOTKEYS and CLUSTER SLOT-STATS.
+//!
+//! Start with [`Stats`]. Each thread calls [`Stats::thread`] to get its own [`ThreadStats`], so that updating a
+//! [`Counter`] never contends for a cache line. Readers add up the counters of all threads with [`Stats::sum`]. Rare
+//! events use shared counters in [`Stats`] itself.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod commandlog;
@@ -122,13 +126,13 @@ pub struct ThreadStats {
     pub command_nanos: Counter,
     /// The running time of the `cron` thread.
     pub cron_nanos: Counter,
-    /// The time for writing the AOF.
+    /// The time spent writing the AOF.
     pub aof_nanos: Counter,
-    /// With `io-threads auto`, the time in which an IO thread has not waited for events. It is never reset.
+    /// The time that an IO thread has spent working rather than polling, with `io-threads auto`. It is never reset.
     pub busy_nanos: Counter,
     /// The number of commands that have needed exclusive access, or would have with several threads. It is never reset.
     pub exclusive_needs: Counter,
-    /// The time in which commands have waited for exclusive access, or have had it. It is never reset.
+    /// The time that commands have spent waiting for or holding exclusive access. It is never reset.
     pub exclusive_nanos: Counter,
     slots: OnceLock<Box<slots::AllSlots>>,
     /// Whether `latency-tracking` is on.
@@ -136,7 +140,7 @@ pub struct ThreadStats {
 }
 
 impl ThreadStats {
-    /// Creates counters that are in no sum.
+    /// Creates counters that are not registered with [`Stats`], and so are excluded from its totals.
     pub fn unlisted() -> ThreadStats {
         let commands = (0..table().id_count()).map(|_| CommandStats::default()).collect();
         ThreadStats { commands, ..ThreadStats::default() }
@@ -186,18 +190,18 @@ pub struct Stats {
     pub sync_partial_err: AtomicU64,
     /// The number of errors in commands from the master.
     pub unexpected_errors: AtomicU64,
-    /// The number of payloads of RESTORE. Each is checked.
+    /// The number of RESTORE payloads validated.
     pub checked_payloads: AtomicU64,
     /// The number of snapshots that were begun.
     pub snapshots: AtomicU64,
     /// How long commands had to wait while the last snapshot began.
     pub snapshot_pause_micros: AtomicU64,
-    /// The number of AOF rewrites that have failed since the last one that has not.
+    /// The number of consecutive failed AOF rewrites.
     pub failed_rewrites: AtomicU64,
     pub expiry: expiry::ExpiryStats,
     pub transfer: transfer::Transfer,
     pub peak_memory_bytes: AtomicU64,
-    /// The memory in use after the start.
+    /// The memory in use right after startup.
     pub startup_memory_bytes: AtomicU64,
     pub latency: latency::Latency,
     pub commandlog: commandlog::CommandLog,
@@ -207,7 +211,6 @@ pub struct Stats {
     rates: Mutex<Rates>,
 }
 
-/// The number of rates.
 const RATES: usize = 7;
 
 /// The values of `instantaneous_*` in INFO: per second, averaged over the last 16 samples.
@@ -221,7 +224,7 @@ struct Rates {
 
 /// The maximum number of error codes with a separate counter.
 const ERROR_CODES_MAX: usize = 128;
-/// The codes that get a counter even if scripts have used up the others.
+/// The server's own error codes, which get a counter even if scripts have exhausted `ERROR_CODES_MAX`.
 const OWN_ERROR_CODES: &str = "ERR WRONGTYPE MOVED ASK TRYAGAIN CROSSSLOT CLUSTERDOWN REDIRECT READONLY MASTERDOWN \
     NOREPLICAS LOADING BUSY MISCONF OOM NOAUTH NOPERM WRONGPASS NOSCRIPT NOGROUP BUSYGROUP BUSYKEY EXECABORT";
 
@@ -247,7 +250,7 @@ impl Stats {
         })
     }
 
-    /// Turns `latency-tracking` on or off. The collected times stay.
+    /// Turns `latency-tracking` on or off. Existing histograms are kept.
     pub fn track_times(&self, on: bool) {
         self.tracks_times.store(on, Ordering::Relaxed);
         self.threads.lock().iter().for_each(|thread| thread.tracks_times.store(on, Ordering::Relaxed));

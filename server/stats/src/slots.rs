@@ -3,7 +3,7 @@
 use crate::{Counter, Stats, ThreadStats};
 use protocol::{SLOT_COUNT, Slot};
 
-/// What the commands of one thread have used in one slot.
+/// One thread's CPU time and traffic for one slot.
 #[derive(Default)]
 pub struct SlotCounters {
     pub nanos: Counter,

@@ -14,7 +14,7 @@ const KEY_BYTES_MAX: usize = 1024;
 struct Tally {
     /// The sum since the key was last added to the table.
     sum: u64,
-    /// The same, without what was subtracted.
+    /// `sum` minus the medians subtracted so far.
     weight: u64,
 }
 

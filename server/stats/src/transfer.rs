@@ -12,7 +12,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Starts to count. `read_bytes` of the snapshot have arrived already.
+    /// Starts tracking a transfer, of which `read_bytes` have already arrived.
     pub fn begin(&self, total_bytes: u64, read_bytes: usize) {
         self.total_bytes.store(total_bytes, Relaxed);
         self.read_bytes.store(read_bytes as u64, Relaxed);

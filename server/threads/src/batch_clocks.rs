@@ -1,7 +1,7 @@
-//! The time at which the current batch of each IO thread has begun. None of its commands has an earlier time.
+//! The start time of each IO thread's current batch: a lower bound on the time that its commands see.
 //!
-//! Time does not change during a script or transaction. So the background removal of expired keys must not use a later
-//! time. Otherwise, a key could disappear while a script uses it.
+//! Time is frozen during a script or transaction. Background expiry must not use a later time, or a key could disappear
+//! while a script is using it.
 
 use crate::gate::Gate;
 use crossbeam_utils::CachePadded;
@@ -37,7 +37,7 @@ impl BatchClocks {
     pub fn earliest<S: Default>(&self, gate: &Gate<S>, now_ms: i64) -> i64 {
         let now_ms = now_ms.min(self.limit_ms.load(Relaxed));
         let of_batch = |(index, clock): (usize, &CachePadded<AtomicI64>)| {
-            // The time may still be that of the previous batch, which is earlier.
+            // The value may still be from the previous batch. That is safe, because it is earlier.
             if gate.is_in_batch(index) { clock.load(Relaxed).min(now_ms) } else { now_ms }
         };
         self.batches[..gate.threads()].iter().enumerate().map(of_batch).min().unwrap_or(now_ms)

@@ -1,6 +1,6 @@
-//! Wakes one thread.
+//! A wakeup signal for one thread, which is remembered if the thread is not waiting yet.
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks all thread interleavings of this file with loom.
 
 use crate::sync::{Condvar, Mutex};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub struct Bell {
 }
 
 impl Bell {
-    /// Ends the current or the next [`Bell::wait`].
+    /// Wakes the current or the next call to [`Bell::wait`].
     pub fn ring(&self) {
         *self.has_rung.lock() = true;
         self.rung.notify_all();
@@ -22,7 +22,7 @@ impl Bell {
         self.rings_within(at_most);
     }
 
-    /// Like [`Bell::wait`]. Returns false if the time has passed first.
+    /// Like [`Bell::wait`], but returns false on timeout.
     pub fn rings_within(&self, at_most: Duration) -> bool {
         let mut has_rung = self.has_rung.lock();
         if !*has_rung {

@@ -1,18 +1,19 @@
-//! The gate: lets one thread run a command while no other thread runs any.
+//! The gate: a set of per-thread locks that lets one thread stop all IO threads.
 //!
-//! Each IO thread holds a lock of its own, its cell, while it works through a batch of ready sockets. A command that must not
-//! run beside others (FLUSHALL, the start of a snapshot, a change of role or topology) takes all cells: it has *exclusive
-//! access*. A cell contains the connections of its thread, so with exclusive access all connections can be read and changed
+//! Each IO thread holds its own lock, called its *cell*, while it runs a batch. An operation that must not run
+//! concurrently with commands (FLUSHALL, starting a snapshot, a role or topology change) locks all cells, which gives
+//! it *exclusive access*. Each cell contains its thread's connections, so exclusive access covers all connections
 //! without further locks.
 //!
-//! Only the cells of the threads in use count. A parked thread may take its cell, but only to see that it is parked.
+//! Only the cells of active threads are included. A parked thread may lock its cell, but only to find out that it is
+//! parked.
 //!
 //! A function that needs exclusive access takes an [`ExclusiveProof`].
 //!
 //! **Order of locks:** `exclusive`, then the cells by index. A thread releases its own cell before it takes exclusive access, so
 //! two threads that want it cannot wait for each other.
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks all thread interleavings of this file with loom.
 
 use crate::ordered::Locked;
 use crate::sync::{AtomicUsize, Held, Level, Mutex, MutexGuard, Ordering, before_waiting, sleep};
@@ -27,7 +28,7 @@ const ENTER_TIMEOUT: Duration = Duration::from_millis(5);
 /// The delay before another attempt, during which other threads continue.
 const RETRY: Duration = Duration::from_millis(2);
 
-/// The gate. `S` is the state of one thread: in the server, its connections.
+/// The IO threads' locks. `S` is the per-thread state, which in the server is the thread's connections.
 pub struct Gate<S> {
     cells: Box<[CachePadded<Mutex<S>>]>,
     /// The number of threads in use.
@@ -41,7 +42,7 @@ impl<S: Default> Gate<S> {
         Gate::with_room(threads, threads)
     }
 
-    /// Creates a gate with `threads` threads in use, which can become `max`.
+    /// Creates a gate with `threads` active threads and capacity for `max`.
     pub fn with_room(threads: usize, max: usize) -> Gate<S> {
         Gate {
             cells: (0..max).map(|_| CachePadded::new(Mutex::new(S::default()))).collect(),
@@ -56,9 +57,9 @@ impl<S: Default> Gate<S> {
         self.threads.load(Ordering::Acquire)
     }
 
-    /// Changes the number of threads in use. Further ones cannot begin a batch before the exclusive access has ended.
+    /// Changes the number of active threads. Added threads cannot begin a batch until the exclusive access ends.
     ///
-    /// Requires: a thread that goes out of use is not in the middle of a batch, waiting for exclusive access.
+    /// Requires: no removed thread is waiting for exclusive access in the middle of a batch.
     pub fn set_threads<'a>(&'a self, exclusive: &mut Exclusive<'a, S>, threads: usize) {
         let further = self.cells[..threads].iter().skip(exclusive.threads.len());
         exclusive.threads.extend(further.map(|cell| cell.lock()));
@@ -101,8 +102,8 @@ impl<S: Default> Gate<S> {
         }
     }
 
-    /// Like [`Gate::enter_exclusive`], but returns `None` when `gives_up` says so. Each attempt waits four times as long as the
-    /// last one, because threads that run one slow command after the other are never free at the same moment.
+    /// Like [`Gate::enter_exclusive`], but returns `None` once `gives_up` returns true. The timeout quadruples with
+    /// each attempt, because threads that run slow commands back to back are never idle at the same time.
     pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<Exclusive<'_, S>> {
         let mut timeouts = 1_u32;
         loop {
@@ -118,7 +119,7 @@ impl<S: Default> Gate<S> {
         self.attempt_exclusive(1, &|| false)
     }
 
-    /// Waits for each lock up to so many times [`LOCK_TIMEOUT`].
+    /// Makes one attempt, waiting up to `timeouts` times [`LOCK_TIMEOUT`] for each lock.
     fn attempt_exclusive(&self, timeouts: u32, gives_up: &dyn Fn() -> bool) -> Option<Exclusive<'_, S>> {
         before_waiting(Level::Gate);
         let tries = || (0..timeouts).take_while(|&tried| tried == 0 || !gives_up());
@@ -143,7 +144,7 @@ impl<S> Exclusive<'_, S> {
     }
 }
 
-/// Shows that this thread has exclusive access. It has no size, cannot outlive the access, and cannot leave the thread.
+/// A zero-sized proof that this thread has exclusive access. It cannot outlive the access or be sent to another thread.
 #[derive(Clone, Copy)]
 pub struct ExclusiveProof<'a>(PhantomData<&'a *const ()>);
 
@@ -156,7 +157,7 @@ impl<'a> ExclusiveProof<'a> {
     }
 }
 
-/// Exclusive access, whatever the state of a thread is.
+/// Exclusive access with the per-thread state type erased.
 pub trait ProvesExclusive {
     fn proof(&self) -> ExclusiveProof<'_>;
 }

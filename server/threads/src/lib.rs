@@ -1,4 +1,10 @@
-//! How the threads of a node wait for each other: the gate, mailboxes and ordered locks.
+//! Synchronization between a node's threads.
+//!
+//! Start with [`Gate`]: each IO thread holds one of its locks while running commands, and taking all of them gives
+//! [`Exclusive`] access. Functions that require this take an [`ExclusiveProof`].
+//!
+//! [`Mailbox`] sends messages to an IO thread, and [`Bell`] wakes a background thread. [`PartMutex`] and [`Locked`]
+//! check the lock order in debug builds.
 //!
 //! `tests/models` tests these files with loom.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -18,5 +24,5 @@ pub use loading::{LoadState, Loading, SoleAccess};
 pub use mailbox::Mailbox;
 pub use ordered::{Locked, PartMutex};
 
-/// The maximum of `io-threads`.
+/// The maximum value of `io-threads`.
 pub const MAX_IO_THREADS: usize = 128;

@@ -14,8 +14,8 @@ pub enum Loading {
     Beside,
 }
 
-/// Shows that no command uses the dataset: this thread has exclusive access, or it loads the dataset while commands
-/// fail with LOADING.
+/// Proof that no command is using the dataset: this thread either has exclusive access, or is loading the dataset while
+/// commands fail with LOADING.
 pub struct SoleAccess<'a>(PhantomData<ExclusiveProof<'a>>);
 
 impl<'a> From<ExclusiveProof<'a>> for SoleAccess<'a> {
@@ -40,7 +40,7 @@ impl LoadState {
         self.0.store(if is_served { Loading::Beside } else { Loading::Alone });
     }
 
-    /// Lets commands run again. Takes back the access that [`LoadState::begin_alone`] has given.
+    /// Lets commands run again, consuming the proof returned by [`LoadState::begin_alone`].
     pub fn end_alone(&self, proof: ExclusiveProof<'_>, _: SoleAccess<'_>) {
         self.end(proof);
     }

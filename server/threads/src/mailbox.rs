@@ -1,6 +1,6 @@
-//! Messages to a thread: a queue, and a waker that ends the thread's sleep.
+//! A thread's message queue, with a waker that interrupts its poll.
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks all thread interleavings of this file with loom.
 
 use crate::sync::{AtomicBool, Mutex, Ordering, Waker};
 use std::io;
@@ -8,9 +8,9 @@ use std::io;
 pub struct Mailbox<M> {
     queue: Mutex<Vec<M>>,
     waker: Waker,
-    /// The thread is working or will wake up soon, so it will check the queue before it sleeps, and needs no
-    /// other wake-up. Relaxed ordering is sufficient because of the lock of the queue: senders use it before
-    /// they read this flag, and the thread after it has written the flag.
+    /// Whether the thread will check the queue before it next sleeps, so that it needs no wakeup. Relaxed ordering is
+    /// enough, because senders lock the queue before reading this flag, and the thread locks it after clearing the
+    /// flag.
     awake: AtomicBool,
 }
 
@@ -27,8 +27,8 @@ impl<M> Mailbox<M> {
         }
     }
 
-    /// Runs `wait`, in which the thread waits for messages and other events. `wait` gets whether it may
-    /// sleep, and returns whether the waker has ended its sleep. Returns whether there may be messages.
+    /// Runs `wait`, which polls for events. Its argument says whether it may block, and it must return whether the
+    /// waker fired. Returns whether there may be messages.
     #[inline]
     pub fn wait(&self, wait: impl FnOnce(bool) -> io::Result<bool>) -> io::Result<bool> {
         // A message that is sent after this store wakes the thread. An earlier message is found in the queue.
@@ -44,7 +44,7 @@ impl<M> Mailbox<M> {
         std::mem::swap(&mut *self.queue.lock(), into);
     }
 
-    /// Puts messages back that were taken, before all others. The thread will not sleep before it takes them again.
+    /// Returns messages to the front of the queue. The thread will not sleep until it has taken them again.
     pub fn put_back(&self, messages: Vec<M>) {
         self.queue.lock().splice(0..0, messages);
     }

@@ -4,8 +4,8 @@ use crate::sync::{Condvar, Held, Level, Mutex, MutexGuard, before_waiting};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-/// The lock of the AOF, of replication or of the cluster's state machine. A thread that holds one waits neither for the
-/// gate nor for a slot.
+/// The mutex of a server component: the AOF, replication or the cluster state machine. A thread that holds one must not
+/// wait for the gate or a slot.
 #[derive(Default)]
 pub struct PartMutex<T>(Mutex<T>);
 
@@ -29,7 +29,7 @@ impl<T> PartMutex<T> {
     }
 }
 
-/// A lock that this thread holds.
+/// A mutex guard that takes part in lock order checking.
 pub struct Locked<'a, T> {
     guard: MutexGuard<'a, T>,
     _held: Held,

@@ -1,6 +1,6 @@
 //! The synchronization primitives of `bell.rs`, `gate.rs`, `mailbox.rs`, `ordered.rs` and the crate `write-log`.
 //!
-//! `tests/models` compiles these files with the types of loom instead, so they must use no others.
+//! `tests/models` substitutes loom's types for these, so those files must not use any other primitives.
 
 pub use lock_order::{Held, Level, before_waiting};
 pub use mio::Waker;

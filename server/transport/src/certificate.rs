@@ -1,4 +1,4 @@
-//! The parts of a certificate that decide whether it is accepted.
+//! Parses the X.509 certificate fields needed for verification.
 
 use crate::resources::Resources;
 use crate::signatures::{Algorithm, PublicKey, Unsupported, dotted};
@@ -23,7 +23,7 @@ const KEY_USAGE: &str = "2.5.29.15";
 const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 const PROXY: &str = "1.3.6.1.5.5.7.1.14";
 
-/// The extensions that are checked. A certificate in which one of them is damaged or repeated is refused.
+/// The extensions that are validated. A certificate is rejected if one of them is malformed or duplicated.
 const CHECKED: [(&str, Syntax); 11] = [
     (SUBJECT_KEY_ID, Syntax::OctetString),
     (AUTHORITY_KEY_ID, syntax::AUTHORITY_KEY_ID),
@@ -58,7 +58,7 @@ pub enum Purpose {
     Server,
 }
 
-/// An extension, by its object identifier, that makes a certificate invalid.
+/// An extension that makes a certificate invalid. The strings are OIDs.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BadExtension {
     #[error("has the critical extension {0}, which is not known")]
@@ -71,7 +71,7 @@ pub enum BadExtension {
     Proxy,
 }
 
-/// What a certificate says about the certificate of its issuer.
+/// The authority key identifier extension, which identifies the issuer's certificate.
 #[derive(Default, Debug)]
 struct IssuerHint {
     key_id: Option<Vec<u8>>,
@@ -107,7 +107,7 @@ pub struct Certificate {
     pub der: CertificateDer<'static>,
     /// The common name, or another part of the subject, for messages.
     pub title: String,
-    /// In seconds since 1970.
+    /// The validity period, in Unix seconds.
     pub validity: RangeInclusive<i64>,
     pub key: Result<PublicKey, Unsupported>,
     pub algorithm: Result<Algorithm, Unsupported>,
@@ -115,7 +115,7 @@ pub struct Certificate {
     issuer: DistinguishedName,
     serial: Vec<u8>,
     is_version_1: bool,
-    /// The common names that look like host names, unless an extension has host names.
+    /// The common names that look like host names. Empty if subjectAltName contains DNS names.
     common_hosts: Vec<Name>,
     signed_part: Vec<u8>,
     signature: Vec<u8>,
@@ -129,7 +129,7 @@ impl Certificate {
         Certificate::parse_first(der).and_then(|(certificate, rest)| rest.is_empty().then_some(certificate))
     }
 
-    /// Parses a certificate of a file, which may be followed by the purposes for which it is trusted.
+    /// Parses a certificate from a file, which may be followed by OpenSSL trust settings.
     pub fn parse_stored(der: &[u8]) -> Option<Certificate> {
         let (certificate, rest) = Certificate::parse_first(der)?;
         let trust = if rest.is_empty() { StoredTrust::default() } else { StoredTrust::parse(rest)? };
@@ -193,7 +193,7 @@ impl Certificate {
         self.names_as_issuer(self)
     }
 
-    /// Whether subject and issuer have the same name, as when an authority signs its next key.
+    /// Whether the subject equals the issuer, as in a CA key rollover.
     pub fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
@@ -203,7 +203,7 @@ impl Certificate {
         key.verifies(*algorithm, &self.signed_part, &self.signature)
     }
 
-    /// Whether this certificate may sign others. Only the last one of a chain may lack the extension that says so.
+    /// Whether this is a CA certificate. Only the last certificate in a chain may omit the basicConstraints extension.
     pub fn is_authority(&self, is_last: bool) -> bool {
         let Extensions { is_authority, key_usage, netscape_type, .. } = &self.extensions;
         let is_old_authority = || {
@@ -215,12 +215,12 @@ impl Certificate {
             && is_authority.unwrap_or_else(|| is_last && is_old_authority())
     }
 
-    /// Whether the extended key usage allows a purpose. It counts for authorities too.
+    /// Whether the extended key usage allows `purpose`. This also applies to CA certificates.
     pub fn allows(&self, purpose: Purpose) -> bool {
         self.extensions.purposes.as_ref().is_none_or(|purposes| purposes.contains(&purpose))
     }
 
-    /// Whether the other extensions allow the owner of this certificate to be a client or a server.
+    /// Whether keyUsage and nsCertType allow this leaf certificate to be used for `purpose`.
     pub fn allows_handshakes(&self, purpose: Purpose) -> bool {
         let is_server = purpose == Purpose::Server;
         let usage_fits = |usage: KeyUsage| {
@@ -231,7 +231,7 @@ impl Certificate {
             && self.extensions.netscape_type.is_none_or(type_fits)
     }
 
-    /// Returns what the file of this certificate says about a purpose, if anything.
+    /// Returns whether the stored trust settings accept `purpose`, or `None` if they do not say.
     pub fn stored_trust(&self, purpose: Purpose) -> Option<bool> {
         const ANY_PURPOSE: &str = "2.5.29.37.0";
         let wanted = match purpose {
@@ -242,7 +242,7 @@ impl Certificate {
         if is_in(&self.trust.rejected) { Some(false) } else { self.trust.trusted.as_ref().map(is_in) }
     }
 
-    /// Returns how many authorities may be between this one and a peer.
+    /// Returns the maximum number of intermediate CAs below this one.
     pub fn path_length(&self) -> Option<u32> {
         self.extensions.path_length
     }
@@ -251,7 +251,7 @@ impl Certificate {
         self.extensions.bad.as_ref()
     }
 
-    /// Whether the authorities of a chain have the addresses and AS numbers that its first certificate claims.
+    /// Whether the chain's CAs hold the IP addresses and AS numbers that its leaf claims (RFC 3779).
     pub fn have_nested_resources(chain: &[&Certificate]) -> bool {
         let (addresses, as_numbers): (Vec<_>, Vec<_>) = chain
             .iter()
@@ -262,7 +262,7 @@ impl Certificate {
         Resources::are_nested(&addresses) && Resources::are_nested(&as_numbers)
     }
 
-    /// Whether the name constraints of this authority allow all names of a certificate below it.
+    /// Whether this CA's name constraints allow all names in `other`, a certificate below it in the chain.
     pub fn allows_names_of(&self, other: &Certificate, is_of_peer: bool) -> bool {
         let common_hosts = other.common_hosts.iter().filter(|_| is_of_peer);
         other.extensions.names.iter().chain(common_hosts).all(|name| self.extensions.constraints.allow(name))
@@ -305,7 +305,7 @@ impl Extensions {
         extensions
     }
 
-    /// Returns false if the extension is damaged. Requires: `value` has the syntax of the extension.
+    /// Records an extension, or returns false if it is malformed. Requires: `value` has passed the ASN.1 syntax check.
     fn add(&mut self, oid: &str, value: &Any<'_>, parsed: &ParsedExtension<'_>) -> bool {
         match parsed {
             ParsedExtension::SubjectKeyIdentifier(id) => self.key_id = Some(id.0.to_vec()),
@@ -343,7 +343,8 @@ impl Extensions {
     }
 }
 
-/// Returns the first 16 bits of a bit string, the first one lowest. As in OpenSSL, the padding may have any bits.
+/// Returns the first 16 bits of a bit string, with the first bit least significant. As in OpenSSL, padding bits are
+/// ignored.
 fn flags_of(bits: &Any<'_>) -> u16 {
     let Some((padding, bytes)) = bits.data.split_first() else { return 0 };
     let length = (bytes.len() * 8).saturating_sub(usize::from(*padding)).min(16);

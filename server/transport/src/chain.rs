@@ -1,11 +1,11 @@
-//! Decides whether the certificate of a peer is accepted, with the rules of OpenSSL.
+//! Certificate chain verification, following OpenSSL's rules.
 //!
 //! ```text
-//!  peer ──▶ authorities that the peer has sent ──▶ trusted authorities ──▶ a trusted root, which is self-signed
+//!  peer ──▶ intermediate CAs sent by the peer ──▶ trusted intermediate CAs ──▶ a trusted, self-signed root
 //! ```
 //!
-//! Every certificate of the chain is checked, also the trusted ones. `webpki` has the rules of browsers instead: it takes
-//! only the name and the key of a trusted certificate, and refuses many certificates that work with Redis.
+//! Every certificate in the chain is checked, including trusted ones. `webpki` is not used, because it follows browser
+//! rules: it reads only the name and key of a trust anchor, and rejects many certificates that work with Redis.
 
 use crate::certificate::{BadExtension, Certificate, Purpose};
 use crate::signatures::Unsupported;
@@ -13,7 +13,7 @@ use rustls::{CertificateError, OtherError};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// The maximum number of certificates in a chain, and of those that are read of a peer.
+/// The maximum chain length, and the maximum number of intermediates read from a peer.
 pub(crate) const LENGTH_MAX: usize = 16;
 
 /// The reason for refusing one certificate of a chain.
@@ -64,12 +64,12 @@ fn refusal(certificate: &Certificate, flaw: Flaw) -> CertificateError {
 #[derive(Debug)]
 pub struct Trusted {
     pub certificates: Vec<Certificate>,
-    /// The least strength of keys and signatures, in bits.
+    /// The minimum security strength of keys and signatures, in bits.
     pub strength: usize,
 }
 
 impl Trusted {
-    /// Verifies the certificate of a peer. `sent` are the other certificates that it has sent. `now` is in seconds.
+    /// Verifies a peer's certificate. `sent` holds the intermediates that the peer sent, and `now` is in Unix seconds.
     pub fn verify(
         &self,
         peer: &Certificate,
@@ -78,7 +78,7 @@ impl Trusted {
         now: i64,
     ) -> Result<(), CertificateError> {
         let chain = self.chain(peer, sent, purpose, now)?;
-        // For these, the peer gets an alert of their own.
+        // Check these first, so that the peer receives a specific TLS alert.
         if now > *peer.validity.end() {
             return Err(CertificateError::Expired);
         }
@@ -94,7 +94,7 @@ impl Trusted {
         if Certificate::have_nested_resources(&chain) { Ok(()) } else { Err(refusal(peer, Flaw::Resources)) }
     }
 
-    /// Returns the trusted authorities between a certificate of this server and its root.
+    /// Returns the trusted intermediate CAs between this server's certificate and its root.
     pub fn intermediates(&self, own: &Certificate, now: i64) -> Vec<&Certificate> {
         let issuers = std::iter::successors(self.issuer(own, now), |last| self.issuer(last, now));
         issuers.take_while(|issuer| !issuer.is_self_signed()).take(LENGTH_MAX).collect()
@@ -133,7 +133,7 @@ impl Trusted {
         Err(CertificateError::UnknownIssuer)
     }
 
-    /// Finds the trusted issuer of a certificate. While an authority is being renewed, several have its name.
+    /// Finds a certificate's trusted issuer. Several candidates can share a name while a CA is being renewed.
     fn issuer(&self, signed: &Certificate, now: i64) -> Option<&Certificate> {
         let issuers: Vec<_> =
             self.certificates.iter().filter(|other| signed.names_as_issuer(other)).collect();
@@ -158,12 +158,12 @@ impl Trusted {
     }
 }
 
-/// Whether a certificate is preferred to others of the same authority.
+/// Whether a CA certificate is currently valid and well formed. Used to choose among issuers with the same name.
 fn is_usable(issuer: &Certificate, now: i64) -> bool {
     issuer.validity.contains(&now) && issuer.bad_extension().is_none()
 }
 
-/// Checks that a certificate may be at its place in the chain. The peer's is the first.
+/// Checks that `chain[at]` is valid for its position. The peer's certificate is at index 0.
 fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> Result<(), Flaw> {
     let (certificate, is_of_peer) = (chain[at], at == 0);
     if now > *certificate.validity.end() {

@@ -1,4 +1,4 @@
-//! TLS as configured: certificates, keys, and what is accepted from others.
+//! Builds the rustls configurations from the `tls-*` directives.
 
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::Trusted;
@@ -18,8 +18,8 @@ use rustls::version::TLS12;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// The protocols that two Balas nodes speak on the cluster bus inside TLS. Redis offers none. A node that offers the first
-/// one connects again in another way if its secret is refused.
+/// The ALPN protocols that Balas nodes offer on the cluster bus. Redis offers none. A node that offers `balas-bus/2`
+/// reconnects with another authentication method if its secret is rejected.
 pub const BUS_PROTOCOLS: [&[u8]; 2] = [b"balas-bus/2", b"balas-bus/1"];
 
 /// `tls-auth-clients`: whether clients must have a certificate.
@@ -31,7 +31,7 @@ pub enum ClientAuth {
     Required,
 }
 
-/// The `tls-*` directives. Empty texts are values that are not set.
+/// The `tls-*` directives. An empty string means that the directive is not set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TlsOptions {
     pub cert_file: String,
@@ -46,7 +46,7 @@ pub struct TlsOptions {
     pub ca_file: String,
     pub ca_folder: String,
     pub client_auth: ClientAuth,
-    /// `http-tls-auth-clients`: whether clients of the HTTP port must have a certificate. `None` means as `client_auth`.
+    /// `http-tls-auth-clients`: whether HTTP clients need a certificate. `None` defers to `client_auth`.
     pub http_client_auth: Option<ClientAuth>,
     pub protocols: String,
     pub ciphers: String,
@@ -67,16 +67,17 @@ pub struct TlsContext {
     pub http_server: Arc<ServerConfig>,
     /// For connections to other servers.
     pub client: Arc<ClientConfig>,
-    /// The same, but without `peer_names`, the certificate must name the host of the connection.
+    /// Like `client`, but if `peer_names` is empty, the certificate must match the host being connected to.
     pub host_verifying_client: Arc<ClientConfig>,
     /// For incoming and outgoing connections of the cluster bus. Both sides must have a certificate.
     pub bus_server: Arc<ServerConfig>,
     pub bus_client: Arc<ClientConfig>,
-    /// The certificate for clients, the one for other servers, and the trusted one that expires first.
+    /// The certificate presented to clients. The next two fields describe the one presented to other servers, and the
+    /// CA certificate that expires first.
     pub server_certificate: Option<CertificateSummary>,
     pub client_certificate: Option<CertificateSummary>,
     pub trusted_certificate: Option<CertificateSummary>,
-    /// Problems that do not prevent the start.
+    /// Problems that do not prevent startup.
     pub warnings: Vec<TlsError>,
 }
 
@@ -134,8 +135,8 @@ impl TlsContext {
         })
     }
 
-    /// Creates the configuration of a program that only connects to others. A certificate of its own is optional.
-    /// Without `ca_file` and `ca_folder`, the program trusts the certificates of the system.
+    /// Creates the configuration for a client-only program. A client certificate is optional. Without `ca_file` and
+    /// `ca_folder`, the system's trust store is used.
     pub fn for_client(options: &TlsOptions, check: ServerCheck) -> Result<Arc<ClientConfig>, TlsError> {
         let is_insecure = check == ServerCheck::Nothing;
         let mut warnings = Vec::new();
@@ -174,7 +175,7 @@ impl TlsOptions {
         !self.ca_file.is_empty() || !self.ca_folder.is_empty()
     }
 
-    /// Returns the stamps of all files that the options name. If one differs later, the files must be loaded again.
+    /// Returns change-detection metadata for all configured files. If it changes, the files must be reloaded.
     pub fn file_stamps(&self) -> Vec<Option<FileStamp>> {
         let TlsOptions { cert_file, key_file, client_cert_file, client_key_file, ca_file, ca_folder, .. } =
             self;
@@ -232,7 +233,7 @@ const SERVER_FILES: FileNames = FileNames { certificate: "tls-cert-file", key: "
 const ALT_FILES: FileNames = FileNames { certificate: "tls-alt-cert-file", key: "tls-alt-key-file" };
 const CLIENT_FILES: FileNames = FileNames { certificate: "tls-client-cert-file", key: "tls-client-key-file" };
 
-/// The certificates of a server. The alternative is for clients that cannot verify signatures of the usual one.
+/// A server's certificates. The alternative is for clients that do not support the primary certificate's key type.
 #[derive(Debug)]
 struct Identities {
     usual: Arc<CertifiedKey>,
@@ -246,7 +247,8 @@ impl ResolvesServerCert for Identities {
     }
 }
 
-/// The algorithms of `ring`. It builds in less than half the time of `aws-lc-rs`, which also has post-quantum ones.
+/// Returns the `ring` provider. `aws-lc-rs` would add post-quantum algorithms, but takes more than twice as long to
+/// build.
 #[expect(deprecated, reason = "rustls prefers providers with post-quantum algorithms")]
 fn algorithms() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
@@ -304,7 +306,7 @@ impl Base {
         })
     }
 
-    /// Loads a certificate and its key. As in OpenSSL, a single certificate is completed with trusted ones.
+    /// Loads a certificate and its key. As in OpenSSL, a lone certificate's chain is completed from the trusted CAs.
     fn identity(
         &self,
         names: &FileNames,
@@ -374,7 +376,8 @@ impl Base {
             None => builder.with_no_client_auth(),
         };
         config.enable_sni = false;
-        // As in Redis. With `tls-session-caching no`, Redis gives tickets, but ends a handshake that uses one.
+        // Like Redis, never resume outgoing sessions. With `tls-session-caching no`, Redis issues tickets, but aborts
+        // handshakes that use them.
         config.resumption = Resumption::disabled();
         Ok(config)
     }

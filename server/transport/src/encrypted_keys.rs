@@ -51,7 +51,7 @@ pub(crate) fn pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptError>
     }
 }
 
-/// Decrypts a key in the format before PKCS #8. `info` is the value of its header, such as `AES-256-CBC,6A0F…`.
+/// Decrypts a key in the traditional, pre-PKCS #8 format. `info` is its `DEK-Info` header, such as `AES-256-CBC,6A0F…`.
 pub(crate) fn traditional(data: &[u8], info: &str, password: &str) -> Result<Vec<u8>, DecryptError> {
     let (cipher, iv) = info.split_once(',').ok_or(DecryptError::Cipher)?;
     let byte = |at| u8::from_str_radix(iv.get(at..at + 2)?, 16).ok();
@@ -80,7 +80,7 @@ fn decrypt<C: BlockCipherDecrypt + KeyInit>(
     let cipher = cbc::Decryptor::<C>::new_from_slices(&key[..C::key_size()], iv);
     let mut data = data.to_vec();
     let plain = cipher.map_err(|_| DecryptError::Damaged)?.decrypt_padded::<Pkcs7>(&mut data);
-    // One of 256 wrong passwords results in a valid padding.
+    // About one in 256 wrong passwords yields valid padding, so also check that the result is DER.
     plain
         .ok()
         .filter(|plain| AnyRef::from_der(plain).is_ok())
@@ -101,7 +101,7 @@ fn pkcs12_bytes(password: &str, salt: &[u8], rounds: u32, purpose: u8) -> Vec<u8
     let password: Vec<u8> = password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect();
     let mut input = [blocks(salt), blocks(&password)].concat();
     let first = hash(&input);
-    // Each block is a number. The first hash and 1 are added to it.
+    // Treat each block as a big-endian integer, and add the repeated first hash plus 1.
     for block in input.chunks_mut(BLOCK_BYTES) {
         let mut carry = 1;
         for (byte, addend) in block.iter_mut().zip(blocks(&first)).rev() {

@@ -1,4 +1,4 @@
-//! The names that the certificate of another server must have.
+//! Host name verification for other servers' certificates.
 
 use crate::subjects::text_of;
 use rustls::pki_types::ServerName;
@@ -15,14 +15,14 @@ pub enum ServerCheck {
 
 #[derive(Clone, Debug)]
 pub(crate) enum ExpectedName {
-    /// `tls-expected-peer-name`. A name that begins with a dot stands for all names that end with it.
+    /// `tls-expected-peer-name`. A name with a leading dot matches all its subdomains.
     OneOf(Vec<String>),
     /// The host to which the connection was opened.
     Dialed,
 }
 
 impl ExpectedName {
-    /// `dialed` is `None` for an incoming connection.
+    /// Whether the certificate contains the expected name. `dialed` is `None` for an incoming connection.
     pub(crate) fn is_in(&self, certificate: &X509Certificate<'_>, dialed: Option<&ServerName<'_>>) -> bool {
         let Ok(extension) = certificate.subject_alternative_name() else { return false };
         let names = extension.map_or(&[][..], |extension| &extension.value.general_names[..]);
@@ -49,8 +49,8 @@ impl ExpectedName {
     }
 }
 
-/// Whether a name in a certificate is valid for the expected one. As in OpenSSL, a star stands for exactly one label, and
-/// needs two more after it.
+/// Whether a certificate's `name` matches `expected`. As in OpenSSL, `*` matches exactly one label, and must be
+/// followed by at least two more.
 fn covers(name: &str, expected: &str) -> bool {
     let (name, expected) = (name.to_ascii_lowercase(), expected.to_ascii_lowercase());
     match expected.split_once('.') {

@@ -1,10 +1,10 @@
-//! Describes in words why a connection has failed. rustls itself shows the names of its types.
+//! Readable messages for TLS failures. rustls' own messages often show only enum variant names.
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 use std::fmt::Debug;
 use std::io;
 
-/// An error of rustls, as the cause of an [`io::Error`].
+/// A rustls error, wrapped in an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("{}", describe(.0))]
 pub struct Failure(pub Error);
@@ -13,7 +13,7 @@ pub(crate) fn fault(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, Failure(error))
 }
 
-/// Replaces the text of an error of `tokio-rustls`, if TLS is its cause.
+/// Gives a `tokio-rustls` error a readable message, if TLS caused it.
 pub fn explained(error: io::Error) -> io::Error {
     error.downcast().map_or_else(|other| other, fault)
 }

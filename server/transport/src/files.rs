@@ -18,7 +18,7 @@ fn sections(
     pem::sections(&file, is_wanted).map_err(|error| TlsError::file(directive, path, error.to_string()))
 }
 
-/// Reads all certificates in a file. There is at least one.
+/// Reads all certificates in a file. Fails if there are none.
 pub(crate) fn certificates(directive: &'static str, path: &str) -> Result<Vec<Certificate>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
     let is_certificate =
@@ -31,8 +31,8 @@ pub(crate) fn certificates(directive: &'static str, path: &str) -> Result<Vec<Ce
     if found.is_empty() { Err(unreadable("it contains no certificate".into())) } else { Ok(found) }
 }
 
-/// Reads the certificates of a folder that was prepared with `openssl rehash`. As with OpenSSL, only files with such names
-/// count, and what cannot be read does not prevent the start. It is added to `skipped`.
+/// Reads the certificates in a directory prepared with `openssl rehash`. As in OpenSSL, only files with hashed names
+/// are read, and errors do not prevent startup. Errors are added to `skipped`.
 pub(crate) fn certificates_in(
     directive: &'static str,
     path: &str,
@@ -93,13 +93,13 @@ pub(crate) fn private_key(
     PrivateKeyDer::try_from(der).map_err(|_| unreadable(format!("its {label} is damaged, or not supported")))
 }
 
-/// A value that changes whenever a file is written or replaced. The time of modification is not enough: `cp -p`, archives
-/// and images can set it to any value.
+/// File metadata that changes whenever the file is written or replaced. The mtime alone is not enough, because `cp -p`,
+/// archives and container images can set it to any value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FileStamp {
     inode: (u64, u64),
     bytes: u64,
-    /// In seconds and nanoseconds.
+    /// The mtime and ctime, each as seconds and nanoseconds.
     times: [(i64, i64); 2],
 }
 

@@ -1,4 +1,4 @@
-//! The groups in which keys are exchanged.
+//! Key exchange groups (`tls-groups`).
 
 use p521::ecdh::EphemeralSecret;
 use p521::elliptic_curve::Generate;
@@ -7,9 +7,11 @@ use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// With P-384, rustls would insist on it, which takes another round trip and three times as long.
+/// The server's default groups. P-384 is omitted because rustls would insist on it, which costs an extra round trip and
+/// takes three times as long.
 pub(crate) static OF_SERVER: [&dyn SupportedKxGroup; 2] = [X25519, SECP256R1];
-/// In TLS 1.2, a server uses its certificate only if the client offers the certificate's curve here.
+/// The client's default groups. In TLS 1.2, a server can use its certificate only if the client offers that
+/// certificate's curve.
 pub(crate) static OF_CLIENT: [&dyn SupportedKxGroup; 4] = [X25519, SECP256R1, SECP384R1, &P521];
 
 /// OpenSSL's names for the groups of [`OF_CLIENT`].
@@ -18,7 +20,8 @@ const NAMES: [&[&str]; 4] =
 
 pub(crate) type Groups = Vec<&'static dyn SupportedKxGroup>;
 
-/// Parses `tls-groups`, a list of OpenSSL. Also returns the names that are not supported, unless they have a `?`.
+/// Parses `tls-groups`, an OpenSSL group list. Also returns the unsupported names, except those marked optional with
+/// `?`.
 pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
     let (mut chosen, mut unsupported) = (Vec::new(), Vec::new());
     for item in list.split([':', '/']).map(str::trim) {
@@ -38,7 +41,7 @@ pub(crate) fn parse(list: &str) -> (Groups, Vec<&str>) {
     (chosen.into_iter().map(|at| OF_CLIENT[at]).collect(), unsupported)
 }
 
-/// The group that `ring` lacks.
+/// ECDH over P-521, which `ring` does not provide.
 #[derive(Debug)]
 struct P521;
 
@@ -61,7 +64,7 @@ struct Exchange {
 
 impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
-        // TLS allows no compressed points, which are shorter.
+        // The length check rejects compressed points, which TLS does not allow.
         let key = p521::PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer.len() == self.public.len());
         let shared = self.secret.diffie_hellman(&key.ok_or(PeerMisbehaved::InvalidKeyShare)?);
         Ok(SharedSecret::from(&shared.raw_secret_bytes()[..]))

@@ -1,8 +1,9 @@
-//! TLS, below everything that speaks: clients, replication, the cluster bus, MIGRATE and `balas cluster`.
+//! TLS for clients, replication, the cluster bus, MIGRATE and the tools. It is built on rustls, but follows OpenSSL's
+//! configuration syntax and certificate rules, as Redis does. Start with [`TlsContext::load`].
 //!
 //! ```text
-//!  tls-* directives ─▶ TlsOptions ─▶ TlsContext ─┬─▶ TlsSession   for sockets of IO threads, which never wait
-//!                      (names, files, peers)     ├─▶ Stream       for threads that wait for their socket
+//!  tls-* directives ─▶ TlsOptions ─▶ TlsContext ─┬─▶ TlsSession   for the IO threads' non-blocking sockets
+//!                      (names, files, peers)     ├─▶ Stream       for blocking sockets
 //!                                                └─▶ ServerConfig, ClientConfig   for the bus, which runs on tokio
 //! ```
 //!

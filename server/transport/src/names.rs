@@ -1,11 +1,10 @@
-//! The names of protocols and cipher suites in `tls-protocols`, `tls-ciphers` and `tls-ciphersuites`, which are OpenSSL's.
+//! Parses OpenSSL's protocol and cipher suite names, for `tls-protocols`, `tls-ciphers` and `tls-ciphersuites`.
 
 use rustls::crypto::ring::cipher_suite as suite;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-/// Parses `tls-protocols`. Without a value, these are TLS 1.2 and 1.3. Returns the reason if a protocol is unknown or not
-/// supported.
+/// Parses `tls-protocols`, which defaults to TLS 1.2 and 1.3. Fails if a protocol is unknown or unsupported.
 pub(crate) fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     const NAMES: &str = "Use a combination of 'TLSv1.2' and 'TLSv1.3'.";
     let mut versions = Vec::new();
@@ -24,12 +23,13 @@ pub(crate) fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVers
 /// A cipher suite of TLS 1.2, with OpenSSL's name.
 struct Cipher {
     name: &'static str,
-    /// The words of a cipher list that select it. `RSA` is a key exchange and `SHA256` is a MAC, which no suite here has.
+    /// The cipher list keywords that select this suite. `RSA` and `SHA256` are absent, because in OpenSSL they mean RSA
+    /// key exchange and an HMAC, which none of these suites use.
     words: &'static [&'static str],
     suite: SupportedCipherSuite,
 }
 
-/// The words that select all suites, because all are strong, exchange keys by ECDHE and authenticate the data.
+/// The keywords that select every suite, because all of them are strong ECDHE suites with authenticated encryption.
 const ALL: &[&str] = &["ALL", "DEFAULT", "HIGH", "TLSv1.2", "kECDHE", "kEECDH", "ECDHE", "EECDH", "ECDH"];
 
 /// The suites of TLS 1.2, in OpenSSL's order.
@@ -67,7 +67,7 @@ const CIPHERS: [Cipher; 6] = [
 ];
 
 impl Cipher {
-    /// Whether a word of a cipher list selects this suite. `ECDHE+AESGCM` means both.
+    /// Whether a cipher list entry selects this suite. In `ECDHE+AESGCM`, both parts must match.
     fn is_meant(&self, word: &str) -> bool {
         let is_name = |part| part == self.name || Some(part) == self.suite.suite().as_str();
         word.split('+').all(|part| is_name(part) || ALL.contains(&part) || self.words.contains(&part))
@@ -94,8 +94,8 @@ pub(crate) fn least_strength(text: &str) -> usize {
     }
 }
 
-/// Parses `tls-ciphers`, a cipher list of OpenSSL: `!X` removes suites for good, `-X` until they are added again, and `+X` moves
-/// them to the end. Suites that this server does not have are ignored.
+/// Parses `tls-ciphers`, an OpenSSL cipher list: `!X` removes suites permanently, `-X` removes them until they are
+/// added again, and `+X` moves them to the end. Unsupported suites are ignored.
 pub(crate) fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
     let text = if text.is_empty() { "DEFAULT" } else { text };
     let mut chosen: Vec<usize> = Vec::new();
@@ -134,8 +134,8 @@ pub(crate) fn ciphers(text: &str) -> Vec<SupportedCipherSuite> {
     ciphers.filter(|cipher| allows_short_keys || !cipher.has_short_key()).map(|cipher| cipher.suite).collect()
 }
 
-/// Parses `tls-ciphersuites`, the names of suites of TLS 1.3. Suites that this server does not have are ignored. If none is
-/// left, the error is the first name.
+/// Parses `tls-ciphersuites`, a list of TLS 1.3 suites. Unsupported suites are ignored. If none is supported, returns
+/// the first name as the error.
 pub(crate) fn ciphersuites(text: &str) -> Result<Vec<SupportedCipherSuite>, String> {
     let names = if text.is_empty() {
         "TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_128_GCM_SHA256"

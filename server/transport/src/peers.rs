@@ -1,6 +1,6 @@
 //! Verification of the certificates of clients and of other nodes.
 //!
-//! As in Redis, a certificate must be signed by a trusted one, and its names count only if one is expected.
+//! As in Redis, a certificate must chain to a trusted CA. Its names are checked only if an expected name is configured.
 
 use crate::certificate::{Certificate, Purpose};
 use crate::chain::{LENGTH_MAX, Trusted};
@@ -49,7 +49,7 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>>
     X509Certificate::from_der(certificate).ok().map(|(_, certificate)| certificate)
 }
 
-/// The number of a certificate and the end of its validity, for INFO.
+/// A certificate's serial number and expiry time, for INFO.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CertificateSummary {
     /// In hexadecimal digits.
@@ -69,10 +69,10 @@ impl CertificateSummary {
     }
 }
 
-/// Verifies the certificates of the other side with the trusted certificates.
+/// Verifies a peer's certificate against the trusted CAs.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
-    /// `None` accepts every certificate whose private key the other side has.
+    /// `None` accepts any certificate, as long as the peer has its private key.
     pub trusted: Option<Arc<Trusted>>,
     /// Whether a client must have a certificate.
     pub is_mandatory: bool,
@@ -124,7 +124,7 @@ impl ClientCertVerifier for PeerVerifier {
         self.is_mandatory
     }
 
-    /// Redis sends no names of authorities either. Those of a large file would not fit into the message.
+    /// Sends no CA names, like Redis. The names from a large CA file would not fit in the handshake message.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

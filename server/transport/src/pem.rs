@@ -6,7 +6,7 @@ use thiserror::Error;
 /// The data between a line `-----BEGIN label-----` and a line `-----END label-----`.
 pub(crate) struct Section {
     pub label: String,
-    /// The value of the header `DEK-Info`: how a key in the format before PKCS #8 is encrypted.
+    /// The `DEK-Info` header, which describes the encryption of a traditional (pre-PKCS #8) key.
     pub encryption: Option<String>,
     pub der: Vec<u8>,
 }
@@ -24,7 +24,7 @@ pub(crate) enum PemError {
 /// Returns the sections whose labels are wanted.
 pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Section>, PemError> {
     let text = String::from_utf8_lossy(file);
-    // Files that were joined can have several byte order marks.
+    // Concatenated files can contain several byte order marks.
     let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim_end());
     let mut sections = Vec::new();
     while let Some(line) = lines.next() {

@@ -1,5 +1,5 @@
-//! The IP addresses and the numbers of autonomous systems that a certificate claims (RFC 3779). If the certificate of a
-//! peer claims any, each authority above it must have them, too.
+//! The IP address and AS number extensions (RFC 3779). If a peer's certificate claims any of these resources, every CA
+//! above it must also hold them.
 
 use crate::syntax::elements;
 use std::collections::BTreeMap;
@@ -8,21 +8,22 @@ use x509_parser::asn1_rs::{Any, Tag};
 
 type Range = RangeInclusive<u128>;
 
-/// What a certificate claims of one family, such as the IPv4 addresses.
+/// A certificate's resources in one family, such as IPv4 addresses.
 #[derive(Debug)]
 enum Claim {
     /// The same resources as in the issuer's certificate.
     Inherited,
-    /// In ascending order, with gaps between them.
+    /// Sorted ranges that neither overlap nor touch.
     Ranges(Vec<Range>),
 }
 
-/// One of the two extensions.
+/// A parsed IP address or AS number extension.
 #[derive(Debug)]
 pub(crate) struct Resources {
-    /// By family. `None` if the extension is not in the canonical form, which matters only if the peer has it, too.
+    /// The claims by family. `None` if the extension is not canonical, which is an error only if the leaf has this
+    /// extension too.
     claims: Option<BTreeMap<Vec<u8>, Claim>>,
-    /// The families that are checked if this is the extension of the peer.
+    /// The families to check if this is the leaf certificate.
     families: Vec<Vec<u8>>,
 }
 
@@ -42,7 +43,7 @@ impl Resources {
         Resources { claims, families: vec![vec![0], vec![1]] }
     }
 
-    /// Whether each certificate of a chain claims only what its issuer has. The peer's is the first.
+    /// Whether each certificate claims only resources that its issuer holds. The leaf is at index 0.
     pub(crate) fn are_nested(chain: &[Option<&Resources>]) -> bool {
         let Some(Some(peer)) = chain.first() else { return true };
         chain.iter().flatten().all(|resources| resources.claims.is_some())
@@ -64,7 +65,7 @@ fn is_family_nested(chain: &[Option<&Resources>], family: &[u8]) -> bool {
         }
         is_inherited = matches!(claim, Some(Claim::Inherited));
     }
-    // A root has nobody to inherit from.
+    // The root has no issuer to inherit from.
     !is_inherited
 }
 
@@ -106,7 +107,7 @@ fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, Claim>> {
     Some(claims)
 }
 
-/// Reads a prefix, or the two ends of a range that is no prefix. Addresses fill a number from its highest bit.
+/// Parses a prefix, or a range that cannot be written as a prefix. Addresses are left-aligned in a `u128`.
 fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<Range> {
     let prefix = |bits: &Any<'_>| {
         let (unused, bytes) = bits.data.split_first().filter(|(_, bytes)| bytes.len() <= address_bytes)?;

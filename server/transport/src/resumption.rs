@@ -15,7 +15,7 @@ pub(crate) struct Tickets {
 
 impl Tickets {
     pub(crate) fn new(lifetime_seconds: u64) -> Result<Tickets, rustls::Error> {
-        /// What OpenSSL takes for 0.
+        /// OpenSSL's default, used when the timeout is 0.
         const DEFAULT_SECONDS: u32 = 2 * 60 * 60;
         let lifetime_seconds = match lifetime_seconds {
             0 => DEFAULT_SECONDS,
@@ -29,7 +29,7 @@ impl Tickets {
         self.ticketer.encrypt(&[&expires.to_be_bytes(), session].concat())
     }
 
-    /// Refuses a ticket that is older than its lifetime.
+    /// Decrypts a ticket. Returns `None` if it is invalid or has expired.
     fn open(&self, ticket: &[u8], now_seconds: u64) -> Option<Vec<u8>> {
         let content = self.ticketer.decrypt(ticket)?;
         let (expires, session) = content.split_first_chunk()?;

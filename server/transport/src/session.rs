@@ -1,11 +1,12 @@
-//! One TLS connection over a socket that somebody else owns.
+//! A TLS session over a socket that the caller owns.
 //!
 //! ```text
 //!  socket ──▶ incoming (part of a record) ──▶ decrypted ──▶ read()
 //!  socket ◀── unsent (encrypted)  ◀──────────────────────── write()
 //! ```
 //!
-//! An idle connection has no buffers: the connections of a thread share its buffers, and keep only what is left over.
+//! An idle connection holds no buffers. All connections on a thread share scratch buffers, and keep only leftover
+//! bytes.
 //! A session works with blocking and with non-blocking sockets.
 
 use crate::failure::fault;
@@ -23,8 +24,8 @@ use std::sync::Arc;
 
 /// The maximum size of one read from the socket.
 const READ_BYTES: usize = 64 * 1024;
-/// The maximum size of data that is encrypted at once: one record. If the socket does not accept it, it waits in the
-/// session, where it does not count for output buffer limits.
+/// The maximum plaintext per write, which is one TLS record. Data that the socket does not accept stays in the session,
+/// where output buffer limits do not count it.
 const WRITE_BYTES: usize = 16 * 1024;
 
 thread_local! {
@@ -37,7 +38,7 @@ thread_local! {
 pub struct Received {
     /// 0 at the end of the stream.
     pub bytes: usize,
-    /// There may be more to read, although the socket will not become readable again.
+    /// Whether the caller should read again, because more data may be available without another readiness event.
     pub more: bool,
 }
 
@@ -48,7 +49,7 @@ enum Connection {
 
 pub struct TlsSession {
     connection: Connection,
-    /// The beginning of a record whose rest has not arrived.
+    /// A partially received record.
     incoming: Vec<u8>,
     /// Decrypted data that did not fit into the reader's buffer.
     decrypted: Vec<u8>,
@@ -61,13 +62,13 @@ pub struct TlsSession {
 }
 
 impl TlsSession {
-    /// Begins a connection that was accepted.
+    /// Creates the session for an accepted connection.
     pub fn server(config: &Arc<ServerConfig>) -> io::Result<TlsSession> {
         let connection = UnbufferedServerConnection::new(config.clone()).map_err(fault)?;
         Ok(TlsSession::new(Connection::Server(connection)))
     }
 
-    /// Begins a connection to another server. Its name or address `host` is not verified.
+    /// Creates the session for an outgoing connection. `host` is verified only if `config` requires it.
     pub fn client(config: &Arc<ClientConfig>, host: &str) -> io::Result<TlsSession> {
         let connection = UnbufferedClientConnection::new(config.clone(), server_name(host)).map_err(fault)?;
         Ok(TlsSession::new(Connection::Client(connection)))
@@ -132,7 +133,7 @@ impl TlsSession {
         }
     }
 
-    /// Reads from the socket once. The data may be no complete record.
+    /// Reads from the socket once. This may yield no plaintext, if the record is incomplete.
     fn receive(&mut self, socket: &mut (impl Read + Write), buf: &mut [u8]) -> io::Result<Received> {
         let (mut encrypted, kept) =
             (BUFFERS.with_borrow_mut(|(first, _)| std::mem::take(first)), self.incoming.len());
@@ -152,8 +153,8 @@ impl TlsSession {
         result
     }
 
-    /// Encrypts and sends data. Returns how much of it was accepted. Its last part may wait in this session until
-    /// [`TlsSession::flush`]. Fails with `WouldBlock` if there is still something from an earlier call.
+    /// Encrypts and sends data, and returns the number of bytes accepted. Some may remain buffered until
+    /// [`TlsSession::flush`]. Fails with `WouldBlock` if data from an earlier call is still buffered.
     pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
         if self.has_unsent() {
@@ -164,18 +165,18 @@ impl TlsSession {
         Ok(data.len())
     }
 
-    /// Tells the other side that nothing more follows.
+    /// Sends `close_notify`.
     pub fn close(&mut self, socket: &mut impl Write) {
         // Fails if the other side has closed the connection.
         let _ = self.exchange(socket, &mut [], Outgoing::End);
     }
 
-    /// Whether encrypted data waits for the socket.
+    /// Whether encrypted data is waiting to be sent.
     pub fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
 
-    /// Sends encrypted data, as far as the socket accepts it.
+    /// Sends as much buffered data as the socket accepts.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         if self.has_unsent() {
             let sent = write_some(socket, &self.unsent)?;
@@ -193,7 +194,7 @@ impl TlsSession {
         buf: &mut [u8],
         outgoing: Outgoing<'_>,
     ) -> io::Result<usize> {
-        // The protocol counts on the part of a record that it has seen.
+        // rustls expects to be passed any partial record that it has already seen.
         let mut kept = std::mem::take(&mut self.incoming);
         self.exchange_with(socket, &mut kept, buf, outgoing)
     }
@@ -221,8 +222,8 @@ impl TlsSession {
                 Ok(Next::Continue) => {}
                 Ok(Next::Wait) => break Ok(transfer.filled),
                 Err(error) => {
-                    // Another step encodes the alert that tells the other side the reason. It is the last one.
-                    // A client that does not speak TLS would read the alert as a reply.
+                    // Run one final step to encode the alert for the peer. Skip it if the client does not speak TLS,
+                    // because it would read the alert as a reply.
                     if error != rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) {
                         at += self.connection.step(&mut encrypted[at..], &mut transfer).0;
                     }
@@ -316,7 +317,7 @@ impl Transfer<'_> {
                 Ok(Next::Continue)
             }
             Ok(ConnectionState::TransmitTlsData(message)) => {
-                // It is sent at the end of the exchange.
+                // The data is actually sent at the end of `exchange_with`.
                 message.done();
                 Ok(Next::Continue)
             }
@@ -342,7 +343,7 @@ impl Transfer<'_> {
     }
 
     fn encrypt<Data>(&mut self, traffic: &mut WriteTraffic<'_, Data>) -> Result<(), rustls::Error> {
-        /// More than a record has besides its data.
+        /// An upper bound on a TLS record's overhead.
         const OVERHEAD_BYTES: usize = 128;
         let data = match std::mem::replace(&mut self.outgoing, Outgoing::Nothing) {
             Outgoing::Nothing => return Ok(()),

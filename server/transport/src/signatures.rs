@@ -1,5 +1,5 @@
-//! Verifies signatures of certificates and of handshakes. `ring` does this for the usual keys, and the slower crates of
-//! RustCrypto for the others.
+//! Verifies certificate and handshake signatures, using `ring` for common keys and the slower RustCrypto crates for the
+//! rest.
 
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::signature::{self as fast, UnparsedPublicKey, VerificationAlgorithm};
@@ -15,7 +15,7 @@ use x509_parser::signature_algorithm::RsaSsaPssParams;
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 const RSA_PSS: &str = "1.2.840.113549.1.1.10";
 
-/// A key or an algorithm that this server does not have.
+/// An unsupported key type or signature algorithm.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Unsupported {
     #[error("RSA keys of {0} bits are not supported, only those of 2048 to 8192 bits")]
@@ -130,7 +130,7 @@ impl Algorithm {
     }
 }
 
-/// Returns an object identifier in the form `1.2.3`. The time for this grows with the square of its length.
+/// Formats an OID as `1.2.3`. Its length is limited, because formatting takes quadratic time.
 pub(crate) fn dotted(oid: &Oid<'_>) -> String {
     if oid.as_bytes().len() <= 64 { oid.to_id_string() } else { "(too long)".to_owned() }
 }
@@ -153,11 +153,11 @@ fn name_of(oid: &Oid<'_>) -> String {
     name.to_owned()
 }
 
-/// A way to sign a handshake.
+/// A TLS signature scheme.
 pub(crate) struct Scheme {
     pub name: SignatureScheme,
     algorithm: Algorithm,
-    /// TLS 1.2 allows any curve.
+    /// The key type that TLS 1.3 requires. TLS 1.2 allows any curve.
     key: KeyType,
 }
 
@@ -236,7 +236,7 @@ impl PublicKey {
         Ok(PublicKey { kind, strength, bytes })
     }
 
-    /// Whether the owner of this key has made the signature.
+    /// Whether `signature` is this key's valid signature of `message`.
     pub fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         if !algorithm.fits(self.kind) {
             return false;

@@ -1,5 +1,5 @@
-//! Signs handshakes with the private keys that `ring` refuses: P-521, keys on a curve without their public part, RSA
-//! keys of other sizes than 2048, 3072 and 4096 bits, and keys of the type RSA-PSS.
+//! Handshake signing for private keys that `ring` rejects: P-521 keys, EC keys stored without their public key, RSA
+//! keys of sizes other than 2048, 3072 and 4096 bits, and RSA-PSS keys.
 
 use crate::signatures::RSA_PSS_PSS;
 use p256::ecdsa::signature::Signer as _;
@@ -45,7 +45,8 @@ impl Key {
         Some(Key::Rsa(rsa::PrivateKey::from_pkcs1_der(der).ok()?, scheme))
     }
 
-    /// A key is too long for the curves before its own.
+    /// Parses an EC key. Curves are tried from smallest to largest, because a key is too long to parse as any smaller
+    /// curve.
     fn on_curve(der: &[u8]) -> Option<Key> {
         let key = p256::SecretKey::from_sec1_der(der).map(|key| Key::P256(key.into()));
         let key = key.or_else(|_| p384::SecretKey::from_sec1_der(der).map(|key| Key::P384(key.into())));

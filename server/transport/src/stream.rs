@@ -1,4 +1,4 @@
-//! A connection to another server for a thread that waits for its socket.
+//! A blocking connection to another server.
 
 use crate::session::TlsSession;
 use rustls::ClientConfig;
@@ -13,7 +13,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Encrypts a new connection if `config` is set. The handshake must end before the socket's timeouts.
+    /// Performs a TLS handshake if `config` is set. The socket's timeouts apply to the handshake.
     pub fn connect(
         mut socket: TcpStream,
         config: Option<&Arc<ClientConfig>>,
@@ -53,7 +53,7 @@ impl Write for Stream {
         }
     }
 
-    /// Sends what is encrypted already. Fails if the socket's timeout is over.
+    /// Sends buffered encrypted data. Fails if the socket times out.
     fn flush(&mut self) -> io::Result<()> {
         let Some(session) = &mut self.tls else { return Ok(()) };
         session.flush(&mut self.socket)?;

@@ -1,4 +1,4 @@
-//! The names in certificates, and the constraints with which an authority limits them (RFC 5280, 4.2.1.10).
+//! Certificate names and CA name constraints (RFC 5280, 4.2.1.10).
 
 use crate::signatures::dotted;
 use crate::syntax::elements;
@@ -13,7 +13,7 @@ pub(crate) struct DistinguishedName(Vec<Vec<Attribute>>);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Attribute {
     oid: Vec<u8>,
-    /// Bytes for a value that is no string.
+    /// The normalized string, or the raw bytes if the value is not a string.
     value: Result<String, Vec<u8>>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn text_of(value: &Any<'_>) -> Option<String> {
     }
 }
 
-/// A name of the owner of a certificate, or a constraint for such names.
+/// A subject name or a name constraint.
 #[derive(Clone, Debug)]
 pub(crate) enum Name {
     Email(String),
@@ -69,10 +69,10 @@ pub(crate) enum Name {
     Address(Vec<u8>),
     /// An `otherName` of this type, which cannot be compared.
     Other(String),
-    /// An email address with other characters than ASCII, if it can be read. It is an `otherName`, to which the
-    /// constraints for email addresses apply.
+    /// An internationalized email address, or `None` if it cannot be decoded. It is an `otherName`, but email
+    /// constraints apply to it.
     Mailbox(Option<String>),
-    /// A name of this kind that cannot be compared.
+    /// A name that cannot be compared, identified by its ASN.1 tag.
     Opaque(u32),
 }
 
@@ -134,7 +134,8 @@ impl Name {
                 (base_user.is_empty() || base_user == user) && is_at(host, base)
             }
             (Name::Mailbox(Some(email)), Name::Email(base)) => {
-                // A constraint has other characters than ASCII in Punycode, which is not decoded here.
+                // Constraints encode non-ASCII hosts in Punycode, which is not decoded here, so only ASCII hosts can be
+                // compared.
                 let (_, host) = email.rsplit_once('@').filter(|(_, host)| host.is_ascii())?;
                 is_at(host, base)
             }
@@ -157,7 +158,7 @@ impl Name {
     }
 }
 
-/// Whether a host is `base`. If `base` begins with a dot: whether the host is in that domain.
+/// Whether `host` equals `base`, or is a subdomain of a `base` that starts with a dot.
 fn is_at(host: &str, base: &str) -> bool {
     let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
     if base.starts_with('.') { host.ends_with(&base) } else { host == base }
@@ -173,17 +174,17 @@ pub(crate) fn is_host_name(name: &str) -> bool {
     name.contains('.') && name.split('.').all(is_label)
 }
 
-/// The names that the certificates below an authority may have.
+/// A CA's name constraints.
 #[derive(Default, Debug)]
 pub(crate) struct Constraints {
     permitted: Vec<Name>,
     excluded: Vec<Name>,
-    /// The constraints with a minimum or a maximum. As in OpenSSL, they allow no name of their kind.
+    /// Constraints that specify a minimum or maximum. As in OpenSSL, they reject every name of their kind.
     bounded: Vec<Name>,
 }
 
 impl Constraints {
-    /// `value` is the same extension, with the fields that `x509-parser` skips.
+    /// `value` is the raw form of `extension`, which is needed for the fields that `x509-parser` skips.
     pub(crate) fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> Constraints {
         let names = |trees: &Option<Vec<GeneralSubtree<'_>>>| {
             trees.iter().flatten().map(|tree| Name::of(&tree.base)).collect()

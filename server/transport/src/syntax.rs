@@ -1,10 +1,10 @@
-//! The syntax of the extensions that OpenSSL decodes in every certificate (RFC 5280, RFC 3779). `x509-parser` alone
-//! overlooks surplus fields, wrong tags and damaged names. As in OpenSSL, BER is allowed, and so are bytes after a value.
+//! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280, RFC 3779). `x509-parser` alone accepts
+//! extra fields, wrong tags and malformed names. As in OpenSSL, BER and trailing bytes are allowed.
 
 use Syntax::*;
 use x509_parser::asn1_rs::{Any, Class, FromBer, Tag};
 
-/// A type of ASN.1. The depth of a check is that of the type, whatever the input is.
+/// An ASN.1 type. Checks recurse over the type, so the input cannot cause deep recursion.
 pub(crate) enum Syntax {
     Anything,
     /// Any content, with one of these universal tags.
@@ -71,7 +71,7 @@ pub(crate) const AS_NUMBERS: Syntax =
     Sequence(&[Optional(&Explicit(0, &NUMBERS)), Optional(&Explicit(1, &NUMBERS))]);
 
 impl Syntax {
-    /// Returns the value with which the bytes begin, if it has this syntax.
+    /// Parses the first value in `bytes`, if it conforms to this type.
     pub(crate) fn parse<'a>(&self, bytes: &'a [u8]) -> Option<Any<'a>> {
         Any::from_ber(bytes).ok().map(|(_, value)| value).filter(|value| self.allows(value))
     }

@@ -1,4 +1,4 @@
-//! Access to the HTTP port: protected mode, and the node's users with their ACL rules.
+//! Access control for the HTTP port: protected mode, authentication and ACL checks.
 
 use crate::hosts::{host_name, is_listed};
 use crate::message::{Request, Response, text};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use transport::ClientAuth;
 
-/// Why a request is not answered.
+/// Why a request is denied.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error(
@@ -56,7 +56,7 @@ impl Refusal {
         }
     }
 
-    /// Returns the refusal as text. If a login would help, the response asks for one.
+    /// Builds the error response, with a `WWW-Authenticate` challenge if logging in would help.
     pub fn response(&self) -> Response {
         let mut response = text(self.status(), &self.to_string());
         if self.status() == StatusCode::UNAUTHORIZED {
@@ -72,15 +72,16 @@ pub fn is_protected(settings: &Settings, acl: &Acl) -> bool {
     settings.protected_mode && acl.default.rules().needs_no_password
 }
 
-/// Whether clients need a certificate, but no password. The HTTP port must then be no way around the certificate.
+/// Whether clients need a certificate but no password. In that case, the HTTP port must not bypass the certificate
+/// check.
 pub fn relies_on_certificates(settings: &Settings, acl: &Acl) -> bool {
     let needs_certificate =
         settings.tls.port != 0 && settings.tls.options.client_auth == ClientAuth::Required;
     settings.port == 0 && needs_certificate && acl.default.rules().needs_no_login()
 }
 
-/// Refuses a name that a foreign web site could control. The site could let it resolve to this node, and then read the
-/// response through the browser of somebody who can reach the node (DNS rebinding).
+/// Prevents DNS rebinding, by rejecting host names that another website could control. Such a site could point its name
+/// at this node, and read responses through the browser of a user who can reach the node.
 ///
 /// The port does not matter, because containers and tunnels change it.
 pub fn check_host(settings: &Settings, request: &Request) -> Result<(), Refusal> {
@@ -99,8 +100,8 @@ pub fn anonymous(acl: &Acl) -> Option<Arc<User>> {
     acl.default.rules().needs_no_login().then(|| acl.default.clone())
 }
 
-/// Checks a password as AUTH does: with the same delay after wrong ones, and with entries in the ACL log and the audit
-/// log. Their command is `HTTP`.
+/// Checks a password like AUTH, including the delay after failures and the ACL log and audit log entries. The entries
+/// show the command as `HTTP`.
 pub async fn log_in(
     server: &Server,
     request: &Request,
@@ -120,7 +121,7 @@ pub async fn log_in(
     }
 }
 
-/// Returns the user of the header `Authorization: Basic`. An empty name means the default user.
+/// Authenticates the `Authorization: Basic` header. An empty name means the default user.
 pub async fn basic_user(server: &Server, request: &Request) -> Result<Arc<User>, Refusal> {
     let header = request.header("authorization").and_then(|header| header.split_once(' '));
     let (_, encoded) =
@@ -155,7 +156,7 @@ fn command_of(argv: Argv<'_>) -> Option<&'static Command> {
     Some(argv.iter().nth(1).and_then(|name| container.subcommand(name)).unwrap_or(container))
 }
 
-/// Returns a session that describes the sender of a request in logs. It is no client of the node, so its ID is 0.
+/// Builds a session that identifies the requester in logs. It is not a real client, so its ID is 0.
 fn session_of(server: &Server, request: &Request) -> Session {
     let mut session = Session::new(0, request.peer.to_string(), request.local.to_string(), clock::now_ms());
     session.rename("http".into(), &server.stats);

@@ -1,4 +1,4 @@
-//! Serves one connection: the TLS handshake, the limits of size and time, and the checks that all paths share.
+//! Serves one connection: the TLS handshake, size limits, timeouts and the checks common to all routes.
 
 use crate::access::{self, Refusal};
 use crate::deadline::Deadline;
@@ -27,25 +27,26 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use transport::CertificateSummary;
 
-/// The maximum size of the request line and the headers. Browsers send the cookies of all ports of a host.
+/// The maximum size of the request line and headers. It is generous, because browsers send a host's cookies to all its
+/// ports.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const BODY_BYTES_MAX: usize = 16 << 10;
-/// The time for each of these: the TLS handshake, the headers of the next request, and its body.
+/// Applies separately to the TLS handshake, a request's headers and its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time from a request to the end of its response, and from there to the next request.
+/// The maximum time from one request to the next, including sending the response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The first byte of a TLS handshake. No HTTP request begins with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// What all connections share.
+/// State shared by all connections.
 pub(crate) struct Shared {
     pub server: Arc<Server>,
     pub router: Router,
     pub peers: Mutex<Peers<AbortHandle>>,
 }
 
-/// How a connection is protected.
+/// Whether a connection uses TLS.
 #[derive(Clone, Copy)]
 enum Protection {
     Plain,
@@ -92,7 +93,7 @@ impl Connection<'_> {
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
-        // The size of the buffer alone is no exact limit, because one read can exceed it.
+        // The buffer size alone is not an exact limit, because one read can exceed it.
         http.max_header_size(HEAD_BYTES_MAX).max_buf_size(HEAD_BYTES_MAX);
         // `nc` closes its side after the request.
         http.half_close(true);
@@ -103,7 +104,7 @@ impl Connection<'_> {
     }
 
     async fn answer(&self, request: hyper::Request<Incoming>) -> Result<Response, Last> {
-        // A client that sends many requests at once must not keep the thread.
+        // Yield, so that a client that pipelines requests cannot monopolize the thread.
         tokio::task::yield_now().await;
         let (mut head, body) = request.into_parts();
         hosts::normalize(&mut head).map_err(|bad| Last::text(StatusCode::BAD_REQUEST, &bad.to_string()))?;
@@ -137,7 +138,8 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Checks each request, so that changed settings also apply to existing connections.
+    /// Applies protected mode and the TLS requirements. Runs on every request, so that configuration changes affect
+    /// existing connections.
     fn admit(&self, path: &str) -> Result<(), Refusal> {
         let (settings, acl) = (self.shared.server.settings(), &self.shared.server.acl);
         if !self.peer.ip().to_canonical().is_loopback() && access::is_protected(&settings, acl) {
@@ -149,7 +151,7 @@ impl Connection<'_> {
         let has_certificate = match self.protection {
             Protection::Plain if settings.tls.covers_http() => return Err(Refusal::NoTls),
             Protection::Plain => false,
-            // The handshake of a resumed session checks no certificate.
+            // Check the expiry here, because resuming a TLS session does not verify the certificate again.
             Protection::Tls { certificate_expires } => {
                 certificate_expires.is_some_and(|at| seconds_left(at) >= 0)
             }

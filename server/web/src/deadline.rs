@@ -1,4 +1,4 @@
-//! The time at which a connection is closed, whatever it does.
+//! An overall timeout for a connection.
 
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 pub(crate) struct Deadline(Notify);
 
 impl Deadline {
-    /// Starts the time again.
+    /// Restarts the timeout.
     pub(crate) fn renew(&self) {
         self.0.notify_one();
     }

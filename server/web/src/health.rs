@@ -1,4 +1,4 @@
-//! The probes of health and of the role. They need no login, so their texts contain no addresses or names.
+//! Health and role probes. They need no login, so their responses contain no addresses or names.
 
 use crate::message::{Request, Response, text};
 use cluster::Cluster;
@@ -12,12 +12,12 @@ use session::HoldOwner;
 use store::Dataset;
 use threads::Loading;
 
-/// A stall counts after this time, or when the node has stopped serving clients.
+/// A stall fails the probes after this long, or sooner if the node has stopped serving clients.
 const STUCK_AFTER_MS: i64 = 10_000;
-/// The time for an election and a new connection, after a cluster has found out that a master has failed.
+/// The time allowed for an election and a reconnect, after the cluster detects a failed master.
 const ELECTION_MS: i64 = 5_000;
 
-/// Why a node cannot serve.
+/// Why a probe fails.
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
     #[error("{}", .0.describe(clock::steady_ms()))]
@@ -72,7 +72,8 @@ impl From<Refusal> for Obstacle {
 
 /// Answers `/healthz`. It fails only if a restart could help, or if Redis would have exited.
 pub(crate) fn healthz(server: &Server) -> Response {
-    // SCRIPT KILL can end a slow script, and a restart would lose what is being saved.
+    // These stalls do not justify a restart: SCRIPT KILL can end a slow script, and a restart would lose data that is
+    // being saved.
     let is_excused = server.data.busy().is_any()
         || server.data.loading().get() != Loading::No
         || server.disk.snapshots().is_writing_alone()
@@ -80,7 +81,7 @@ pub(crate) fn healthz(server: &Server) -> Response {
     verdict(if is_excused { Ok(()) } else { check_stall(&server.stalls) })
 }
 
-/// Answers `/readyz`. With `?exclude=cluster`, the state of the cluster does not count.
+/// Answers `/readyz`. `?exclude=cluster` skips the cluster state check.
 pub(crate) fn readyz(server: &Server, request: &Request) -> Response {
     match request.uri.query() {
         None | Some("") => {
@@ -91,8 +92,9 @@ pub(crate) fn readyz(server: &Server, request: &Request) -> Response {
     }
 }
 
-/// Answers `/primary`. A balancer closes all connections when it fails. So what only delays a master that keeps its role does
-/// not count: CLIENT PAUSE, a backup, a slow script. Nor does a full memory, which clients must be able to free.
+/// Answers `/primary`. A load balancer closes all connections when this fails, so temporary delays do not fail it:
+/// CLIENT PAUSE, a backup or a slow script. Neither does reaching `maxmemory`, because clients must be able to free
+/// memory.
 pub(crate) fn primary(server: &Server) -> Response {
     verdict(check_primary(server).map(|()| server.replication.note_balancer()))
 }
@@ -137,7 +139,7 @@ fn check_role_is_kept(server: &Server) -> Result<(), Obstacle> {
     if server.replication.watched().is_some_and(|watched| watched.may_be_replaced()) {
         return Err(Obstacle::UnconfirmedRole);
     }
-    // Stock Sentinels do not tell a server after which time they replace it.
+    // Use a fixed threshold, because stock Sentinels do not tell a server how long they wait before a failover.
     let is_stuck = |stall: &Stall| {
         server.stalls.service() >= Service::Withdrawn && clock::steady_ms() - stall.since_ms >= STUCK_AFTER_MS
     };
@@ -180,8 +182,8 @@ fn check_node(server: &Server) -> Result<(), Obstacle> {
     if is_holding { Err(Obstacle::UnconfirmedRole) } else { Ok(()) }
 }
 
-/// A replica that has lost its master stays ready for as long as a failover takes. Otherwise, all replicas of a master
-/// would leave their service at the moment when the master has left it.
+/// A replica that has lost its master stays ready for as long as a failover may take. Otherwise, all replicas would go
+/// out of service together with their master.
 fn check_replica(
     replication: &Replication,
     data: &Dataset,
@@ -210,7 +212,7 @@ fn check_replica(
     }
 }
 
-/// Returns how long a failover may take; 0 if nobody would start one.
+/// Returns how long a failover may take, or 0 if there is no automatic failover.
 fn failover_ms(stalls: &Stalls, settings: &Settings) -> i64 {
     if settings.cluster_enabled {
         (settings.cluster_node_timeout_ms as i64).saturating_mul(2).saturating_add(ELECTION_MS)

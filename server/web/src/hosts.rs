@@ -5,7 +5,7 @@ use hyper::header::{HOST, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 
-/// Why a request does not name one host.
+/// Why a request's `Host` header is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadHost {
     #[error("An HTTP/1.1 request requires a Host header.")]
@@ -16,8 +16,8 @@ pub(crate) enum BadHost {
     Invalid,
 }
 
-/// Checks the header Host (RFC 9112, 3.2). It may be empty, and HTTP/1.0 may omit it, as the probes of HAProxy do. If the
-/// request line has a whole URL, its host replaces the header.
+/// Validates the `Host` header (RFC 9112, 3.2). It may be empty, and HTTP/1.0 requests such as HAProxy's probes may
+/// omit it. If the request target is an absolute URL, its host replaces the header.
 pub(crate) fn normalize(head: &mut Parts) -> Result<(), BadHost> {
     let is_valid = |host: &HeaderValue| host.is_empty() || host.to_str().ok().and_then(host_name).is_some();
     match head.headers.get_all(HOST).iter().collect::<Vec<_>>()[..] {
@@ -40,7 +40,7 @@ pub(crate) fn host_name(authority: &str) -> Option<String> {
     (!name.is_empty()).then(|| name.to_ascii_lowercase())
 }
 
-/// Whether `http-dashboard-hosts` contains a name. `*.example.com` stands for all names below `example.com`.
+/// Whether `http-dashboard-hosts` allows a name. `*.example.com` matches all subdomains of `example.com`.
 pub(crate) fn is_listed(name: &str, listed: &[String]) -> bool {
     listed.iter().any(|entry| entry.strip_prefix('*').map_or(name == entry, |suffix| name.ends_with(suffix)))
 }

@@ -1,4 +1,5 @@
-//! The HTTP port of Balas: metrics, health and the dashboard. Each module uses only modules above it.
+//! The HTTP port: metrics, health probes and the dashboard. Start with [`start_if_needed`], which spawns the `http`
+//! thread. Each module depends only on those declared before it.
 //!
 //! ```text
 //!  port: accepts ──▶ connection: TLS, hyper, limits ──▶ router ──┬─▶ health     /healthz, /readyz, /primary, /replica
@@ -6,8 +7,8 @@
 //!                                                                └─▶ dashboard  all other paths
 //! ```
 //!
-//! **Invariant:** the `http` thread never waits for the gate or for a slot. So it delays no command, and it answers while
-//! the dataset is loaded and while a script is running.
+//! **Invariant:** the `http` thread never waits for the gate or a slot lock. It therefore never delays a command, and
+//! keeps responding while the dataset is loading or a script is running.
 
 mod message;
 mod gzip;

@@ -7,7 +7,7 @@ use hyper::{HeaderMap, Method, StatusCode, Uri};
 use serde::Serialize;
 use std::net::SocketAddr;
 
-/// A request that has arrived completely.
+/// A fully received request.
 pub struct Request {
     pub method: Method,
     pub uri: Uri,
@@ -23,7 +23,7 @@ impl Request {
         self.uri.path()
     }
 
-    /// Returns the first header with this name, unless it contains other characters than visible ASCII.
+    /// Returns the first header with this name, if its value is visible ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -36,7 +36,7 @@ impl Request {
 
 pub(crate) type Response = hyper::Response<Full<Bytes>>;
 
-/// Creates a response that browsers neither store nor take for another type.
+/// Creates a response with caching and MIME sniffing disabled.
 pub(crate) fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;

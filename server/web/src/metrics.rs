@@ -1,4 +1,4 @@
-//! `/metrics` and `/figures`: the figures of this node, for Prometheus and as JSON.
+//! `/metrics` and `/figures`: this node's metrics in Prometheus format and as JSON.
 
 use crate::access::{self, Refusal};
 use crate::gzip::Encoding;
@@ -16,7 +16,7 @@ pub(crate) async fn prometheus(server: &Arc<Server>, request: &Request) -> Resul
         let user = access::basic_user(server, request).await?;
         access::check(server, request, &user, &["INFO"])?;
     } else if request.local.ip().to_canonical().is_loopback() {
-        // On other addresses, Prometheus may know the node by any name.
+        // Check the host only on loopback. On other addresses, Prometheus may know the node by any name.
         access::check_host(&server.settings(), request)?;
     }
     let encoding = Encoding::accepted_by(request);
@@ -40,8 +40,8 @@ pub(crate) async fn figures(server: &Arc<Server>, request: &Request) -> Result<R
     Ok(show(server, |figures| json(StatusCode::OK, figures)).await)
 }
 
-/// Reads and formats the figures on another thread, for one request at a time. The state machines of the cluster and of a
-/// Sentinel are locked while their files are synced, and probes must not wait for that.
+/// Collects and formats the metrics on a blocking thread, one request at a time. The cluster and Sentinel state
+/// machines are locked while their files are synced, and probes must not wait for that.
 async fn show(server: &Arc<Server>, view: impl FnOnce(&Figures) -> Response + Send + 'static) -> Response {
     static TURN: Mutex<()> = Mutex::const_new(());
     let (turn, server) = (TURN.lock().await, server.clone());

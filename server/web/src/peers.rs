@@ -1,7 +1,7 @@
-//! Limits the number of connections, and the rate of requests of each address. Time is an argument.
+//! Limits the total number of connections, and the request rate per address. The caller passes in the time.
 //!
-//! A new connection is never refused, because it may be a health probe. If there are too many, the address with the most
-//! connections loses the one that has waited longest for a request.
+//! A new connection is never refused, because it may be a health probe. At the limit, the address with the most
+//! connections loses its longest-idle one.
 
 use acl::network;
 use std::cmp::Reverse;
@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 const CONNECTIONS_MAX: usize = 256;
-/// An address may send one request in each of these intervals. Further ones wait for their turn.
+/// The sustained rate per address is one request per interval. Faster requests are delayed.
 const INTERVAL_MS: i64 = 5;
-/// The requests of this time may come at once.
+/// The burst allowance: `BURST_MS / INTERVAL_MS` requests can be served without delay.
 const BURST_MS: i64 = 500;
 /// A request that would have to wait longer is refused.
 const WAIT_MAX_MS: i64 = 1000;
@@ -20,13 +20,13 @@ const WAIT_MAX_MS: i64 = 1000;
 /// The open connections. `H` is a handle that can close one.
 pub(crate) struct Peers<H> {
     connections: HashMap<u64, Connection<H>>,
-    /// For each address with recent requests, the time at which they all have had their interval.
+    /// For each recently active address, the time at which its rate limit bucket has drained.
     busy_until_ms: HashMap<IpAddr, i64>,
 }
 
 struct Connection<H> {
     network: IpAddr,
-    /// The time of the last request, or that of the connection.
+    /// The time of the last request, or when the connection was accepted.
     active_ms: i64,
     handle: H,
 }
@@ -44,7 +44,7 @@ impl<H> Peers<H> {
         evicted
     }
 
-    /// Removes the connection that is needed least.
+    /// Removes the longest-idle connection of the address with the most connections.
     pub(crate) fn evict(&mut self) -> Option<H> {
         let mut counts = HashMap::<IpAddr, usize>::new();
         self.connections.values().for_each(|open| *counts.entry(open.network).or_default() += 1);

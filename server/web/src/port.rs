@@ -17,11 +17,11 @@ use tokio::task::AbortHandle;
 
 /// The delay before another attempt if `accept` fails, for example because there are no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// After this many connections, their tasks run, so that they can answer before further connections push them out.
+/// Yield after this many accepts, so that those connections are served before newer ones can evict them.
 const ACCEPTS_PER_TURN: u64 = 16;
 /// The maximum number of threads for handlers that wait for locks or for other nodes.
 const BLOCKING_THREADS_MAX: usize = 16;
-/// Such a thread ends after this time without work, which is longer than the usual intervals of scrapes.
+/// The idle timeout for blocking threads. It is longer than typical scrape intervals.
 const BLOCKING_THREAD_IDLE_TIME: Duration = Duration::from_secs(120);
 
 /// Starts the `http` thread if `http-port` is set, unless it runs already. A node without the port has no such thread.
@@ -71,7 +71,7 @@ fn announce(settings: &Settings) {
 }
 
 fn open(shared: &Arc<Shared>, id: u64, stream: TcpStream, peer: SocketAddr) {
-    // The last file descriptors are needed to save files. One connection may use one, so that probes are answered.
+    // The last file descriptors are reserved for saving files. One connection may use one, so that probes still work.
     if limits::is_among_last_files(stream.as_raw_fd()) {
         shared.peers.lock().evict().inspect(AbortHandle::abort);
     }

@@ -1,7 +1,7 @@
-//! The figures in the text format of Prometheus.
+//! Renders metrics in the Prometheus text format.
 //!
-//! The crates for this format choose the names and suffixes of metrics themselves, so they cannot produce those of
-//! redis_exporter.
+//! Existing Prometheus crates choose metric names and suffixes themselves, so they cannot reproduce redis_exporter's
+//! names.
 
 use commands::{Figure, Group, InPrometheus, MetricKind, Total, Value, View};
 use std::borrow::Cow;
@@ -10,17 +10,17 @@ use std::fmt::{Display, Write};
 
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Clients can create users, databases, replicas and monitored masters. Of each list, only this many have metrics.
+/// Limits cardinality for lists that clients can grow: users, databases, replicas and monitored masters.
 const ELEMENTS_MAX: usize = 500;
-/// The name and the help text of the gauge that counts the rest. It is the only metric that is no figure.
+/// The name and help text of the gauge that counts omitted list elements. It is the only metric defined in this module.
 pub const OMITTED_METRIC: (&str, &str) = (
     "balas_omitted_elements",
     "Users, databases, replicas or masters omitted from the metrics because there are too many.",
 );
-/// A longer value of a label is truncated.
+/// The length at which label values are truncated.
 const LABEL_BYTES_MAX: usize = 256;
 
-/// Returns the metrics of a group of figures.
+/// Renders a group of metrics.
 pub(crate) fn text_of(figures: &impl Group) -> String {
     let mut metrics = Metrics::default();
     figures.show(&mut metrics);
@@ -32,14 +32,15 @@ pub(crate) fn text_of(figures: &impl Group) -> String {
 
 #[derive(Default)]
 struct Metrics {
-    /// The samples of a metric must follow each other, but the figures come by command or by user.
+    /// The output, buffered per metric. A metric's samples must be contiguous, but they arrive grouped by command or
+    /// user.
     families: Vec<Family>,
     positions: HashMap<Cow<'static, str>, usize>,
     /// The labels of the open groups, each with a comma before it.
     labels: String,
     /// The open groups, the innermost one last.
     groups: Vec<OpenGroup>,
-    /// The first metric of each group so far, with its labels.
+    /// The first metric name and labels of each group so far, for detecting duplicates.
     first_series: HashSet<(&'static str, String)>,
     omitted: usize,
 }
@@ -47,8 +48,8 @@ struct Metrics {
 struct OpenGroup {
     /// The length of the labels of the groups around it.
     outer_labels_len: usize,
-    /// Whether an earlier group had the same labels, as two replicas with one address have. Prometheus would refuse both.
-    /// `None` before the first metric.
+    /// Whether an earlier group had the same labels, as with two replicas at one address. Prometheus rejects duplicate
+    /// series. `None` until the group's first metric.
     is_duplicate: Option<bool>,
 }
 
@@ -68,7 +69,7 @@ impl Family {
         let _ = writeln!(self.text, " {value}");
     }
 
-    /// Adds the lines of a histogram or a summary. They differ in the label `key`, and are followed by the total.
+    /// Adds a histogram or summary: one line per value of the `key` label, followed by `_sum` and `_count`.
     fn distribution(
         &mut self,
         (suffix, labels, key): (&str, &str, &str),

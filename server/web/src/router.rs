@@ -1,4 +1,4 @@
-//! Chooses the handler of a request.
+//! Routes requests to their handlers.
 
 use crate::dashboard::Dashboard;
 use crate::message::{Request, Response, text};
@@ -37,7 +37,7 @@ impl Router {
     }
 }
 
-/// Whether a path is that of a health probe. Probes need neither TLS nor a certificate, and never wait for their turn.
+/// Whether a path is a health probe. Probes need neither TLS nor a certificate, and are not rate limited.
 pub(crate) fn is_probe(path: &str) -> bool {
     matches!(path, "/healthz" | "/readyz" | "/primary" | "/replica")
 }

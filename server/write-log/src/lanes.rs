@@ -7,22 +7,22 @@
 //!  a reader merges      a a b b b a b b
 //! ```
 //!
-//! **Invariant:** offsets are taken only with a locked lane, which gets the bytes before it is unlocked. So while all lanes
-//! are locked, they contain every byte up to the end of the log.
+//! **Invariant:** a write reserves its offsets only while its lane is locked, and stores its bytes before unlocking.
+//! When all lanes are locked, they therefore contain every unmerged byte up to the end of the log.
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks this file with loom, under every thread interleaving.
 
 use crossbeam_utils::CachePadded;
 use std::ops::Range;
 use threads::sync::{AtomicU64, AtomicUsize, Mutex, MutexGuard, Ordering, io_thread_index};
 
-/// More threads than this share lanes.
+/// The maximum number of lanes. With more threads, lanes are shared.
 const MAX_LANES: usize = 32;
 /// A thread whose lane has this many bytes merges the lanes, even if the log has no reader.
 const FULL_BYTES: usize = 32 * 1024;
 /// Larger writes do not use a lane, because they would be copied twice more.
 const MAX_WRITE_BYTES: usize = 16 * 1024;
-/// A larger buffer for merging is freed after use.
+/// The maximum capacity of the merge buffer that is kept for reuse.
 const KEPT_BYTES: usize = 4 * FULL_BYTES;
 
 pub(crate) struct Lanes {
@@ -42,19 +42,19 @@ struct Lane {
 #[derive(Default)]
 struct Writes {
     bytes: Vec<u8>,
-    /// The offsets in the log of the parts of `bytes`.
+    /// The log offsets of each consecutive part of `bytes`.
     offsets: Vec<Range<u64>>,
 }
 
 /// A write that a lane has accepted.
 pub(crate) struct Accepted {
-    /// The offset after it.
+    /// The log offset after the write.
     pub end: u64,
     /// The caller must merge the lanes.
     pub is_full: bool,
 }
 
-/// All open lanes. No write can take offsets while this value exists.
+/// A lock on all open lanes. No write can reserve offsets while it is held.
 pub(crate) struct LockedLanes<'a>(Vec<MutexGuard<'a, Lane>>);
 
 /// Puts the writes of the lanes in the order of their offsets.
@@ -97,12 +97,12 @@ impl Lanes {
         Some(Accepted { end, is_full: bytes.len() >= FULL_BYTES })
     }
 
-    /// Requires: only one thread at a time locks all lanes.
+    /// Locks all open lanes. Requires: only one thread does this at a time.
     pub(crate) fn lock_all(&self) -> LockedLanes<'_> {
         LockedLanes(self.lanes[..self.open.load(Ordering::Relaxed)].iter().map(|lane| lane.lock()).collect())
     }
 
-    /// Opens a lane for each of so many threads, and closes the others. A single thread needs none.
+    /// Opens one lane per thread, and closes the rest. A single thread needs no lanes.
     ///
     /// Requires: the lanes were [taken](Merger::take), and have been locked since.
     pub(crate) fn open_for<'a>(&'a self, locked: &mut LockedLanes<'a>, threads: usize) {
@@ -131,7 +131,7 @@ impl Merger {
         }
     }
 
-    /// Calls `append` with the bytes that were taken. The first of them has the offset `first`.
+    /// Calls `append` with the taken writes, merged in offset order. `first` is the offset of the first byte.
     pub(crate) fn merge(&mut self, first: u64, append: impl FnOnce(&[u8])) {
         self.merged.resize(self.taken.iter().map(|writes| writes.bytes.len()).sum(), 0);
         for Writes { bytes, offsets } in &mut self.taken {

@@ -1,6 +1,10 @@
-//! The order of all writes. Replicas and the AOF read this one log, each at its own offset.
+//! The write log: a single ordered sequence of all writes, which replicas and the AOF each read at their own offset. It
+//! also serves as the replication backlog.
 //!
-//! `tests/models` tests these files with loom.
+//! Start with [`WriteLog::append`] and [`WriteLog::read`]. A [`Cursor`] marks a reader's position, and keeps the later
+//! data in the log. [`ReplyGate`] delays replies until their writes are in the AOF.
+//!
+//! `tests/models` checks the concurrency of these files with loom.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod lanes;

@@ -1,7 +1,7 @@
 //! The write log: contains every write in RESP. Writes are appended while their slots are locked.
 //!
 //! Positions in the log are replication offsets. Replicas and the AOF read the log, each at its own cursor,
-//! so there is no buffer per replica. The end of the log is also the replication backlog.
+//! so there is no buffer per replica. The most recent part of the log is also the replication backlog.
 //!
 //! ```text
 //!   first                                                end
@@ -14,7 +14,7 @@
 //!
 //! With several IO threads, most writes reach the chunks through [lanes](super::lanes).
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks this file with loom, under every thread interleaving.
 
 use crate::lanes::{Lanes, LockedLanes, Merger};
 use crossbeam_utils::CachePadded;
@@ -25,26 +25,27 @@ use std::ops::Range;
 use threads::ExclusiveProof;
 use threads::sync::{Arc, AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 
-/// The maximum size of a chunk, unless a sixteenth of the backlog is less. A chunk is removed as a whole.
+/// The upper limit for the chunk size, which is otherwise a sixteenth of the backlog. Chunks are freed whole.
 const CHUNK_BYTES: u64 = 256 * 1024;
 const SMALLEST_CHUNK_BYTES: u64 = 16 * 1024;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
+/// All writes as RESP commands, in order, addressed by replication offset.
 pub struct WriteLog {
-    /// Whether there is a reader. Otherwise, nothing is encoded.
+    /// Whether the log has been activated for a reader. Until then, writes are not encoded.
     active: AtomicBool,
     lanes: Lanes,
-    /// Includes the writes in the lanes.
+    /// The offset after the last byte, including writes that are still in the lanes.
     end: CachePadded<AtomicU64>,
-    /// Locked before the lanes.
+    /// The merged content of the log. This lock is taken before the lanes' locks.
     tail: CachePadded<Mutex<Tail>>,
     has_backlog: AtomicBool,
     uncounted: Arc<CachePadded<Uncounted>>,
 }
 
-/// Whether the log keeps its end for replicas that reconnect.
+/// Whether the log retains recent writes for replicas that reconnect.
 ///
 /// ```text
 ///  Absent ─── a restart, or a backup ───▶ Offered ── a replica or master connects (also from Absent) ──▶ InUse
@@ -54,12 +55,13 @@ pub struct WriteLog {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Backlog {
     Absent,
-    /// There may be no replicas, and no room for a backlog. So it does not count for `maxmemory`.
+    /// A backlog is kept in case a replica connects. The server may have no replicas, and no memory budgeted for a
+    /// backlog, so it does not count toward `maxmemory`.
     Offered,
     InUse,
 }
 
-/// The memory that does not count for `maxmemory`. It can be read without a lock.
+/// The memory that does not count toward `maxmemory`. It can be read without a lock.
 struct Uncounted {
     excess_bytes: AtomicU64,
     offered_bytes: AtomicU64,
@@ -74,13 +76,13 @@ pub enum Audience {
     Aof,
 }
 
-/// Bytes that the log shares with others instead of copying them.
+/// Bytes that the log references instead of copying, such as a large value.
 pub type Shared = Box<dyn AsRef<[u8]> + Send + Sync>;
 
-/// The treatment of a range of the appended bytes that is not simply copied.
+/// Special handling for a range of the appended bytes.
 pub enum Part {
     For(Audience),
-    /// The range is empty. These bytes are inserted there.
+    /// Inserts these bytes, without copying, at the position of the range, which must be empty.
     Shared(Shared),
 }
 
@@ -98,7 +100,7 @@ struct Tail {
     backlog: Backlog,
     /// `repl-backlog-size`.
     configured_bytes: u64,
-    /// The same, or 0 without a backlog.
+    /// The effective backlog size: `configured_bytes`, or 0 without a backlog.
     backlog_bytes: u64,
     /// The maximum size of a chunk.
     chunk_bytes: u64,
@@ -110,7 +112,7 @@ struct Tail {
 struct Chunk {
     start: u64,
     bytes: Bytes,
-    /// The parts that are not for all readers, sorted by offset.
+    /// The parts meant only for replicas or only for the AOF, sorted by offset.
     exceptions: Vec<Exception>,
 }
 
@@ -119,7 +121,7 @@ enum Bytes {
     Shared(Shared),
 }
 
-/// A part that is not for all readers.
+/// A part of the log that is meant only for replicas or only for the AOF.
 enum Exception {
     /// These bytes are only for replicas, such as PING and PUBLISH.
     Replicas(Range<u64>),
@@ -145,7 +147,7 @@ impl Cursor {
         self.offset.load(Ordering::Relaxed)
     }
 
-    /// Moves the cursor over bytes that were read at `from`. Fails if a new history has begun meanwhile.
+    /// Advances the cursor past `bytes` bytes that were read at `from`. Fails if the log was restarted meanwhile.
     pub fn pass(&self, from: u64, bytes: usize) -> Result<(), Lost> {
         let passed = from + bytes as u64;
         let moved = self.offset.compare_exchange(from, passed, Ordering::Relaxed, Ordering::Relaxed);
@@ -186,12 +188,12 @@ impl WriteLog {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// Starts the log. A running command would not notice this.
+    /// Starts logging writes. Needs exclusive access, because a running command would miss the change.
     pub fn activate(&self, _: ExclusiveProof<'_>) {
         self.active.store(true, Ordering::Relaxed);
     }
 
-    /// Prepares the log for writes from so many IO threads.
+    /// Sets the number of IO threads that write to the log.
     pub fn set_threads(&self, _: ExclusiveProof<'_>, threads: usize) {
         let mut tail = self.tail.lock();
         let mut lanes = self.empty_lanes(&mut tail);
@@ -224,7 +226,7 @@ impl WriteLog {
         tail.resize_backlog();
     }
 
-    /// Offers a backlog, unless there is one.
+    /// Switches an absent backlog to [`Backlog::Offered`].
     pub fn offer_backlog(&self) {
         let mut tail = self.tail.lock();
         if !self.has_backlog.swap(true, Ordering::Relaxed) {
@@ -233,7 +235,7 @@ impl WriteLog {
         }
     }
 
-    /// Whether the log keeps its end, so that a replica could continue from it.
+    /// Whether the log retains recent writes for partial resyncs.
     pub fn has_backlog(&self) -> bool {
         self.has_backlog.load(Ordering::Relaxed)
     }
@@ -249,13 +251,12 @@ impl WriteLog {
         tail.end - tail.first
     }
 
-    /// Returns the memory of the log, and the part of it that exceeds the backlog, because slow readers need
-    /// it.
+    /// Returns the log's total memory, and the part beyond the backlog size that is retained for slow readers.
     pub fn memory_bytes(&self) -> (u64, u64) {
         self.tail.lock().memory_bytes()
     }
 
-    /// Returns the second result of [`WriteLog::memory_bytes`], without waiting for other threads.
+    /// Returns the memory beyond the backlog size, like [`WriteLog::memory_bytes`] but without locking.
     #[inline]
     pub fn excess_bytes(&self) -> u64 {
         self.uncounted.excess_bytes.load(Ordering::Relaxed)
@@ -300,8 +301,8 @@ impl WriteLog {
         })
     }
 
-    /// Like [`WriteLog::append`], for commands with special ranges, which are sorted. For a transaction, `unit` has the
-    /// readers of its MULTI and EXEC.
+    /// Like [`WriteLog::append`], with special handling for the ranges in `parts`, which must be sorted. If `unit` is
+    /// set, the commands are wrapped in MULTI and EXEC for those readers.
     pub fn append_parts(
         &self,
         (first_db, last_db): (usize, usize),
@@ -345,7 +346,8 @@ impl WriteLog {
         self.change(|tail| tail.push_transient(bytes))
     }
 
-    /// Appends commands for the database `db`, or for any. Returns `None` if the lane does not accept them.
+    /// Appends commands through this thread's lane. `db` is the database that they require, if any. Returns `None` if
+    /// the lane rejects them.
     #[inline(never)]
     fn append_to_lane(&self, db: Option<usize>, parts: &[&[u8]]) -> Option<u64> {
         let accepted = self.lanes.add(&self.end, db, parts)?;
@@ -355,7 +357,7 @@ impl WriteLog {
         Some(accepted.end)
     }
 
-    /// Changes the end of the log while no other write can take offsets. Returns the new end.
+    /// Runs `change` while no other write can reserve offsets. Returns the new end offset.
     #[inline(always)]
     fn change(&self, change: impl FnOnce(&mut Tail)) -> u64 {
         let mut tail = self.tail.lock();
@@ -390,7 +392,7 @@ impl WriteLog {
         lanes
     }
 
-    /// Locks the chunks. They contain all writes that had an offset before this call.
+    /// Locks the chunks, and merges in all writes that reserved their offsets before this call.
     #[inline]
     fn merged_tail(&self) -> MutexGuard<'_, Tail> {
         let mut tail = self.tail.lock();
@@ -480,14 +482,14 @@ impl Tail {
         (total, total.saturating_sub(self.backlog_bytes))
     }
 
-    /// Must be called after the memory of the chunks has changed.
+    /// Updates the lock-free memory counters. Must be called whenever the chunks' memory changes.
     fn note_memory(&self) {
         let (total, excess) = self.memory_bytes();
         let offered = if self.backlog == Backlog::Offered { total - excess } else { 0 };
         for (copy, bytes) in
             [(&self.uncounted.excess_bytes, excess), (&self.uncounted.offered_bytes, offered)]
         {
-            // A store would remove the value from the caches of other cores.
+            // Skip redundant stores, which would invalidate the cache line on other cores.
             if copy.load(Ordering::Relaxed) != bytes {
                 copy.store(bytes, Ordering::Relaxed);
             }
@@ -598,14 +600,14 @@ impl Tail {
         }
     }
 
-    /// Splits large commands into chunks, so that their memory can be freed piece by piece.
+    /// Appends bytes. Large commands are split across chunks, so that their memory can be freed incrementally.
     fn push(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             bytes = &bytes[self.push_piece(bytes)..];
         }
     }
 
-    /// Appends as many bytes as fit one chunk, and returns their number.
+    /// Appends as many bytes as fit in one chunk, and returns the count.
     fn push_piece(&mut self, bytes: &[u8]) -> usize {
         let (start, chunk_bytes) = (self.end, self.chunk_bytes as usize);
         match self.chunks.back_mut() {
@@ -716,7 +718,8 @@ impl Bytes {
     fn room(&self) -> usize {
         match self {
             Bytes::Own(bytes) => counted(bytes.capacity()),
-            // A key that shares the bytes counts them, too. But evicting it frees no memory while the log needs them.
+            // Count shared bytes even though their key does too: evicting the key frees nothing while the log needs
+            // them.
             Bytes::Shared(bytes) => counted((**bytes).as_ref().len()),
         }
     }
@@ -732,7 +735,7 @@ impl Exception {
 }
 
 impl Chunk {
-    /// Returns the additional memory.
+    /// Adds an entry to `exceptions`, and returns the additional memory used.
     fn add(&mut self, exception: Exception) -> usize {
         let room_before = self.exceptions_room();
         self.exceptions.push(exception);

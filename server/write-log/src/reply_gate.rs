@@ -1,5 +1,5 @@
 //! Holds the reply to a write until the write is in the AOF. With `appendfsync always`, also holds the replies to reads
-//! that can show such a write.
+//! that could observe such a write.
 //!
 //! ```text
 //!            open_up_to             + the slack, while the file is busy
@@ -7,19 +7,20 @@
 //!   replies are sent │ sent for a moment   │ held
 //! ```
 //!
-//! The AOF decides what counts: with `appendfsync always`, the write must be synced. Otherwise, it must be
-//! written to the file.
+//! The AOF decides when the gate opens: after the fsync with `appendfsync always`, and otherwise after the write to the
+//! file. While the file is busy, it can grant *slack*: a limited amount of further writes may be acknowledged early,
+//! for a limited time.
 //!
-//! `tests/models` runs this file in every order in which the steps of its threads can happen.
+//! `tests/models` checks this file with loom, under every thread interleaving.
 
 use threads::sync::{AtomicU64, Mutex, Ordering};
 
 pub struct ReplyGate {
     /// Replies to writes up to this log offset can be sent.
     open_up_to: AtomicU64,
-    /// The time until which replies within the slack can be sent, too. 0 for none.
+    /// When the slack expires, or 0 if there is none.
     slack_until_ms: AtomicU64,
-    /// The maximum size of the writes that are acknowledged early until then.
+    /// How many bytes beyond `open_up_to` may be acknowledged while the slack lasts.
     slack_bytes: AtomicU64,
     /// The highest offset that an IO thread is waiting for.
     awaited: Mutex<u64>,
@@ -38,7 +39,8 @@ impl Default for ReplyGate {
 }
 
 impl ReplyGate {
-    /// Whether the reply to a write that ends at `offset` must wait. `now_ms` reads the clock of the slack.
+    /// Whether the reply to a write that ends at `offset` must wait. `now_ms` is called only to check whether the slack
+    /// has expired.
     #[inline]
     pub fn holds(&self, offset: u64, now_ms: impl FnOnce() -> i64) -> bool {
         let open_up_to = self.open_up_to.load(Ordering::Acquire);
@@ -56,7 +58,7 @@ impl ReplyGate {
         until_ms > 0 && bytes <= self.slack_bytes.load(Ordering::Relaxed) && now_ms() < until_ms
     }
 
-    /// Returns the end of the slack. 0 for none.
+    /// Returns when the slack expires, or 0 if there is none.
     pub fn slack_until_ms(&self) -> i64 {
         self.slack_until_ms.load(Ordering::Relaxed) as i64
     }

@@ -1,7 +1,8 @@
-//! Gives the changes of the catalog one order. A master changes it only during its *turn*, which the owners of slots grant.
+//! Serializes changes to the index catalog across the cluster. A master changes the catalog only during its *turn*: a
+//! versioned, temporary lock granted by a majority of the slot owners.
 //!
-//! An owner grants only a version above all that it knows. So if a majority has stored a change and then confirms its turn, each
-//! later turn sees the change, and each earlier one has a lower version.
+//! An owner grants only versions higher than any that it knows. So once a majority has stored a change and confirmed
+//! its turn, every later turn sees the change, and every earlier turn has a lower version.
 //!
 //! These are state machines without IO or clocks. [`turns`](crate::turns) runs them.
 

@@ -1,5 +1,6 @@
-//! Masters add words to one record of a dictionary, and create indexes with the same names. Meanwhile, messages are lost, late or
-//! repeated, masters pause and restart, and one gets its first slots or loses its last ones.
+//! A seeded simulation of concurrent catalog changes. Masters add words to the same dictionary record, and create
+//! indexes with the same names. Meanwhile, messages are lost, delayed or duplicated, masters pause and restart, and one
+//! master gains its first slots or loses its last ones.
 //!
 //! `BALAS_SEEDS=first..end` chooses other seeds.
 
@@ -12,7 +13,7 @@ use persistence::index_catalog::{Catalog, Edit, Kind};
 use std::io::ErrorKind;
 
 const STEPS: usize = 1000;
-/// The clocks differ by less than this, and a restart takes longer. In runs without restarts, they differ by hours.
+/// The duration of a restart, which must exceed the clock skew. Runs without restarts have hours of skew.
 const RESTART_MS: i64 = 100;
 
 #[derive(Clone, Debug)]
@@ -66,7 +67,7 @@ struct Master {
     clock_offset_ms: i64,
     catalog: Catalog,
     voter: Voter,
-    /// In its view, the first so many masters own slots.
+    /// The number of masters that own slots, in this master's view. The owners are a prefix of `masters`.
     owners: usize,
     paused_until_ms: i64,
     job: Option<(Job, Action)>,
@@ -80,10 +81,10 @@ struct World {
     masters: Vec<Master>,
     has_restarts: bool,
     loss_percent: u8,
-    /// The number of owners that the masters learn one by one.
+    /// The new number of owners, which each master learns at a different time.
     later_owners: usize,
     late: Vec<(NodeId, Message)>,
-    /// With the versions of their turns.
+    /// The confirmed changes, with their versions.
     confirmed: Vec<(u64, Change)>,
 }
 
@@ -141,7 +142,7 @@ impl World {
         Err(SearchError::Silent { address: String::new(), error: ErrorKind::TimedOut.into() })
     }
 
-    /// Does one call of an action, and returns the rest of it or the next one.
+    /// Performs one call of `action`. Returns the remainder of that action, or the next action.
     fn act(&mut self, at: usize, job: &mut Job, action: Action) -> Action {
         let (master, version) = (&mut self.masters[at], job.turn.version());
         let id = master.id;
@@ -239,7 +240,7 @@ impl World {
         }
     }
 
-    /// Without faults, all masters make a change at once, and each must be confirmed.
+    /// Stops injecting faults, has all masters make a change concurrently, and checks that each change is confirmed.
     fn heal(&mut self) {
         (self.now_ms, self.loss_percent) = (self.now_ms + TURN_MS, 0);
         let (before, count) = (self.confirmed.len(), self.masters.len());

@@ -1,4 +1,4 @@
-//! The side of the master that makes a change.
+//! The state machine of the master that proposes a catalog change.
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 /// A change waits this long for its turn.
 const PATIENCE_MS: i64 = 5000;
 
-/// What the master must do next. Each names the method that takes the result.
+/// What the master must do next. Each variant links to the method that accepts its result.
 pub(crate) enum Action {
     /// Find the owners of slots: [`Turn::start`].
     Start,
     /// Ask an owner for the turn: [`Turn::voted`].
     Begin(NodeId),
-    /// Merge these catalogs into the own one: [`Turn::learned`].
+    /// Merge these catalogs into the local one: [`Turn::learned`].
     Learn(Vec<Catalog>),
-    /// Make the change from what was learned, and store it on this node: [`Turn::edited`].
+    /// Compute the change from the merged catalog, and store it locally: [`Turn::edited`].
     Edit,
     /// Send records to owners: [`Turn::stored`].
     Store(Vec<(NodeId, Catalog)>),
@@ -25,7 +25,7 @@ pub(crate) enum Action {
     Finish(Result<()>),
 }
 
-/// The last version that an owner has known, and its catalog.
+/// An owner's response: the highest version that it knew before, and its catalog.
 pub(crate) type Vote = (u64, Catalog);
 
 /// ```text
@@ -37,7 +37,7 @@ pub(crate) type Vote = (u64, Catalog);
 enum Phase {
     #[default]
     Idle,
-    /// The last of `unanswered` is being asked. `shortage` is the error if too few answer.
+    /// Waiting for the last node in `unanswered`. `shortage` is the error to report if no majority responds.
     Asking {
         unanswered: Vec<NodeId>,
         shortage: SearchError,
@@ -48,7 +48,7 @@ enum Phase {
     },
     Storing,
     Ending(Result<()>),
-    /// Nothing was changed, so another attempt can follow.
+    /// Releasing the grants without having changed anything, so that another attempt can follow.
     Yielding(SearchError),
 }
 
@@ -56,12 +56,12 @@ enum Phase {
 #[derive(Default)]
 pub(crate) struct Turn {
     phase: Phase,
-    /// By the steady clock.
+    /// The start time on the steady clock.
     began_ms: i64,
     version: u64,
     /// The greatest version that this change has tried or heard of.
     last_version: u64,
-    /// The number of owners that have search, or do not answer.
+    /// The number of owners that count toward the quorum: all except those known not to support search.
     voters: usize,
     /// The owners that have taken part in each step so far, with their catalogs.
     granting: BTreeMap<NodeId, Catalog>,
@@ -82,7 +82,7 @@ impl Turn {
         debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
         let version = self.last_version.saturating_add(1).max(lowest_version);
         *self = Turn { version, last_version: version, voters: owners, ..Turn::new(self.began_ms) };
-        // All masters ask in the same order, so that one of them succeeds.
+        // All masters ask the owners in the same order, so that one of several competing masters wins.
         reachable.sort_unstable_by(|a, b| b.cmp(a));
         self.ask_next(reachable, SearchError::ClusterDown)
     }
@@ -116,7 +116,7 @@ impl Turn {
         self.ask_next(unanswered, shortage)
     }
 
-    /// Takes the merged catalog.
+    /// Handles the result of [`Action::Learn`]: the merged catalog.
     pub(crate) fn learned(&mut self, catalog: Result<Catalog>) -> Action {
         debug_assert!(matches!(self.phase, Phase::Learning));
         match catalog {
@@ -129,8 +129,8 @@ impl Turn {
         }
     }
 
-    /// Takes the records of the change. Each owner also gets the older ones that it lacks, because the change can depend on one
-    /// that no majority has.
+    /// Handles the result of [`Action::Edit`]: the new records. Each owner is also sent any older records that it
+    /// lacks, because the change may depend on a record that has not reached a majority.
     pub(crate) fn edited(&mut self, records: Result<Catalog>) -> Action {
         let Phase::Editing { before } = std::mem::replace(&mut self.phase, Phase::Storing) else {
             unreachable!("there is no turn")
@@ -150,7 +150,7 @@ impl Turn {
         Action::Store(granting.filter(|(_, records)| !records.is_empty()).collect())
     }
 
-    /// Takes the owners that may lack their records.
+    /// Handles the result of [`Action::Store`]: the owners that may not have stored the records.
     pub(crate) fn stored(&mut self, failures: Vec<(NodeId, SearchError)>) -> Action {
         debug_assert!(matches!(self.phase, Phase::Storing));
         let mut result = Ok(());

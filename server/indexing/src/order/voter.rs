@@ -1,24 +1,24 @@
-//! The side of an owner of slots.
+//! The state machine of a slot owner, which grants turns for catalog changes.
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use persistence::index_catalog::Catalog;
 
-/// After this time, another master may begin a turn. The first one then gets no confirmation.
+/// How long a turn is exclusive. If another master starts a turn after that, the first turn is not confirmed.
 pub(super) const TURN_MS: i64 = 3000;
 
 pub(crate) struct Voter {
-    /// No version up to this one is granted.
+    /// Only higher versions can be granted.
     version: u64,
-    /// The master that has got `version`.
+    /// The master that was granted `version`.
     holder: Option<NodeId>,
-    /// Until this time of the steady clock, other masters wait for the end of its turn.
+    /// Other masters are refused until this steady-clock time, or until the holder ends its turn.
     open_until_ms: Option<i64>,
 }
 
 impl Voter {
-    /// Grants are not stored. But versions follow the time of day, so those that an earlier process or master of the shard has
-    /// granted are below `unix_ms`.
+    /// Creates a voter. Grants are not persisted, but versions track wall-clock time, so any version granted before a
+    /// restart or failover is below `unix_ms`.
     pub(crate) fn new(unix_ms: i64) -> Voter {
         Voter { version: unix_ms.max(0) as u64, holder: None, open_until_ms: None }
     }
@@ -37,7 +37,8 @@ impl Voter {
         self.open_until_ms.is_some_and(|until_ms| now_ms < until_ms)
     }
 
-    /// Returns the last version so far. The turn is granted if `version` is greater.
+    /// Handles a request for a turn. Returns the highest version known before; the turn is granted if `version` exceeds
+    /// it.
     pub(crate) fn begin(
         &mut self,
         sender: NodeId,
@@ -55,7 +56,7 @@ impl Voter {
         Ok(last)
     }
 
-    /// Returns whether this is the last turn that was granted.
+    /// Ends a turn. Returns whether it is still the most recently granted one, which confirms it.
     pub(crate) fn end(&mut self, sender: NodeId, version: u64) -> bool {
         let is_last = (self.holder, self.version) == (Some(sender), version);
         self.open_until_ms.take_if(|_| is_last);

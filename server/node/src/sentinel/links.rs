@@ -31,18 +31,18 @@ use transport::rustls::ClientConfig;
 
 /// The time between two ticks in milliseconds. It is random, so that Sentinels do not ask for votes at the same time.
 const TICK_MS: std::ops::Range<u64> = 50..100;
-/// With many links, the thread pauses before it reads, so that it reads from several at once.
+/// Above this number of links, the thread sleeps for `PAUSE` between polls, so that each poll handles several links.
 const MANY_LINKS: usize = 200;
 const PAUSE: Duration = Duration::from_millis(10);
 const READ_BYTES: usize = 64 << 10;
-/// The maximum size of an incomplete reply. INFO has some kilobytes.
+/// The maximum size of an incomplete reply. An INFO reply is only a few kilobytes.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
-/// The token of the [`Waker`]. Links have the number of their ID.
+/// The token of the [`Waker`]. A link's token is its ID number.
 const WAKE: Token = Token(usize::MAX);
 
 /// A message from another thread.
 pub(super) enum Input {
-    /// A task that concerns sockets, from a SENTINEL command.
+    /// A socket action that results from a SENTINEL command.
     Action(Action),
     Resolved {
         name: String,
@@ -77,7 +77,7 @@ enum State {
 struct Link {
     id: LinkId,
     address: Address,
-    /// The IP address of the host, when the connection was begun.
+    /// The IP address that the host resolved to when the connection attempt started.
     ip: Option<IpAddr>,
     purpose: Purpose,
     state: State,
@@ -198,7 +198,8 @@ impl Links<'_> {
         }
     }
 
-    /// Connects a new link. A name is looked up, but the link only waits for the result if the name has no address yet.
+    /// Starts a DNS lookup for a new link. The link connects immediately if the name has a cached address, and
+    /// otherwise waits for the result.
     fn look_up(&mut self, key: usize, name: &str) {
         let is_running = self.lookups.start(self.sentinel, name);
         let ip = self.sentinel.core.lock().hosts.ip(name);
@@ -209,8 +210,8 @@ impl Links<'_> {
         }
     }
 
-    /// Connects the links that have waited for a name, and ends those that go to an address that it has given up. If the
-    /// lookup has failed, `ips` is empty, and the name keeps its last address.
+    /// Handles a lookup result: connects the links that were waiting for it, and closes links to an outdated address.
+    /// After a failed lookup, `ips` is empty and the name keeps its last address.
     fn resolved(&mut self, name: &str, ips: Vec<IpAddr>) {
         self.lookups.ended(name);
         let ip = self.sentinel.resolved(name, ips);
@@ -240,7 +241,7 @@ impl Links<'_> {
         }
     }
 
-    /// Removes a link that has ended, and tells the state machine.
+    /// Removes a failed link and notifies the state machine.
     fn lost(&mut self, key: usize, error: &io::Error) {
         if let Some(link) = self.links.remove(&key) {
             let ended = link.ended(error);
@@ -248,7 +249,7 @@ impl Links<'_> {
         }
     }
 
-    /// Continues a link that is ready, and appends what has arrived to `arrived`.
+    /// Handles a socket event for a link, and appends the resulting state machine events to `arrived`.
     fn advance(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<Event>) {
         let Some(link) = self.links.get_mut(&event.token().0) else { return };
         let tls = || {
@@ -265,7 +266,7 @@ impl Links<'_> {
         }
     }
 
-    /// Sends the new commands: all of one link at once.
+    /// Sends the queued commands, batched per link.
     fn send_all(&mut self) {
         for key in std::mem::take(&mut self.unsent) {
             if let Some(link) = self.links.get_mut(&key)
@@ -353,14 +354,14 @@ impl Link {
             } else {
                 self.received.extend_from_slice(&new[used..]);
             }
-            // The end of the stream can arrive with the data, and then there is no other event for it.
+            // EOF can arrive together with data. It gets no separate event, so keep reading in that case.
             if !received.more && !event.is_read_closed() {
                 return Ok(());
             }
         }
     }
 
-    /// Sends commands, as far as the socket accepts them.
+    /// Writes as much of the queued commands as the socket accepts.
     fn send(&mut self) -> io::Result<()> {
         let State::Up(socket) = &mut self.state else { return Ok(()) };
         let sent = write_some(socket, &self.unsent)?;
@@ -388,7 +389,7 @@ fn invalid_reply() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "not a valid reply")
 }
 
-/// Returns the text of a message that was published on a channel. Other replies are errors.
+/// Extracts the payload of a Pub/Sub message. Any other reply is returned as `Err`.
 fn published(reply: Reply) -> Result<String, Reply> {
     match reply {
         Reply::Array(mut items) if items.len() == 3 && items[0] == Reply::Text("message".to_owned()) => {

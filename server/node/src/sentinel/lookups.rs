@@ -1,4 +1,4 @@
-//! Looks host names up, each on a thread of its own, because the system's resolver can take many seconds.
+//! Resolves host names. Each lookup has its own thread, because the system resolver can block for many seconds.
 
 use super::Sentinel;
 use super::links::Input;
@@ -8,11 +8,11 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 
-/// The number of host names that are looked up at the same time.
+/// The maximum number of concurrent lookups.
 const RUNNING_MAX: usize = 32;
 /// A name is not looked up again before this time has passed.
 const PAUSE_MS: i64 = 1000;
-/// The names of all instances are looked up this often, also if their connections work.
+/// The interval at which all instance names are resolved again, even if their connections are healthy.
 const REFRESH_MS: i64 = 5000;
 /// A name that belongs to no instance is forgotten after this time.
 const UNUSED_MS: i64 = 60_000;
@@ -50,7 +50,7 @@ impl Lookups {
         self.ended_ms.insert(name.to_owned(), clock::steady_ms());
     }
 
-    /// Looks the names of all instances up if it is time, and forgets other names.
+    /// Every `REFRESH_MS`, resolves all instance names again and drops unused names.
     pub(crate) fn refresh_if_due(&mut self, sentinel: &Arc<Sentinel>) {
         let now_ms = clock::steady_ms();
         if now_ms - self.refreshed_ms < REFRESH_MS {
@@ -62,14 +62,14 @@ impl Lookups {
         let used: HashSet<String> = core.machine.names().map(str::to_owned).collect();
         core.hosts.retain(|name| used.contains(name) || self.ended_ms.contains_key(name));
         drop(core);
-        // If there are more names than lookups can run, the oldest results are replaced first.
+        // The number of concurrent lookups is limited, so refresh the oldest results first.
         let mut names = Vec::from_iter(used);
         names.sort_by_key(|name| self.ended_ms.get(name).copied());
         names.iter().for_each(|name| _ = self.start(sentinel, name));
     }
 }
 
-/// Returns the IP addresses of a host, those of IPv4 first: a server listens there unless it was told otherwise.
+/// Returns the IP addresses of a host. IPv4 addresses come first, because servers listen on IPv4 by default.
 pub(super) fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
     let mut ips: Vec<IpAddr> = (host, 0).to_socket_addrs()?.map(|address| address.ip()).collect();
     ips.sort_by_key(IpAddr::is_ipv6);

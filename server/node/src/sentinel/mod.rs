@@ -8,8 +8,8 @@
 //!                                └──▶ sentinel.conf, then log and subscribers
 //! ```
 //!
-//! **Invariant:** a changed state is saved before anybody is told of it, because a Sentinel that forgets its vote could vote
-//! twice. If the disk fails, the Sentinel continues, as in Redis, and tries again each second.
+//! **Invariant:** a state change is saved before it is announced, because a Sentinel that forgets its vote could vote
+//! twice. If the save fails, the Sentinel continues, as in Redis, and retries every second.
 
 mod links;
 mod lookups;
@@ -35,9 +35,9 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use store::Dataset;
 
-/// The pause after a save that has failed.
+/// The delay before retrying a failed save.
 const SAVE_AGAIN_MS: i64 = 1000;
-/// How long the question of another Sentinel waits for the lookup of a name. Other clients wait, too.
+/// How long a query from another Sentinel may block on a DNS lookup. This blocks other clients too.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
 
 pub struct Sentinel {
@@ -62,7 +62,8 @@ struct Core {
     /// The last save failed.
     is_unsaved: bool,
     saved_ms: i64,
-    /// The first actions. They are carried out when the server has loaded its users, which are in the file, too.
+    /// The state machine's initial actions. They are deferred until the ACL users are loaded, because a save writes
+    /// those to sentinel.conf too.
     start: Vec<Action>,
 }
 
@@ -71,7 +72,7 @@ struct Core {
 pub struct NotSaved;
 
 impl Sentinel {
-    /// Creates the state machine. Fails if sentinel.conf cannot be written. `conf` is its present content.
+    /// Creates the state machine from `conf`, the parsed sentinel.conf. Fails if that file is not writable.
     pub(crate) fn open(
         shared: &Shared,
         conf: Conf,
@@ -106,7 +107,7 @@ impl Sentinel {
         Ok(Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
     }
 
-    /// Carries out the first actions, and returns those that concern sockets.
+    /// Performs the initial actions, except for socket actions, which it returns.
     fn start(&self) -> Vec<Action> {
         let mut core = self.core.lock();
         let actions = std::mem::take(&mut core.start);
@@ -118,7 +119,7 @@ impl Sentinel {
         self.change(f).0
     }
 
-    /// As [`Self::call`], for commands that report whether the new state was saved.
+    /// Like [`Self::call`], but also returns whether the new state was saved.
     pub fn change<R>(&self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Result<(), NotSaved>) {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
@@ -127,7 +128,7 @@ impl Sentinel {
         (result, if core.is_unsaved { Err(NotSaved) } else { Ok(()) })
     }
 
-    /// As [`Self::call`], but returns the actions that concern sockets.
+    /// Like [`Self::call`], but returns socket actions instead of queuing them.
     fn step<R>(&self, core: &mut Core, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> (R, Vec<Action>) {
         let Core { machine, rng, timing, hosts, .. } = &mut *core;
         let mut out = Vec::new();
@@ -151,7 +152,7 @@ impl Sentinel {
         ip
     }
 
-    /// Looks the host of an address up if it is a name that is not known, and waits a moment for the result.
+    /// If `address` has an unresolved host name, starts a lookup and waits up to `LOOKUP_WAIT` for the result.
     pub fn await_lookup(&self, address: &Address) {
         let mut core = self.core.lock();
         let is_allowed = core.machine.options().resolve_hostnames && address.is_well_formed();
@@ -162,7 +163,7 @@ impl Sentinel {
         }
     }
 
-    /// Returns whether a host can be monitored: it is an IP address, or a name that has one. Waits for the lookup.
+    /// Returns whether a host can be monitored: it is an IP address or a resolvable name. Blocks during the lookup.
     pub fn accepts_host(&self, address: &Address) -> bool {
         let is_allowed = self.core.lock().machine.options().resolve_hostnames && address.is_well_formed();
         let resolves =
@@ -170,12 +171,12 @@ impl Sentinel {
         !address.has_name() || is_allowed && resolves()
     }
 
-    /// SENTINEL DEBUG.
+    /// Gives SENTINEL DEBUG access to the timing parameters.
     pub fn timing<R>(&self, f: impl FnOnce(&mut Timing) -> R) -> R {
         f(&mut self.core.lock().timing)
     }
 
-    /// Carries out actions, and returns those that concern sockets.
+    /// Performs `actions`, except for socket actions, which it returns.
     fn perform(&self, core: &mut Core, actions: Vec<Action>) -> Vec<Action> {
         if actions.contains(&Action::SaveConfig) {
             self.save(core);
@@ -205,7 +206,7 @@ impl Sentinel {
         }
     }
 
-    /// Saves the state again if that has failed.
+    /// Retries a failed save once the retry delay has passed.
     fn retry_save(&self) {
         let mut core = self.core.lock();
         if core.is_unsaved && clock::steady_ms() - core.saved_ms >= SAVE_AGAIN_MS {
@@ -233,7 +234,7 @@ impl Sentinel {
             let with_settings = rewritten_file(&self.file, values, users)?;
             let text = machine.conf().rewrite(&with_settings);
             match replace_file(&self.file, &bytes_of(&text)) {
-                // A file that is a mount of its own, as in containers, can only be overwritten.
+                // A bind-mounted file, common in containers, cannot be replaced by a rename.
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                     overwrite(&self.file, &bytes_of(&text))
                 }
@@ -249,12 +250,12 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Returns the port that other Sentinels are told.
+/// Returns the port announced to other Sentinels.
 fn port(settings: &Settings) -> u16 {
     if settings.tls.replication && settings.tls.port != 0 { settings.tls.port } else { settings.own_port() }
 }
 
-/// Writes one line to the log, also if the name of a master contains line ends.
+/// Logs `text` as a single line, even if a master's name contains line breaks.
 fn log_line(level: LogLevel, text: &str) {
     let level = match level {
         LogLevel::Debug => log::Level::Debug,

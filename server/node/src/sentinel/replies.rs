@@ -1,4 +1,4 @@
-//! Converts the replies of instances to those of the state machine.
+//! Parses RESP replies from monitored instances into the state machine's `Reply` type.
 
 use config::text_of;
 use protocol::{Decoder, Limits, Value};

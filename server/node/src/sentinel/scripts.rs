@@ -1,4 +1,4 @@
-//! Runs the scripts of the user as processes.
+//! Runs Sentinel's notification and reconfiguration scripts as child processes.
 
 use super::Sentinel;
 use super::links::Input;
@@ -13,21 +13,21 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 
-/// The exit of a script that cannot be started, as in Redis.
+/// The exit status reported for a script that cannot be started, as in Redis.
 const NOT_STARTED: ScriptExit = ScriptExit::Signal(99);
 
-/// The scripts that run or wait.
+/// The running and queued scripts.
 #[derive(Default)]
 pub(super) struct Scripts {
     pub queue: ScriptQueue,
     processes: HashMap<ScriptId, Pid>,
 }
 
-/// The end of a script.
+/// A finished script and its exit status.
 pub(super) type Ended = (ScriptId, ScriptExit);
 
 impl Sentinel {
-    /// Returns the scripts that run or wait, each with its process.
+    /// Returns the running and queued scripts, with the PID of each running one.
     pub fn pending_scripts(&self) -> Vec<(PendingScript, Option<i32>)> {
         let core = self.core.lock();
         let pending = core.scripts.queue.pending(clock::steady_ms()).into_iter();
@@ -50,7 +50,7 @@ impl Sentinel {
 
     /// Starts a script, and a thread that waits for its end.
     fn start_script(self: &Arc<Self>, path: &str, args: &[String], script: ScriptId) -> std::io::Result<Pid> {
-        // A name without a slash is a file in the working folder, and not a program in PATH.
+        // A name without a slash refers to the working directory. It is not looked up in PATH.
         let program = Path::new(".").join(path_of(path));
         let mut child = Command::new(program).args(args.iter().map(|arg| path_of(arg))).spawn()?;
         let pid = Pid::from_raw(child.id() as i32);

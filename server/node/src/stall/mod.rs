@@ -1,11 +1,11 @@
-//! Stalls: times in which a node cannot serve, although some of its threads run.
+//! Detects stalls: periods in which a node cannot serve requests, although some of its threads are running.
 //!
-//! Redis has one thread for commands, the AOF and the bus. If that is blocked, nobody gets an answer, and a replica takes
-//! over. Here, the other threads would go on answering. So threads record when they have last made progress, and the
-//! [policy](Service) decides who has to wait.
+//! Redis uses one thread for commands, the AOF and the cluster bus. If that thread blocks, the node stops responding
+//! and a replica takes over. In Balas, the other threads would keep responding and prevent the failover. So each thread
+//! records when it last made progress, and the [policy](Service) decides which responses to withhold.
 //!
-//! Any thread can be the blocked one, so none is in charge of the check. Whoever is about to answer makes it: the bus
-//! thread, an IO thread, or the HTTP port.
+//! Any thread can block, so there is no dedicated watchdog. The bus thread, the IO threads and the HTTP port each run
+//! the check before they respond.
 
 mod policy;
 
@@ -31,11 +31,13 @@ use threads::MAX_IO_THREADS;
 const CHECK_INTERVAL_MS: i64 = 50;
 /// The time between two checks by the bus thread while it is silent.
 const SILENT_POLL: Duration = Duration::from_millis(20);
-/// The bus thread counts as blocked this long after its last tick. A command that blocks it is then reported instead.
+/// The bus thread counts as blocked this long after its last tick. If a command is blocking it, this delay ensures that
+/// the command is reported as the cause.
 const BUS_LATE_MS: i64 = 500;
-/// How long clients are served during a stall under Sentinels, and at least in a cluster.
+/// How long clients are still served during a stall if Sentinels monitor this node. In a cluster, this is the lower
+/// bound.
 const MIN_PATIENCE_MS: i64 = 1000;
-/// Clients also wait if the messages that they publish fill this much memory while the bus is silent.
+/// Clients are also paused once this many bytes of published messages are queued for the silent bus.
 const UNSENT_MAX_BYTES: u64 = 64 << 20;
 
 pub struct Stalls {
@@ -44,11 +46,11 @@ pub struct Stalls {
     gate: Arc<Gate>,
     disk: Arc<Disk>,
     cluster: Option<Arc<Cluster>>,
-    /// When each IO thread has got its present work. 0 while it waits for events. All times are by the steady clock.
+    /// When each IO thread started its current work, or 0 while it waits for events. All times use the steady clock.
     working_since_ms: Box<[CachePadded<AtomicI64>]>,
-    /// When the bus thread has last shown that it runs. 0 without one.
+    /// The time of the bus thread's last heartbeat, or 0 if there is no bus thread.
     bus_seen_ms: AtomicI64,
-    /// How often slow scripts have offered to serve other clients.
+    /// The number of times that slow scripts have yielded to serve other clients.
     script_rounds: AtomicU64,
     checked_ms: AtomicI64,
     /// The result of the last check.
@@ -90,7 +92,7 @@ impl Stalls {
         self.service.load()
     }
 
-    /// Records that an IO thread has got work, before it waits for the gate.
+    /// Records that an IO thread has work to do. Called before the thread waits for the gate.
     #[inline]
     pub fn begin_work(&self, thread: usize) {
         let now_ms = clock::steady_ms();
@@ -106,12 +108,13 @@ impl Stalls {
         self.working_since_ms[thread].store(0, Relaxed);
     }
 
-    /// Records that a slow script serves other clients. Redis answers the bus then, too.
+    /// Records that a slow script has yielded to other clients. This counts as progress, because Redis also serves the
+    /// bus at that point.
     pub fn note_script_round(&self) {
         self.script_rounds.fetch_add(1, Relaxed);
     }
 
-    /// Whether an IO thread other than `except` has had its present work for at least `ms`.
+    /// Whether an IO thread other than `except` has been in its current batch for at least `ms`.
     pub fn has_long_batch(&self, ms: i64, except: Option<usize>) -> bool {
         self.earliest_work_ms(except).is_some_and(|since_ms| clock::steady_ms() - since_ms >= ms)
     }
@@ -140,7 +143,7 @@ impl Stalls {
         }
     }
 
-    /// Updates [`Stalls::service`], and returns the present stall.
+    /// Updates [`Stalls::service`], and returns the current stall.
     #[inline(never)]
     pub fn check(&self) -> Option<Stall> {
         let mut state = self.state.lock();
@@ -162,9 +165,9 @@ impl Stalls {
         let aof = self.disk.aof();
         let cause = if aof.cannot_acknowledge() { Cause::DiskFailed } else { Cause::Disk };
         let disk = of(cause, aof.stalled_since_ms());
-        // Redis answers the bus while it loads.
+        // Loading is not a stall, because Redis serves the bus while it loads.
         let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading().is_alone());
-        // A synchronous shard replaces a silent node at once, so a slow command gets the node timeout first.
+        // A synchronous shard replaces a silent node immediately, so a slow command counts only after the node timeout.
         let is_synchronous = self.cluster.as_ref().is_some_and(|cluster| cluster.is_synchronous());
         let work_ms =
             work_ms.map(|ms| ms.saturating_add(if is_synchronous { self.node_timeout_ms() } else { 0 }));
@@ -173,7 +176,8 @@ impl Stalls {
         [disk, of(Cause::Command, work_ms), bus].into_iter().flatten().min_by_key(|stall| stall.since_ms)
     }
 
-    /// Returns a number that changes while work advances that blocks commands, but would not block Redis for as long.
+    /// Returns a counter that advances during slow scripts, loading and AOF file switches. These block commands, but
+    /// would not make Redis unresponsive for as long.
     fn progress(&self) -> u64 {
         let loaded_bytes = self.disk.saves().loading().loaded_bytes();
         self.script_rounds
@@ -182,7 +186,7 @@ impl Stalls {
             .wrapping_add(self.disk.aof().switch_progress())
     }
 
-    /// Returns how long clients are served during a stall. `None` if silence would not help anybody.
+    /// Returns how long clients are still served during a stall, or `None` if no other node could take over.
     fn patience_ms(&self) -> Option<i64> {
         let Some(cluster) = &self.cluster else { return self.has_sentinels().then_some(MIN_PATIENCE_MS) };
         if !can_be_replaced(&cluster.routing()) {
@@ -198,21 +202,21 @@ impl Stalls {
         i64::try_from(self.config.settings().cluster_node_timeout_ms).unwrap_or(i64::MAX)
     }
 
-    /// Each Sentinel, also a stock one, subscribes to this channel on all servers that it monitors.
+    /// Whether a Sentinel monitors this server. Every Sentinel, including a stock one, subscribes to the hello channel.
     pub fn has_sentinels(&self) -> bool {
         self.data.pubsub().listeners(SubscriptionKind::Channels, sentinel::Hello::CHANNEL.as_bytes()) > 0
     }
 }
 
-/// Whether the shard has another node for this one's work. The failure of a master without one would only stop the other
-/// shards, too.
+/// Whether another node in the shard can take over. Failing a master without a replica would only bring down the other
+/// shards too.
 fn can_be_replaced(routing: &Routing) -> bool {
     !routing.myself().is_master
         || routing.nodes.iter().any(|node| node.master == Some(routing.me) && !node.failed)
 }
 
 impl Stall {
-    /// Returns the reason in words. It contains no addresses or names.
+    /// Returns a human-readable reason, without addresses or names.
     pub fn describe(&self, now_ms: i64) -> String {
         let seconds = (now_ms - self.since_ms) / 1000;
         match self.cause {

@@ -1,6 +1,7 @@
 //! Decides the level of service during a stall. It has no IO.
 
-/// Shorter stalls have no effect. After each progress, the bus and the Sentinels get answers for at least this time.
+/// Stalls shorter than this are ignored. After any progress, the node answers the bus and Sentinels for at least this
+/// long.
 const GRACE_MS: i64 = 200;
 
 /// Why a node cannot serve.
@@ -10,17 +11,17 @@ pub enum Cause {
     Command,
     /// The AOF does not accept the writes that replies wait for.
     Disk,
-    /// The AOF has failed with `appendfsync always`. Redis exits then.
+    /// The AOF has failed with `appendfsync always`. Redis exits in this case.
     DiskFailed,
     /// The bus thread is blocked, so the node would not notice that it has been replaced.
     Bus,
 }
 
-/// A time in which a node cannot serve.
+/// A period in which a node cannot serve requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
     pub cause: Cause,
-    /// The last progress, by the steady clock.
+    /// The time of the last progress, on the steady clock.
     pub since_ms: i64,
 }
 
@@ -33,11 +34,11 @@ pub struct Stall {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Service {
     Normal,
-    /// The bus and the Sentinels wait, so that they can replace this node.
+    /// The node does not answer the bus or Sentinels, so that a failover can start.
     Silent,
     /// This node may have been replaced, so clients wait, too.
     Withdrawn,
-    /// Likewise, but clients are disconnected, as if the process had exited.
+    /// Like `Withdrawn`, but clients are disconnected, as if the process had exited.
     Gone,
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Sample {
     pub stall: Option<Stall>,
     /// A number that changes while slow work advances.
     pub progress: u64,
-    /// How long clients are served during a stall. `None` if nobody could replace this node.
+    /// How long clients are still served during a stall. `None` if no other node could take over.
     pub patience_ms: Option<i64>,
 }
 
@@ -62,7 +63,8 @@ struct Current {
     sampled: Stall,
     /// The start of the stall, or the last progress.
     since_ms: i64,
-    /// The lowest value of all samples. Sentinels and replicas leave during a stall, but can still replace this node.
+    /// The lowest timeout sampled during this stall. Sentinels and replicas may disconnect, but can still fail this
+    /// node over.
     patience_ms: Option<i64>,
 }
 
@@ -78,7 +80,7 @@ impl Policy {
             _ if sampled.cause == Cause::DiskFailed => sampled.since_ms,
             _ if has_advanced => sample.now_ms,
             Some(previous) if previous.sampled.since_ms == sampled.since_ms => previous.since_ms,
-            // The longest stall has ended. Redis would answer before it begins with the next one.
+            // The longest stall has ended. Restart the timer, because Redis would respond between two stalls.
             Some(_) => sample.now_ms,
             None => sampled.since_ms,
         };

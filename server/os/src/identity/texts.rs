@@ -1,5 +1,5 @@
-//! Parts of texts of Redis, each with the words that Valkey has in its place. A part is long enough that it is no name
-//! of a host or a key.
+//! Fragments of Redis' messages, paired with Valkey's wording. Each fragment is long enough not to match a host name or
+//! key by accident.
 
 pub(super) const LOG: &[(&str, &str)] = &[
     ("MASTER <-> REPLICA", "PRIMARY <-> REPLICA"),

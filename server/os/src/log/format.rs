@@ -1,4 +1,4 @@
-//! The forms of a line of the log (`log-format`, `log-timestamp-format`).
+//! Log line formats (`log-format`, `log-timestamp-format`).
 
 use super::Level;
 use crate::text::one_line;
@@ -36,7 +36,7 @@ impl Visit for Fields {
     }
 }
 
-/// A message, and what the log says about it.
+/// A log message and its metadata.
 pub(super) struct Line<'a> {
     pub now_ms: i64,
     /// The letter of a [`Role`](super::Role).
@@ -61,7 +61,7 @@ impl Line<'_> {
             }
             LogFormat::Logfmt => {
                 let message = one_line(self.message).replace('"', "'");
-                // A last backslash would escape the quote.
+                // A trailing backslash would escape the closing quote.
                 let space = if message.ends_with('\\') { " " } else { "" };
                 format!(
                     "pid={pid} role={role} timestamp=\"{time}\" level={level} message=\"{message}{space}\"\n"
@@ -78,7 +78,7 @@ impl Line<'_> {
         }
     }
 
-    /// Returns the form of `BALAS_LOG_FORMAT=json`.
+    /// Formats the line for `BALAS_LOG_FORMAT=json`.
     pub(crate) fn json_with_time_ms(&self) -> String {
         let mut line = serde_json::json!({
             "time_ms": self.now_ms,
@@ -100,7 +100,7 @@ impl Line<'_> {
     }
 }
 
-/// Formats a time as `2026-11-20T10:04:06.123Z`, as programs expect it.
+/// Formats a time in ISO 8601, such as `2026-11-20T10:04:06.123Z`.
 pub fn iso_timestamp(now_ms: i64) -> String {
     let time = utc(now_ms);
     let (hour, minute, second) = time.to_hms();

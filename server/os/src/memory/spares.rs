@@ -1,14 +1,16 @@
-//! The last few blocks of each size that a thread has freed by eviction, for its next allocations.
+//! A small per-thread cache of blocks freed by eviction, which the thread's next allocations reuse.
 //!
-//! A full cache frees a block in a random page for each one that it allocates. mimalloc would take that page over, and give it up
-//! when it is full again, with several cache misses each time. This way, a new value gets the block of the evicted one.
+//! At `maxmemory`, each allocation is matched by a free in a random page. mimalloc would reclaim that page and abandon
+//! it again when full, with several cache misses each time. With this cache, a new value simply takes the evicted
+//! value's block.
 //!
-//! Other freed blocks are not kept. While many keys are deleted, blocks that cannot move would be scattered over their pages.
+//! Blocks freed for other reasons are not cached. During a mass deletion, reusing them would scatter unmovable
+//! allocations across the emptying pages.
 
 use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 
-/// For a larger block, filling it takes much longer than allocating it.
+/// The largest cached block size. Filling a larger block takes much longer than allocating it.
 const MAX_BYTES: usize = 8 << 10;
 /// The number of blocks of each size. Together, they take at most 208 KB.
 const DEPTH: usize = 4;
@@ -32,17 +34,17 @@ impl Stack {
 
 thread_local! {
     static OWN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
-    /// The same during [`recycling`].
+    /// Equal to `OWN` during [`recycling`], and `None` otherwise.
     static OPEN: Cell<Option<&'static Stacks>> = const { Cell::new(None) };
 }
 
-/// Lets the calling thread keep spare blocks. They would be lost if it ended before the process.
+/// Enables the cache for the calling thread. The cache is leaked, so the thread should live as long as the process.
 pub fn keep_spare_blocks() {
     let empty = |_| Stack { len: 0, blocks: [NonNull::dangling(); DEPTH] };
     OWN.set(Some(Box::leak(Box::new(RefCell::new(std::array::from_fn(empty))))));
 }
 
-/// Runs work whose freed blocks become spares.
+/// Runs `work`, caching the blocks that it frees.
 #[inline]
 pub fn recycling<R>(work: impl FnOnce() -> R) -> R {
     OPEN.set(OWN.get());
@@ -51,7 +53,7 @@ pub fn recycling<R>(work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Numbers the sizes of [`keyspace::types::counted`].
+/// Returns the size class index. The classes match [`keyspace::types::counted`].
 #[inline(always)]
 const fn class_of(bytes: usize) -> usize {
     let last = bytes.saturating_sub(1);
@@ -59,17 +61,17 @@ const fn class_of(bytes: usize) -> usize {
     4 * (shift as usize - 3) + (last >> shift)
 }
 
-/// Returns a block with the counted size of `bytes`.
+/// Takes a cached block from the size class of `bytes`.
 #[inline(always)]
 pub(super) fn take(bytes: usize) -> Option<NonNull<u8>> {
     OWN.get()?.try_borrow_mut().ok()?.get_mut(class_of(bytes))?.pop()
 }
 
-/// Keeps a block. Returns `None` if the caller must free it.
+/// Caches a block. Returns `None` if the caller must free it instead.
 ///
 /// # Safety
 ///
-/// The block must come from `mi_malloc` or its like, with the counted size of `bytes`. Once it is kept, nobody may use or free it.
+/// The block must come from mimalloc, with the counted size of `bytes`. Once cached, it must not be used or freed.
 #[inline(always)]
 pub(super) unsafe fn keep(block: *mut u8, bytes: usize) -> Option<()> {
     let mut stacks = OPEN.get()?.try_borrow_mut().ok()?;

@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 /// A clock that cannot be set, and that continues while the machine sleeps.
 pub const STEADY_CLOCK: ClockId = ClockId::Boottime;
 
-/// Whether socket errors distinguish a reset from an orderly close. Early failover is safe only if they do.
+/// Whether socket errors distinguish a reset from an orderly close. Fast failover is safe only if they do.
 pub const REPORTS_RESETS: bool = true;
 
 /// The argument of `getrusage` for the calling thread.
@@ -53,7 +53,7 @@ pub fn resident() -> Resident {
 
 /// Drops the clean cached pages in a range of a file, and starts writing the others without waiting for them.
 pub fn give_up_pages(file: impl AsFd, offset: i64, len: i64) {
-    // A sync reports errors.
+    // Write errors are reported by the next fsync.
     let _ = posix_fadvise(file, offset, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
 }
 

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-/// Reserves a port among the callers of this function, until the result is dropped. Returns `None` if it is reserved.
+/// Takes an advisory lock on a port until the result is dropped. Returns `None` if the lock is already held.
 pub fn lock_port(port: u16) -> Option<OwnedFd> {
     // Like ports, abstract sockets belong to the network namespace, and leave no files.
     let name = abstract_address(&format!("balas-port-{port}")).ok()?;
@@ -36,12 +36,12 @@ pub fn is_ignored(signal: i32) -> bool {
     ignored.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
 }
 
-/// Returns `None` for a process that has ended, including a zombie.
+/// Returns a process's working directory, or `None` if it has exited or is a zombie.
 pub fn working_directory(pid: Pid) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/cwd")).ok()
 }
 
-/// Whether a process is running in this working directory. Without `/proc`, any directory counts.
+/// Whether a process is running in `directory`. Without `/proc`, only checks that the process exists.
 pub fn runs_in(pid: Pid, directory: &Path) -> bool {
     if Path::new("/proc/self").exists() {
         working_directory(pid).is_some_and(|found| found == directory)
@@ -63,8 +63,8 @@ pub fn is_paused(pid: Pid) -> bool {
     statuses.all(|status| status.is_ok_and(|status| status.contains("\nState:\tT")))
 }
 
-/// Finds the processes that run in a deleted subdirectory of `parent`, with their standard output in its file `output`.
-/// Returns each with the name of the subdirectory.
+/// Finds processes whose working directory is a deleted subdirectory of `parent`, and whose standard output was the
+/// file `output` there. Returns each subdirectory name and process ID.
 pub fn in_deleted_directories(parent: &Path, output: &str) -> Vec<(String, Pid)> {
     let find = |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);

@@ -31,12 +31,12 @@ pub fn total_memory_bytes() -> Option<u64> {
 
 /// Counts mapped files as anonymous memory, because only the sum is available.
 pub fn resident() -> Resident {
-    // `sysinfo` would list all processes in each call.
+    // Avoid `sysinfo`, which would list all processes on every call.
     let total_bytes = memory_stats::memory_stats().map_or(0, |stats| stats.physical_mem as u64);
     Resident { total_bytes, anonymous_bytes: total_bytes }
 }
 
-/// Leaves the timing to the kernel. The final sync of the file writes the remaining pages.
+/// Does nothing, and leaves writeback to the kernel. The final fsync writes any remaining pages.
 pub fn give_up_pages(_file: impl AsFd, _offset: i64, _len: i64) {}
 
 /// Does nothing, so the end of the stream follows in a separate packet.

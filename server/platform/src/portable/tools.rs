@@ -20,7 +20,7 @@ pub fn is_port_free(port: u16) -> bool {
     can_bind && TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err()
 }
 
-/// Does nothing. The cleaner of a temporary deployment has a pipe to the parent, and kills the nodes when it closes.
+/// Does nothing. A temporary deployment's cleanup process kills the nodes instead, when its pipe to the parent closes.
 pub fn die_with_parent() -> nix::Result<()> {
     Ok(())
 }
@@ -68,7 +68,7 @@ impl ProcessIdentity {
     }
 }
 
-/// macOS lists no threads here, and has one status for the whole process.
+/// Whether all threads have the `wanted` status. macOS lists no threads, so only the process status is checked there.
 fn all_threads_are(pid: Pid, wanted: ProcessStatus) -> Option<bool> {
     inspect(id(pid), basics().with_tasks(), |process| {
         let threads = process.tasks().into_iter().flatten();
@@ -78,7 +78,7 @@ fn all_threads_are(pid: Pid, wanted: ProcessStatus) -> Option<bool> {
 }
 
 fn inspect<T>(pid: sysinfo::Pid, details: ProcessRefreshKind, read: impl FnOnce(&Process) -> T) -> Option<T> {
-    // A `System` that is reused keeps outdated values.
+    // Use a fresh `System`, because a reused one keeps stale values.
     let mut system = System::new();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, details);
     system.process(pid).map(read)

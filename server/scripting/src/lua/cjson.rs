@@ -1,12 +1,11 @@
-//! Passes the settings of cjson from one run to the next, whichever threads they are on. A run has the settings with which it
-//! begins to itself.
+//! Carries cjson settings over from one script run to the next, across threads. Each run works on a private copy.
 
 use lua::extensions::CjsonSettings;
 use parking_lot::Mutex;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The settings that the last run has left.
+/// The settings shared by all threads, as the most recent run left them.
 #[derive(Default)]
 pub(crate) struct CommonSettings {
     settings: Mutex<CjsonSettings>,
@@ -42,7 +41,7 @@ impl From<Rc<CjsonSettings>> for OwnSettings {
 }
 
 impl OwnSettings {
-    /// Must be called before a run.
+    /// Picks up changes to the shared settings. Call this before each run.
     #[inline]
     pub(crate) fn catch_up(&mut self, common: &CommonSettings) {
         if common.version.load(Relaxed) != self.version {
@@ -52,7 +51,7 @@ impl OwnSettings {
         }
     }
 
-    /// Must be called after a run.
+    /// Publishes any changes that the script made. Call this after each run.
     #[inline]
     pub(crate) fn share_changes(&self, common: &CommonSettings) {
         if *self.in_use != self.known {

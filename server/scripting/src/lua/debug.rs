@@ -1,5 +1,4 @@
-//! The debugger's part in the interpreter: it stops before lines, and runs commands that need the
-//! interpreter.
+//! The interpreter side of the Lua debugger: the line hook, and the debugger commands that need the Lua state.
 
 use super::errors::{self, raise};
 use super::redis::run_command;
@@ -16,10 +15,10 @@ const DEPTH_MAX: usize = 10;
 /// The significant digits of a number that are shown.
 const DIGITS: usize = 6;
 
-/// The bytes that are quoted between two chances to stop the script.
+/// The number of bytes quoted between checks for interruption.
 const QUOTED_PIECE_BYTES: usize = 4096;
 
-/// The work of looking at one level of the stack, of which tail calls can leave billions.
+/// The cost of inspecting one stack level. It is metered because tail calls can create billions of levels.
 const STEPS_PER_LEVEL: usize = 100;
 
 /// Calls `f` with the debugging session of the running script, if there is one.
@@ -98,7 +97,7 @@ fn call(lua: &mut Lua, shared: &Shared, words: &[Vec<u8>]) -> Result<()> {
     if result == Err(Error::Interrupted) { Err(Error::Interrupted) } else { Ok(()) }
 }
 
-/// Shows a local variable of the innermost function that has one of this name, or KEYS or ARGV.
+/// Prints the innermost local variable called `name`, or else KEYS or ARGV.
 fn print_variable(lua: &Lua, globals: Table, name: &[u8]) -> Result<()> {
     for level in (0..).take_while(|&level| lua.frame(level).is_some()) {
         lua.charge(STEPS_PER_LEVEL)?;

@@ -6,14 +6,14 @@ use lua::extensions::CjsonSettings;
 use lua::{Lua, Result, Table, extensions};
 use std::rc::Rc;
 
-/// What runs in a state.
+/// Whether a Lua state runs EVAL scripts or library functions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Scripts,
     Functions,
 }
 
-/// Completes the globals of a new state. Returns the settings of its `cjson`.
+/// Adds the Redis globals to a new state, and makes them read-only. Returns the state's cjson settings.
 pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Result<Rc<CjsonSettings>> {
     let cjson = extensions::open(lua)?;
     let (globals, api, os) = (lua.globals(), redis::library(lua, shared)?, lua.table(0, 0)?);
@@ -35,7 +35,7 @@ pub(super) fn open(lua: &mut Lua, shared: &Rc<Shared>, purpose: Purpose) -> Resu
     Ok(cjson)
 }
 
-/// Creates the globals for the loading of a library. They have few functions, and none that runs a command.
+/// Creates the restricted globals used while loading a library. They cannot run commands.
 pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
     let (globals, api, shared) = (lua.table(0, 0)?, redis::log_and_versions(lua)?, shared.clone());
     lua.register(api, "register_function", move |lua| register::register_function(lua, &shared))?;
@@ -45,7 +45,7 @@ pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<Shared>) -> Result<Table> {
     Ok(globals)
 }
 
-/// Returns a copy of the fields of the globals.
+/// Returns a shallow copy of the globals table.
 pub(crate) fn save_globals(lua: &mut Lua) -> Result<Table> {
     let (globals, saved, mut cursor) = (lua.globals(), lua.table(0, 0)?, 0);
     while let Some((name, value)) = lua.next_entry(globals, &mut cursor)? {
@@ -54,8 +54,8 @@ pub(crate) fn save_globals(lua: &mut Lua) -> Result<Table> {
     Ok(saved)
 }
 
-/// Gives the globals that are keys of `names` the values that they have in `values`. The table stays the same, because
-/// the functions of a library keep the one with which they were created.
+/// For each key in `names`, sets that global to its value in `values`. The table is modified in place, because a
+/// library's functions keep the environment that they were created with.
 pub(crate) fn replace_globals(lua: &mut Lua, names: Table, values: Table) -> Result<()> {
     let (globals, mut cursor) = (lua.globals(), 0);
     lua.set_readonly(globals, false);

@@ -1,18 +1,18 @@
-//! Errors as scripts see them, which are tables with the field `err`, and as clients see them.
+//! Converts between Lua error tables (`{err = …}`) and error replies.
 
 use super::state::Names;
 use lua::{Error, FrameKind, Lua, Result, Table, Text, Value, View, extensions};
 use std::fmt;
 
-/// Longer texts of errors are truncated.
+/// The maximum length of an error message.
 const TEXT_MAX_BYTES: usize = 1 << 20;
 
-/// Returns what C sees of a text: the part before the first NUL.
+/// Returns the bytes before the first NUL, as C would see them.
 pub(crate) fn before_nul(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
 
-/// Returns the part of a text that an error shows.
+/// Truncates text for an error message, at the first NUL or the length limit.
 pub(super) fn shown(text: &[u8]) -> &[u8] {
     before_nul(&text[..text.len().min(TEXT_MAX_BYTES)])
 }
@@ -52,7 +52,7 @@ pub(super) fn raise(lua: &mut Lua, text: &str) -> Error {
     table(lua, text.as_bytes()).map_or_else(|error| error, |table| Error::Raised(table.into()))
 }
 
-/// Returns the text of an error whose value is a string, as that of a syntax error is.
+/// Returns the message of an error whose value is a string, such as a syntax error.
 pub(crate) fn plain_text(lua: &mut Lua, error: Error) -> Vec<u8> {
     let Error::Raised(value) = error else { return error.to_string().into_bytes() };
     match lua.to_str(value) {
@@ -61,7 +61,7 @@ pub(crate) fn plain_text(lua: &mut Lua, error: Error) -> Vec<u8> {
     }
 }
 
-/// Returns `ERR` and what `tostring` gives for a value that is no table.
+/// Formats a non-table error value like `tostring`, prefixed with `ERR`.
 fn text_of_plain(lua: &mut Lua, value: Value) -> Result<Vec<u8>> {
     if let Some(text) = lua.to_str(value)? {
         return Ok([b"ERR ", shown(lua.bytes(text))].concat());
@@ -77,14 +77,15 @@ fn text_of_plain(lua: &mut Lua, value: Value) -> Result<Vec<u8>> {
 
 /// An error that a script has returned or raised.
 pub(super) struct ErrorTable {
-    /// With the code.
+    /// The message, including the error code.
     pub text: Vec<u8>,
     /// The statistics include the error already.
     pub counted: bool,
 }
 
 impl ErrorTable {
-    /// Reads the value of an error. This can run metamethods. Fails with the error itself if it has no value.
+    /// Converts a raised Lua error, which may run metamethods. Other errors, such as an interruption, are returned as
+    /// `Err`.
     pub(super) fn of(lua: &mut Lua, names: &Names, error: Error) -> Result<ErrorTable> {
         let Error::Raised(value) = error else { return Err(error) };
         let Some(table) = value.as_table() else {
@@ -97,7 +98,7 @@ impl ErrorTable {
     }
 }
 
-/// A place in the code.
+/// A chunk name and line number.
 pub(super) struct Place {
     pub source: Text,
     /// -1 if the function is not written in Lua.
@@ -109,14 +110,14 @@ impl Place {
         lua.frame(level).map(|frame| Place { source: frame.source, line: frame.line.map_or(-1, i64::from) })
     }
 
-    /// Returns the place that Redis names for an error of the function at this level: its caller if it is a function
-    /// such as `error`.
+    /// Returns the location that Redis reports for an error at this stack level. For a native function such as `error`,
+    /// that is its caller.
     pub(crate) fn of_error(lua: &Lua, level: usize) -> Option<Place> {
         let is_native = matches!(lua.frame(level)?.kind, FrameKind::Native);
         Place::at(lua, level + usize::from(is_native))
     }
 
-    /// Returns the place of the innermost function in Lua.
+    /// Returns the location of the innermost Lua function.
     pub(super) fn of_script(lua: &Lua) -> Option<Place> {
         (0..).map_while(|level| Place::at(lua, level)).find(|place| place.line >= 0)
     }

@@ -19,7 +19,7 @@ struct Reader<'a> {
     rest: &'a [u8],
 }
 
-/// Parses the length in a header. Returns `None` for that of a null.
+/// Parses the length in a RESP header. Returns `None` for the -1 of a null.
 #[inline]
 fn length(digits: &[u8]) -> Option<usize> {
     digits
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
             self.lua.charge(4)?;
             let value = self.value()?;
             if value.is_nil() && !std::mem::replace(&mut has_holes, true) {
-                // The length of a table with holes depends on how it has grown.
+                // Rebuild the table without presizing, because `#` on a table with holes depends on how the table grew.
                 let (all, so_far) = (table, index - 1);
                 table = list_for(self.lua, so_far)?;
                 for index in 1..=so_far {
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
 
     /// Converts a map or set. `value_of` returns the value of the key that has just been read.
     fn entries(&mut self, name: Str, len: usize, value_of: fn(&mut Self) -> Result<Value>) -> Result<Value> {
-        // Without a size, as in Redis, because it decides the order of the keys.
+        // Do not presize the table. Its size affects key order, which must match Redis.
         let table = self.lua.table(0, 0)?;
         for _ in 0..len {
             self.lua.charge(4)?;

@@ -1,11 +1,11 @@
-//! Runs scripts and functions with the crate `lua`.
+//! Runs scripts and functions with the `lua` crate.
 //!
 //! Each thread has a Lua state for scripts and one for functions, which it creates when it first needs them. A state
 //! compiles each script or library once.
 //!
-//! **Invariant:** all tables that a run finds in its state are read-only, apart from those of a function's own library.
-//! So no Lua value passes from one script to the next. The settings of cjson and the seed of `math.random` do, as in
-//! Redis, also to other threads.
+//! **Invariant:** every table that exists before a run is read-only, except for those in a function's own library. So
+//! no Lua value carries over between scripts. As in Redis, the cjson settings and the `math.random` seed do carry over,
+//! including to other threads.
 
 pub(crate) mod cjson;
 mod debug;
@@ -30,13 +30,14 @@ use state::State;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// If compiled scripts take more memory, all are dropped, and compiled again when they are needed.
+/// Above this memory usage, all compiled scripts are dropped, and recompiled on demand.
 const COMPILED_MAX_BYTES: usize = 256 << 20;
 
-/// Compiled scripts that the cache has evicted are dropped when there can be this many, or an eighth of all.
+/// Evicted scripts are pruned after this many compilations, or after the compiled set grows by an eighth, whichever is
+/// more.
 const EVICTED_MIN: usize = 32;
 
-/// A thread keeps this much garbage for longer than a second.
+/// The amount of garbage that the once-a-second cleanup tolerates.
 const KEPT_GARBAGE_BYTES: usize = 512 << 10;
 
 /// The text of an error, without a code.
@@ -54,7 +55,7 @@ pub struct Interpreter {
 struct ForScripts {
     state: State,
     compiled: HashMap<Sha, (Root, Weak<Script>)>,
-    /// At this number of compiled scripts, the evicted ones are dropped.
+    /// The size of `compiled` at which evicted scripts are next pruned.
     next_check: usize,
 }
 
@@ -110,8 +111,8 @@ impl ForFunctions {
         functions.map_err(|text| [b"Error registering functions: ", &*text].concat())
     }
 
-    /// Returns a function of a library. If this state has not run the library's code, it does so now. Nothing can stop that,
-    /// but the code has ended within the timeout of FUNCTION LOAD before.
+    /// Returns a library function, first running the library's code if this state has not done so. That cannot be
+    /// interrupted, but the same code has already finished within the FUNCTION LOAD timeout.
     fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, Refusal> {
         if !self.compiled.contains_key(&library.id) {
             let functions = self.compile(library.code()).and_then(|chunk| self.load(&chunk, None))?;
@@ -175,7 +176,7 @@ impl Interpreter {
         }
     }
 
-    /// Compiles a script for later runs, and finds its reach. The error has no error code yet.
+    /// Compiles a script, and analyzes which keys it can access. The error has no error code yet.
     pub(crate) fn compile(&mut self, script: &Arc<Script>) -> Result<(), Refusal> {
         let scripts = self.for_scripts();
         let chunk = scripts.function(script)?;
@@ -192,7 +193,7 @@ impl Interpreter {
         let keeps_state = loader.state.can_keep_state(functions.iter().map(|(_, function)| function));
         let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
         for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
-            // A variable can still have a key that an earlier call has declared.
+            // A stateful library may have stored a key that an earlier call declared.
             spec.reach = if keeps_state { reach.max(Reach::NamedKeys) } else { reach };
         }
         Ok(LoadedCode { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })

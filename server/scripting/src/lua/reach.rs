@@ -1,4 +1,4 @@
-//! Proves from its code what a script or function can reach, whatever its arguments and the data are.
+//! Determines statically which keys a script or function can access, for any arguments and data.
 
 use command_table::{Begin, Command, Find, Flags, KeyFlags, KeySpec, table};
 use lua::{Argument, CommandCall};
@@ -11,20 +11,21 @@ pub const UNBOUNDED: Flags = Flags::EXCLUSIVE
     .union(Flags::PATTERNS)
     .union(Flags::COUNTS_KEYS);
 
-/// The most that any run can reach.
+/// An upper bound on the keys that a script can access.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Reach {
-    /// The keys that its caller declares.
+    /// Only the keys passed in KEYS.
     #[default]
     DeclaredKeys,
     /// Any key of the selected database, by its name.
     NamedKeys,
-    /// Nothing is proven, or it can call an [unbounded](UNBOUNDED) command.
+    /// Anything: the analysis failed, or the script can call an [unbounded](UNBOUNDED) command.
     Everything,
 }
 
 impl Reach {
-    /// Whether a run without exclusive access may call a command. That is always so, unless the proof is wrong.
+    /// Whether a script without exclusive access may call a command. This is a safety check, which fails only if the
+    /// analysis was wrong.
     ///
     /// Further slots would be locked out of order, which is safe only if no other thread runs commands.
     pub fn allows_call(self, flags: Flags, needs_more_slots: bool, io_threads: usize) -> bool {
@@ -41,7 +42,7 @@ impl Reach {
 
     fn of_command(command: &Command, call: &CommandCall<'_>) -> Reach {
         let spec = command.spec;
-        // DEBUG can allow the commands with NOSCRIPT.
+        // NOSCRIPT commands count too, because DEBUG can allow them.
         if spec.flags.intersects(UNBOUNDED | Flags::NOSCRIPT) {
             return Reach::Everything;
         }
@@ -52,7 +53,7 @@ impl Reach {
     }
 }
 
-/// Whether a text has a word that begins with `FT.`, as the search commands do. This is a hint, and no proof.
+/// Whether the text contains a word starting with `FT.`, and so may call a search command. This is only a heuristic.
 pub fn names_search_command(text: &[u8]) -> bool {
     let begins_word = |at: usize| text[..at].last().is_none_or(|byte| !byte.is_ascii_alphanumeric());
     text.windows(3).enumerate().any(|(at, start)| start.eq_ignore_ascii_case(b"ft.") && begins_word(at))

@@ -1,4 +1,4 @@
-//! The table `redis`.
+//! The `redis` table that scripts use.
 
 use super::errors::{self, raise};
 use super::state::{Names, Shared, check_size, with_host};
@@ -19,19 +19,19 @@ const REPL_NONE: i32 = 0;
 const REPL_AOF: i32 = 1;
 const REPL_REPLICAS: i32 = 2;
 
-/// The buffer for arguments is used again, unless it is larger than this.
+/// The argument buffer is reused, unless it has grown beyond this size.
 const SPARE_BYTES: usize = 64 << 10;
 
-/// A longer reply with several values is copied, so that the script can be stopped while they are converted.
+/// Larger aggregate replies are copied before conversion, so that the script can be interrupted during it.
 const BORROWED_REPLY_BYTES: usize = 128 << 10;
 
-/// The bytes that are hashed between two chances to stop the script.
+/// The number of bytes hashed between checks for interruption.
 const HASHED_PIECE_BYTES: usize = 32 << 10;
 
 /// Longer lines of `redis.log` are truncated.
 const LOG_LINE_BYTES: usize = 1 << 20;
 
-/// What an error of a command does.
+/// Whether a command's error is raised or returned.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnError {
     /// redis.call
@@ -117,9 +117,9 @@ fn read_command(lua: &mut Lua, argv: &mut ArgVec) -> Result<()> {
     Ok(())
 }
 
-/// Appends a number: as an integer if it is one, otherwise with the fewest digits that give the same number.
+/// Appends a number, formatted as an integer if possible, and otherwise in its shortest round-trip form.
 fn push_number(argv: &mut ArgVec, n: f64) {
-    // The limit of Redis is half the largest integer.
+    // Redis uses integer formatting only up to `i64::MAX / 2`.
     if n.abs() <= (i64::MAX / 2) as f64 && n as i64 as f64 == n {
         argv.push(itoa::Buffer::new().format(n as i64).as_bytes());
     } else if n.is_nan() {
@@ -178,7 +178,7 @@ fn acl_check_cmd(lua: &mut Lua) -> Result<usize> {
     }
 }
 
-/// Returns the table that `make` creates for the only argument, or an error table if that is no string.
+/// Applies `make` to the single string argument. Returns an error table for any other arguments.
 fn reply_table(lua: &mut Lua, make: fn(&mut Lua, lua::Str) -> Result<Table>) -> Result<usize> {
     let table = match (lua.arg_count(), lua.arg(1).view()) {
         (1, View::Str(text)) => make(lua, text)?,
@@ -199,7 +199,7 @@ fn status_reply(lua: &mut Lua, text: lua::Str) -> Result<Table> {
     lua.set_field(status, "ok", text).map(|()| status)
 }
 
-/// Converts a number like a cast to `int` in C on x86-64: one that does not fit becomes the smallest.
+/// Converts like a C cast to `int` on x86-64, where out-of-range values become `i32::MIN`.
 fn to_int(n: f64) -> i32 {
     i32::try_from(to_integer(n)).unwrap_or(i32::MIN)
 }

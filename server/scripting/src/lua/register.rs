@@ -14,7 +14,7 @@ use std::time::Instant;
 pub(super) struct Loading {
     pub functions: Vec<(FunctionSpec, Root)>,
     names: HashSet<Vec<u8>>,
-    /// The memory of the above, which is outside the Lua state.
+    /// The size of `functions` and `names`, which the Lua state does not account for.
     bytes: usize,
     deadline: Option<Instant>,
 }
@@ -43,7 +43,7 @@ pub(crate) fn register_function(lua: &mut Lua, shared: &Shared) -> Result<usize>
     if shared.loading.borrow().as_ref().is_some_and(|loading| loading.names.contains(&spec.name)) {
         return Err(raise(lua, "Function already exists in the library"));
     }
-    // Nothing below polls, which would borrow this too.
+    // Nothing below may poll, because the poll callback also borrows `loading`.
     let mut loading = shared.loading.borrow_mut();
     let Some(loading) = loading.as_mut() else { return Ok(0) };
     loading.bytes +=

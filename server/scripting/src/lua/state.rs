@@ -1,4 +1,4 @@
-//! A Lua state, and a run in it.
+//! Sets up a Lua state, and runs scripts in it.
 
 use super::environment::{self, Purpose};
 use super::errors::{self, ErrorTable, Place};
@@ -16,19 +16,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The memory that a state may take. The arguments of a command may take as much again, and so may the reply.
+/// The memory limit of a Lua state. The same limit applies separately to a command's arguments and to the reply.
 const MEMORY_MAX_BYTES: usize = 1 << 30;
 
-/// If runs have left this much more memory in use than the last collection, it is collected at once.
+/// The memory growth since the last collection that triggers a collection right after a run.
 const GARBAGE_MAX_BYTES: usize = 16 << 20;
 
-/// The memory of all states together is updated when that of one has changed by this much.
+/// A state updates the global Lua memory counter only when its usage has changed by this much.
 const COUNT_STEP_BYTES: usize = 4096;
 
 const CANNOT_FAIL: &str = "there is neither a memory limit nor a script to interrupt";
 
 scoped_tls_hkt::scoped_thread_local!(
-    /// The server, as the script that runs on this thread sees it.
+    /// The server interface for the script running on this thread.
     static mut HOST: for<'a> &'a mut (dyn Host + 'a)
 );
 
@@ -46,13 +46,13 @@ pub(super) fn tick(host: &mut dyn Host) -> Result<()> {
     }
 }
 
-/// Fails if what a script builds outside its state would be too large.
+/// Applies the memory limit to data that a script builds outside the Lua heap.
 #[inline]
 pub(crate) fn check_size(bytes: usize) -> Result<()> {
     if bytes > MEMORY_MAX_BYTES { Err(Error::Memory) } else { Ok(()) }
 }
 
-/// Strings that runs need often, mostly as keys of tables.
+/// Frequently used strings, interned in advance. Most are table keys.
 pub(super) struct Names {
     pub keys: Str,
     pub argv: Str,
@@ -89,7 +89,7 @@ impl Names {
     }
 }
 
-/// What a state shares with its functions in Rust.
+/// Data shared between a Lua state and its native functions.
 pub(super) struct Shared {
     pub names: Names,
     /// The buffer for the arguments of commands.
@@ -115,12 +115,12 @@ pub(super) struct State {
     shared: Rc<Shared>,
     pub cjson: super::cjson::OwnSettings,
     globals: Table,
-    /// The fields of the globals while a library is loaded, and at other times.
+    /// The globals to expose while a library is loading. `running_fields` is used at all other times.
     loading_fields: Table,
     running_fields: Table,
     /// Keeps the three tables from being collected.
     _roots: [Root; 3],
-    /// The least memory that was in use between two runs since the last collection.
+    /// The lowest memory usage between runs since the last collection, used to estimate garbage.
     least_bytes: usize,
 }
 
@@ -148,7 +148,8 @@ impl State {
         lua.set_memory_limit(MEMORY_MAX_BYTES);
         let polled = shared.clone();
         lua.set_poll(move |used_bytes| {
-            // Other threads must not evict keys for a script that is still running.
+            // Keep the Lua memory counter current, so that other threads do not evict keys because of this script's
+            // memory.
             polled.count_memory(used_bytes);
             if polled.loading.borrow().as_ref().is_some_and(Loading::is_late) {
                 return Err(Error::Interrupted);
@@ -177,7 +178,7 @@ impl State {
         self.lua.can_keep_state(functions.filter_map(|function| function.get().as_function()))
     }
 
-    /// Returns the reach of a script, or of each function that a library has registered. `None` if nothing is proven.
+    /// Returns the keys that a script, or each function of a library, can access. Returns `None` if the analysis fails.
     pub(super) fn reach<'a>(
         &self,
         chunk: Value,
@@ -191,7 +192,7 @@ impl State {
     /// Frees all garbage. Requires: no script runs.
     pub(super) fn collect(&mut self) {
         self.shared.is_tidying.set(true);
-        // If it fails, the next one frees the rest.
+        // If this collection fails, the next one frees the rest.
         let _ = self.lua.collect();
         self.shared.is_tidying.set(false);
         self.least_bytes = self.used_bytes();
@@ -203,7 +204,7 @@ impl State {
         self.used_bytes() - self.least_bytes > bytes.max(self.least_bytes / 2)
     }
 
-    /// Frees the garbage if there may be much. Returns the memory in use.
+    /// Collects garbage if a lot may have accumulated. Returns the memory in use.
     pub(super) fn tidy(&mut self) -> usize {
         if self.may_have_garbage(GARBAGE_MAX_BYTES) {
             self.collect();
@@ -240,7 +241,7 @@ impl State {
         result.map(|_| loading.map(|loading| loading.functions).unwrap_or_default())
     }
 
-    /// Requires: no script runs, and no library is being loaded.
+    /// Replaces the globals' contents with `fields`. Requires: no script is running, and no library is loading.
     fn show_globals(&mut self, fields: Table) {
         self.lua.set_memory_limit(usize::MAX);
         environment::replace_globals(&mut self.lua, self.running_fields, fields).expect(CANNOT_FAIL);
@@ -266,7 +267,7 @@ impl State {
         self.lua.unwind(mark);
         self.lua.set_globals(self.globals);
         if let Code::Script(_) = job.code {
-            // The fields exist, or there is nothing to remove.
+            // This can fail only if the fields were never set, in which case there is nothing to clear.
             let _ = self.set_arguments(Value::NIL, Value::NIL);
         }
         if self.may_have_garbage(GARBAGE_MAX_BYTES) {
@@ -281,7 +282,7 @@ impl State {
             return self.lua.call(function, &[keys, args]);
         };
         self.set_arguments(keys, args)?;
-        // Its last run may have called `setfenv`.
+        // Reset the environment, because the script's previous run may have called `setfenv`.
         self.lua.set_environment(script, self.globals);
         self.lua.call(function, &[])
     }

@@ -1,7 +1,7 @@
 //! Writes the value that a script has returned as a reply.
 //!
-//! A small table can stand for a huge reply, because it can contain another one many times. So the size of a reply is
-//! limited, and the script can be stopped while it is written.
+//! A small table can expand to a huge reply by referencing another table many times. The reply size is therefore
+//! limited, and writing it can be interrupted.
 
 use super::errors::{before_nul, shown};
 use super::state::{Names, check_size, tick};
@@ -14,10 +14,10 @@ use protocol::{ReplyError, Resp};
 /// The maximum nesting of tables.
 const DEPTH_MAX: usize = 1000;
 
-/// The bytes that are written between two chances to stop the script.
+/// The number of bytes written between checks for interruption.
 const BYTES_PER_TICK: usize = 256 << 10;
 
-/// Looking at a value takes as long as writing this many bytes, and is about the size of its header.
+/// The fixed cost of one value in bytes, which approximates both its processing time and its RESP header.
 const BYTES_PER_VALUE: usize = 16;
 
 /// Writes the reply, or nothing if this fails.
@@ -48,7 +48,7 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Announces bytes that are about to be written.
+    /// Accounts for `bytes` about to be written, and periodically checks the size limits and for interruption.
     #[inline]
     fn spend(&mut self, bytes: usize) -> Result<()> {
         self.unticked_bytes += bytes;
@@ -115,7 +115,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Writes a table that stands for an error, a status or a type of RESP3. Returns false for any other table.
+    /// Writes a table that represents an error, a status or a RESP3 scalar. Returns false for any other table.
     #[inline(never)]
     fn scalar_table(&mut self, table: Table) -> Result<bool> {
         let (lua, names) = (self.lua, self.names);
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
         self.host.writer().double_text(&text);
     }
 
-    /// Returns the next entry of a table. Empty places count as work too.
+    /// Returns a table's next entry. Skipped empty slots also count as work.
     fn next_entry(&mut self, table: Table, cursor: &mut usize) -> Result<Option<(Value, Value)>> {
         let before = *cursor;
         let entry = self.lua.next_entry(table, cursor)?;

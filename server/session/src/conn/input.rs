@@ -38,7 +38,8 @@ impl Conn {
         self.socket.receive(&mut buffer[..len])
     }
 
-    /// Keeps bytes that were read, for a large argument that is arriving or behind the others.
+    /// Buffers received bytes. They first fill the large argument in progress, if any, and the rest goes to the query
+    /// buffer.
     pub fn keep(&mut self, bytes: &[u8]) {
         let rest = match &mut self.large {
             Some(large) => large.receive(bytes),
@@ -47,8 +48,8 @@ impl Conn {
         self.input.extend_from_slice(rest);
     }
 
-    /// Keeps bytes that are no whole command yet, behind those that are kept already. If a large argument has begun there, it
-    /// is moved to memory of its own.
+    /// Appends an incomplete command to the query buffer. If it contains the start of a large argument, moves that
+    /// argument to its own allocation.
     pub fn keep_incomplete(&mut self, rest: &[u8]) {
         let begun = self.progress.as_mut().and_then(|progress| {
             let len = progress.take_large(LARGE_ARGUMENT_BYTES)?;
@@ -67,7 +68,7 @@ impl Conn {
         }
     }
 
-    /// Bytes read and not run yet.
+    /// Returns the number of bytes received but not yet executed.
     #[inline]
     pub fn unread_bytes(&self) -> usize {
         self.input.len() + self.large.as_ref().map_or(0, |large| large.total_bytes())
@@ -84,7 +85,7 @@ impl Conn {
         self.note_use(now_ms);
     }
 
-    /// Lends the query buffer to `run`, which returns how many bytes it has used. Keeps the rest.
+    /// Passes the query buffer to `run`, which returns the number of bytes consumed. Keeps the rest.
     #[inline]
     pub fn consume<E>(&mut self, run: impl FnOnce(&mut Conn, &[u8]) -> Result<usize, E>) -> Result<(), E> {
         let mut input = mem::take(&mut self.input);
@@ -126,7 +127,7 @@ impl Conn {
         self.is_interrupted = true;
     }
 
-    /// Returns whether the pipeline was interrupted.
+    /// Clears the interrupted flag, and returns whether it was set.
     #[inline]
     pub fn end_interruption(&mut self) -> bool {
         mem::take(&mut self.is_interrupted)

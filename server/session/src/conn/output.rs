@@ -40,24 +40,24 @@ impl Conn {
         self.held_until = offset;
     }
 
-    /// Stops waiting for the AOF to get the log beyond `offset`.
+    /// Lowers the AOF offset that the output waits for to at most `offset`.
     #[inline]
     pub fn release_beyond(&mut self, offset: u64) {
         self.held_until = self.held_until.min(offset);
     }
 
-    /// Forgets the offsets beyond `offset`, at which the log begins again.
+    /// Clamps the connection's log offsets to `offset`, at which the log has restarted.
     pub fn forget_offsets(&mut self, offset: u64) {
         self.release_beyond(offset);
         self.session.last_write_offset = self.session.last_write_offset.min(offset);
     }
 
-    /// Holds the output that follows its first `free_bytes`, until the writes of `ticket` are committed.
+    /// Holds the output beyond the first `free_bytes` until `ticket` is committed.
     pub fn hold_for_commit(&mut self, free_bytes: usize, ticket: Ticket) {
         self.uncommitted.hold(free_bytes, ticket);
     }
 
-    /// Removes the ticket of the new replies from the session. The caller must hold them.
+    /// Takes the session's ticket. The caller must hold the new replies until it is committed.
     #[inline]
     pub fn take_ticket(&mut self) -> Ticket {
         mem::take(&mut self.session.ticket)
@@ -83,7 +83,7 @@ impl Conn {
         limit.is_exceeded(self.output.len() as u64, now_ms, &mut self.soft_limit_since_ms)
     }
 
-    /// Restarts the time of the soft limit, because the output buffer is empty.
+    /// Resets the soft limit timer after the output buffer has drained.
     #[inline]
     pub fn note_drained(&mut self) {
         self.soft_limit_since_ms = None;
@@ -98,7 +98,7 @@ impl Conn {
         self.session.has_queued_output = !self.output.is_empty();
         self.uncommitted.note_sent(written);
         self.session.totals.out_bytes += written as u64;
-        // The idle time of the master shows when it was last heard from.
+        // For the master, idle time measures only incoming traffic.
         if written > 0 && !self.is_master() {
             self.note_use(now_ms);
         }
@@ -117,7 +117,7 @@ impl Conn {
             self.output.extend_from_slice(&replies[written..]);
             replies.clear();
         } else {
-            // The buffer of a large reply is not used again, so the rest can stay in it.
+            // An oversized buffer is not reused, so take it over instead of copying the unsent part.
             self.output = Output::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
         }
         Ok(written)
@@ -129,8 +129,8 @@ impl Conn {
         self.output.is_empty() && !self.socket.has_unsent()
     }
 
-    /// Writes the output buffer, as far as the socket accepts it. Only for a client that becomes a replica: its socket
-    /// then belongs to its [`Feed`](crate::Feed).
+    /// Writes as much output as the socket accepts. Only for a client that is becoming a replica, before its
+    /// [`Feed`](crate::Feed) takes over the socket.
     pub fn flush(&mut self) -> io::Result<usize> {
         self.socket.flush()?;
         self.output.write_to(&mut self.socket, usize::MAX)

@@ -1,4 +1,4 @@
-//! The wait of a client for something other than its socket. It runs no command meanwhile.
+//! The state of a client that is waiting for something other than its socket. It runs no commands in the meantime.
 
 use super::Conn;
 use crate::Wait;
@@ -7,13 +7,13 @@ use acl::Delay;
 /// The reason why a client waits.
 pub struct Waiting {
     pub wait: Wait,
-    /// The timeout, as in its thread's list.
+    /// The deadline, as registered in the IO thread's timeout list.
     pub deadline_ms: Option<i64>,
     /// Counts the client as delayed ([`Wait::Delayed`]).
     _delay: Option<Delay>,
     /// The reply to a wrong password ([`Wait::LoginFailed`]).
     pub late_reply: Vec<u8>,
-    /// The client is in the lists of its thread.
+    /// Whether the client is registered in its IO thread's wait lists.
     is_watched: bool,
 }
 
@@ -36,7 +36,7 @@ impl Conn {
         self.waiting().map(|waiting| waiting.wait)
     }
 
-    /// Lets the client wait as its command has asked.
+    /// Starts the wait that the client's command requested.
     pub fn start_waiting(&mut self, wait: Wait) {
         debug_assert!(self.waiting.is_none(), "a waiting client has run a command");
         let deadline_ms = match wait {
@@ -47,17 +47,17 @@ impl Conn {
         self.waiting = Some(Waiting::new(wait, deadline_ms));
     }
 
-    /// Lets the client wait until its user is within its rates.
+    /// Suspends the client until its user is back within its rate limits.
     pub fn delay(&mut self, delay: Delay) {
         self.waiting = Some(Waiting { _delay: Some(delay), ..Waiting::new(Wait::Delayed, None) });
     }
 
-    /// Lets the client wait for the reply to a wrong password.
+    /// Delays the reply to a failed login until `deadline_ms`.
     pub fn delay_reply(&mut self, late_reply: Vec<u8>, deadline_ms: i64) {
         self.waiting = Some(Waiting { late_reply, ..Waiting::new(Wait::LoginFailed, Some(deadline_ms)) });
     }
 
-    /// Notes whether a waiting client is in the lists of its thread. Returns whether this is a change.
+    /// Records whether a waiting client is in its thread's wait lists. Returns true if this changed the flag.
     #[inline]
     pub fn note_watched(&mut self, is_watched: bool) -> bool {
         let Some(waiting) = &mut self.waiting else { return false };
@@ -71,7 +71,7 @@ impl Conn {
         }
     }
 
-    /// Notes that the caller posts the reply, so that nothing else ends the wait.
+    /// Marks the wait as answered, so that only the reply that the caller is about to post can end it.
     pub fn answer_wait(&mut self) {
         self.waiting.iter_mut().for_each(|waiting| waiting.wait = Wait::Answered);
     }

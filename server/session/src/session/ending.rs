@@ -1,4 +1,5 @@
-//! The beginning and the end of a command, and the states that last for one: ASKING, CLIENT CACHING and CLIENT REPLY SKIP.
+//! Per-command bookkeeping, including the modes that last for one command: ASKING, CLIENT CACHING and CLIENT REPLY
+//! SKIP.
 
 use super::{Session, SessionFlags};
 use command_table::{Command, Flags};
@@ -16,7 +17,7 @@ pub enum ReplyMode {
 impl Session {
     reader!(last_command: Option<&'static Command>);
 
-    /// `None` stands for an unknown command.
+    /// Records the command that is about to run, or `None` for an unknown command.
     #[inline]
     pub fn begin_command(&mut self, command: Option<&'static Command>) {
         self.last_command = command;

@@ -1,6 +1,6 @@
 //! The transaction of a client, and the keys and channels that it watches, tracks, waits for or subscribes to.
 //!
-//! The crate `store` has the other direction: the clients of each key and channel. It changes both together.
+//! The `store` crate holds the reverse mapping, from keys and channels to clients, and keeps the two in sync.
 
 use super::{Session, SessionFlags, Waiter};
 use crate::{Multi, SubscriptionKind, Subscriptions, TrackingOptions};
@@ -36,7 +36,7 @@ impl Session {
         self.multi.take()
     }
 
-    /// Takes back a transaction whose EXEC must run again.
+    /// Restores a transaction whose EXEC must be retried.
     pub fn retry_multi(&mut self, multi: Box<Multi>) {
         self.multi = Some(multi);
     }
@@ -76,7 +76,7 @@ impl Session {
         own.add(space, name);
     }
 
-    /// Returns false if there is no such subscription. The subscribed mode ends with the last one.
+    /// Removes a subscription, and returns whether it existed. Removing the last one ends subscriber mode.
     pub fn unsubscribe(&mut self, space: SubscriptionKind, name: &[u8]) -> bool {
         let Some(own) = &mut self.subscriptions else { return false };
         let was_subscribed = own.remove(space, name);

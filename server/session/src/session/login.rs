@@ -15,7 +15,7 @@ impl Session {
         self.user.as_ref().is_some_and(|own| Arc::ptr_eq(own, user))
     }
 
-    /// Gives the session a user. Returns false if the user must not have more connections. Then nothing changes.
+    /// Authenticates the session as `user`. Returns false, changing nothing, if the user is at its connection limit.
     pub fn log_in(&mut self, user: Arc<User>) -> bool {
         if !self.join(&user) {
             return false;
@@ -34,12 +34,14 @@ impl Session {
         self.ask(Request::UserChanged);
     }
 
-    /// Returns this session with the rights of a user, for a check outside a connection. It counts for no limit of the user.
+    /// Returns this session with a user's permissions, for ACL checks without a connection. It does not count toward
+    /// the user's limits.
     pub fn acting_as(self, user: Arc<User>) -> Session {
         Session { user: Some(user), ..self }
     }
 
-    /// Decides whether a connection above `maxclients` may stay: only that of an administrator. Another one ends after its reply.
+    /// Returns whether a connection above `maxclients` may stay open, which requires an administrator. Any other is
+    /// closed after its reply.
     pub fn claim_reserved(&mut self) -> bool {
         self.flags.remove(SessionFlags::RESERVED);
         let may_stay =
@@ -77,7 +79,7 @@ impl Session {
         let rules = user.rules();
         let is_accepted = match self.password_fingerprint {
             Some(own) => rules.passwords.iter().any(|hash| hash.fingerprint() == own),
-            // Without AUTH, only a certificate leads to another user.
+            // Without AUTH, a non-default user must have come from a TLS certificate, which needs no password.
             None => *user.name != *b"default",
         };
         !(rules.is_on && (rules.needs_no_password || is_accepted))
@@ -93,20 +95,19 @@ impl Session {
         self.flags.set(SessionFlags::SENTINEL, is_sentinel);
     }
 
-    /// Returns how this server sees a connection that it has accepted. `None` for a Unix socket.
+    /// Returns the connection's endpoints as seen by this server. `None` for a Unix socket.
     pub fn endpoints(&self) -> Option<protocol::link::Endpoints> {
         Some(os::link_endpoints(self.peer.parse().ok()?, self.local.parse().ok()?))
     }
 
-    /// Returns the usage for which the present command counts.
+    /// Returns the user account that the current command is charged to, if any.
     #[inline]
     pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
         let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));
         self.membership.as_ref().filter(|_| !is_exempt).map(|membership| &membership.usage)
     }
 
-    /// Counts the connection for a user instead of its present one. Returns false if the user must not have more
-    /// connections.
+    /// Moves the connection to `user`'s connection count. Returns false if that user is at its connection limit.
     fn join(&mut self, user: &User) -> bool {
         if !self.membership.as_ref().is_some_and(|own| Arc::ptr_eq(&own.usage, &user.usage)) {
             let Some(membership) = Membership::begin(&user.usage) else { return false };
@@ -116,8 +117,8 @@ impl Session {
         true
     }
 
-    /// Gives a client that has not authenticated the rights of the default user, if that needs no password and may have
-    /// another connection.
+    /// Counts an unauthenticated client as the default user, if that user needs no password and is below its connection
+    /// limit. Returns whether it succeeded.
     fn join_default(&mut self, acl: &Acl) -> bool {
         let is_open = acl.default.rules().needs_no_login() && self.join(&acl.default);
         if !is_open {
@@ -127,7 +128,7 @@ impl Session {
         is_open
     }
 
-    /// Resets the session to that of a client that has not authenticated.
+    /// Resets the session to the unauthenticated state.
     pub fn log_out(&mut self, acl: &Acl) {
         let rules = acl.default.rules();
         self.flags.remove(SessionFlags::ACCEPTED_WITHOUT_LOGIN | SessionFlags::SENTINEL);

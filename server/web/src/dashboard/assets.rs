@@ -1,10 +1,10 @@
-//! The files of the page, which are part of the binary.
+//! The dashboard's static files, which are embedded in the binary.
 
 use super::error::Error;
 use crate::message::{Request, Response, respond};
 use hyper::StatusCode;
 
-/// Pairs each file of the folder `assets` with its content.
+/// Pairs each named file in the `assets` directory with its contents.
 macro_rules! embedded {
     ($($name:literal),* $(,)?) => {
         &[$(($name, include_str!(concat!("../../assets/", $name)))),*]
@@ -39,7 +39,7 @@ const FILES: &[(&str, &str)] = embedded![
     "uplot-1.6.32/uPlot.min.css",
 ];
 
-/// Returns the page or one of its files. They are the same for everybody, so they need no login.
+/// Serves the page or a static file. These contain no node data, so they need no login.
 pub(super) fn get(request: &Request) -> Result<Response, Error> {
     if !request.only_reads() {
         return Err(Error::NotFound);

@@ -1,4 +1,4 @@
-//! The reasons why a request of the page fails. Their texts are sentences for the user.
+//! Dashboard request errors. The messages are shown to the user.
 
 use crate::access::Refusal;
 use crate::message::{Response, text};
@@ -53,7 +53,7 @@ impl Error {
         }
     }
 
-    /// The response has no header WWW-Authenticate, because the page has a form of its own.
+    /// Builds the error response. It omits `WWW-Authenticate`, because the dashboard has its own login form.
     pub(super) fn response(&self) -> Response {
         let status = match self {
             Error::NotFound | Error::UnknownNode => StatusCode::NOT_FOUND,

@@ -1,11 +1,11 @@
-//! Starts a manual failover. The page sees its outcome in the following overviews.
+//! Starts a manual failover. The dashboard observes the result through its regular polling.
 
 use super::error::Error;
 use super::watches::{Purpose, Watch};
 use serde::Deserialize;
 use survey::Role;
 
-/// What the user has confirmed. Both are addresses.
+/// The addresses of the nodes that the user confirmed for the failover.
 #[derive(Deserialize)]
 pub(super) struct Failover {
     master: String,
@@ -13,7 +13,7 @@ pub(super) struct Failover {
     replica: Option<String>,
 }
 
-/// Fails if the roles have changed since the user has seen them.
+/// Starts the failover. Fails if the nodes' roles have changed since the user saw them.
 pub(super) async fn start(watch: &Watch, failover: Failover) -> Result<(), Error> {
     let overview = watch.overview(survey::Request::default()).await?;
     let is = |node: &survey::Node, role, address: &String| node.role == role && node.address == *address;

@@ -5,7 +5,7 @@ use super::watches::{Purpose, Watch};
 use stats::READINGS_MAX;
 use std::collections::BTreeMap;
 
-/// The limit for the fields of a sample. A node of another version can have more than this one.
+/// The maximum number of fields per sample. Other versions may report more fields than this version does.
 const FIELDS_MAX: usize = 32;
 
 /// The fields of a sample by their names.

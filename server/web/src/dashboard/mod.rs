@@ -1,13 +1,14 @@
-//! The dashboard: the files of the page, and the requests of its scripts under `/api/`.
+//! The dashboard: its static files, and the JSON API under `/api/`.
 //!
 //! ```text
-//!  browser ──▶ Host and Origin ──▶ sessions: who asks ──▶ watches ──▶ every node, also this one
+//!  browser ──▶ Host and Origin checks ──▶ login sessions ──▶ pollers ──▶ every node, including this one
 //! ```
 //!
-//! **Invariant:** all that the page shows or does is a command, which the user's own connection sends to a node. So each
-//! node applies its ACL rules, and stock nodes work, too.
+//! **Invariant:** the dashboard reads and changes everything through commands, sent with the user's own credentials.
+//! Each node therefore applies its own ACL rules, and stock nodes work too.
 //!
-//! **Invariant:** the browser chooses no address. It can only name a node that the user's last overview contains.
+//! **Invariant:** the browser cannot supply arbitrary addresses. It can only name a node from the user's latest
+//! overview.
 
 mod error;
 mod assets;
@@ -46,7 +47,7 @@ pub(crate) struct Dashboard {
     watches: Mutex<Watches>,
 }
 
-/// The sender of a request.
+/// The authenticated user behind a request.
 struct Visitor {
     user: Arc<User>,
     /// `None` for the default user if it needs no password.
@@ -148,13 +149,14 @@ impl Dashboard {
         response
     }
 
-    /// Returns the user, unless it was deleted or disabled, or has lost this password.
+    /// Returns the login's user, unless that user was deleted or disabled, or no longer has this password.
     fn user_of(&self, login: &Login) -> Option<Arc<User>> {
         let user = self.server.acl.authenticate(login.user.as_bytes(), login.password.as_bytes());
         user.filter(|user| !self.evades_certificates(user))
     }
 
-    /// Whether only certificates protect a user, and the HTTP port asks for none. The node would lend its own.
+    /// Whether logging in as `user` would bypass certificate authentication: the user has no password, and the HTTP
+    /// port requires no certificate. The dashboard would connect with the node's own certificate.
     fn evades_certificates(&self, user: &User) -> bool {
         let settings = self.server.settings();
         let clients_need_one = settings.port == 0 && settings.tls.options.client_auth == ClientAuth::Required;
@@ -186,8 +188,8 @@ impl Dashboard {
         Ok(json(StatusCode::OK, &account))
     }
 
-    /// Returns the connections of the visitor, if its user may run these commands on this node. The page repeats its
-    /// requests, so a denial is not logged.
+    /// Returns the user's poller, if the user may run `commands` on this node. Denials are not logged, because the
+    /// dashboard repeats its requests.
     fn watch(&self, request: &Request, visitor: Visitor, commands: &[&[&str]]) -> Result<Arc<Watch>, Error> {
         if let Some(denied) = commands.iter().find(|words| !access::is_allowed(&visitor.user, words)) {
             return Err(Refusal::NoPermission(denied.join(" ").to_uppercase()).into());
@@ -218,7 +220,8 @@ impl Dashboard {
         Ok(json(StatusCode::OK, &history::fetch(&watch, &address).await?))
     }
 
-    /// Each measured node checks the rights itself. This node may be a Sentinel, which has no SCAN.
+    /// Handles `/api/memory`. Each measured node checks permissions itself, because this node may be a Sentinel, which
+    /// has no SCAN.
     async fn memory(&self, request: &Request) -> Result<Response, Error> {
         let watch = self.watch(request, self.visitor(request)?, &[&["info"]])?;
         if request.method == Method::POST {
@@ -241,8 +244,8 @@ impl Dashboard {
         Ok(json(StatusCode::ACCEPTED, &json!({ "seconds": survey::KEY_TRACKING_S })))
     }
 
-    /// Returns the command that a failover needs. Without a cluster or Sentinels there is none, because nothing would send
-    /// the clients to the new master.
+    /// Returns the command that starts a failover. There is none without a cluster or Sentinel, because nothing would
+    /// redirect clients to the new master.
     fn failover_command(&self) -> Option<&'static [&'static str]> {
         match (&self.server.cluster, &self.server.sentinel) {
             (Some(_), _) => Some(&["cluster", "failover"]),
@@ -261,7 +264,7 @@ impl Dashboard {
     }
 }
 
-/// Returns the node of the query `node=…`.
+/// Returns the value of the `node` query parameter.
 fn named_node(request: &Request) -> Option<String> {
     let named = request.uri.query()?.strip_prefix("node=")?;
     Some(percent_encoding::percent_decode_str(named).decode_utf8_lossy().into_owned())

@@ -1,4 +1,4 @@
-//! Keeps other web sites from reading the dashboard, or acting through it, in the browser of somebody who can reach it.
+//! Protects the dashboard against cross-site reads and request forgery (CSRF).
 
 use super::error::Error;
 use crate::hosts::{host_name, is_listed};
@@ -6,7 +6,7 @@ use crate::message::{Request, Response};
 use config::Settings;
 use hyper::header::HeaderValue;
 
-/// The page sends it with each request, also without a session.
+/// A custom header that the dashboard sends with every API request, even before login.
 pub(super) const KEY_HEADER: &str = "balas-key";
 
 const POLICIES: [(&str, &str); 5] = [
@@ -21,14 +21,14 @@ const POLICIES: [(&str, &str); 5] = [
     ("referrer-policy", "same-origin"),
 ];
 
-/// Tells the browser to run only the page's own scripts, to parse no text as HTML, and to let no other site embed it.
+/// Adds security headers that allow only the page's own scripts, forbid parsing strings as HTML, and prevent embedding.
 pub(super) fn add_policies(response: &mut Response) {
     for (name, value) in POLICIES {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
 }
 
-/// Refuses a request that another page has caused, also one from another port of the same host.
+/// Rejects cross-origin requests, including those from another port on the same host.
 pub(super) fn check_sender(request: &Request, settings: &Settings) -> Result<(), Error> {
     let is_own_site =
         request.header("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
@@ -40,8 +40,8 @@ pub(super) fn check_sender(request: &Request, settings: &Settings) -> Result<(),
     if !is_own_site || !is_own_origin {
         return Err(Error::ForeignOrigin);
     }
-    // Images and forms can come without those headers, but cannot send this one. For a foreign script, the browser first
-    // asks for a permission that it never gets.
+    // Requests from images and forms may lack the headers above, but cannot set a custom header. A cross-origin script
+    // would need a CORS preflight, which is never granted.
     if request.headers.contains_key(KEY_HEADER) { Ok(()) } else { Err(Error::NoKeyHeader) }
 }
 
@@ -50,7 +50,8 @@ pub(super) fn is_https(request: &Request) -> bool {
     request.is_tls || request.header("origin").is_some_and(|origin| origin.starts_with("https://"))
 }
 
-/// Whether the header Origin names this page. A reverse proxy may have replaced the header Host.
+/// Whether the `Origin` header identifies this dashboard. Listed names are accepted too, because a reverse proxy may
+/// rewrite `Host`.
 fn is_own(origin: &str, host: &str, listed: &[String]) -> bool {
     let Some(("http" | "https", authority)) = origin.split_once("://") else { return false };
     authority.eq_ignore_ascii_case(host) || host_name(authority).is_some_and(|name| is_listed(&name, listed))

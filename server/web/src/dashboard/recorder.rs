@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use survey::{MONITORING_COMMANDS, REDIRECTS};
 
-/// For each time in microseconds, the calls of all commands that took at most this time.
+/// A cumulative latency histogram: maps a duration in microseconds to the number of calls that took at most that long.
 type Calls = BTreeMap<u64, u64>;
 
 #[derive(Default)]
 pub(super) struct Recorder {
-    /// At the last reading.
+    /// The histogram at the previous sample.
     calls: Option<Calls>,
 }
 
 impl Recorder {
-    /// Takes a reading if the HTTP port is open. Reads only counters, so no command waits for it.
+    /// Records a sample if the HTTP port is open. It reads only counters, so it never delays a command.
     pub(super) fn record(&mut self, server: &Server, now_ms: i64) {
         let (stats, settings) = (&server.stats, server.settings());
         if settings.http_port == 0 || server.sentinel.is_some() {
@@ -70,7 +70,7 @@ fn calls(stats: &Stats) -> Calls {
     sums
 }
 
-/// Returns `None` if no command has run in between.
+/// Returns the p99 latency between two samples, or `None` if no command ran.
 fn p99_micros(earlier: &Calls, later: &Calls) -> Option<u64> {
     let recent = later
         .iter()

@@ -1,4 +1,4 @@
-//! The users who have logged in. A session keeps the password in memory, because the other nodes ask for it.
+//! Dashboard login sessions. A session keeps the password in memory, to authenticate to the other nodes.
 
 use super::origin::KEY_HEADER;
 use crate::message::Request;
@@ -6,7 +6,7 @@ use acl::Hash;
 use hyper::header::{COOKIE, HeaderValue};
 use os::random;
 
-/// Beyond these limits, a login ends the session that was unused for the longest time.
+/// At these limits, a new login evicts the least recently used session.
 const SESSIONS_MAX: usize = 256;
 const SESSIONS_PER_USER_MAX: usize = 32;
 const IDLE_MS_MAX: i64 = 8 * 3_600_000;
@@ -18,15 +18,15 @@ pub(super) struct Login {
     pub password: String,
 }
 
-/// What identifies a session. Browsers send a cookie to all ports of a host, so other servers there could use it. They do
-/// not get the key, which the page keeps and sends in a header. Scripts, in turn, cannot read the cookie.
+/// A session's two-part secret. `token` is stored in a cookie, which scripts cannot read, but which browsers send to
+/// every port on the host. `key` is kept by the page and sent in a header, so other servers on the host never see it.
 pub(super) struct Secret {
     token: String,
     pub key: String,
 }
 
 impl Secret {
-    /// Comparing hashes takes a time that says nothing about the secret.
+    /// Secrets are compared by hash, so that the comparison time reveals nothing about them.
     fn hash(&self) -> String {
         Hash::of(format!("{} {}", self.token, self.key).as_bytes()).text()
     }
@@ -38,7 +38,7 @@ struct Session {
     used_ms: i64,
 }
 
-/// The one that was unused for the longest time comes first.
+/// The sessions, least recently used first.
 #[derive(Default)]
 pub(super) struct Sessions(Vec<Session>);
 
@@ -78,23 +78,24 @@ impl Sessions {
     }
 }
 
-/// The cookie of this process. It has no attribute Path, so the browser uses the folder of the login's address, with any
-/// prefix of a reverse proxy.
+/// This process's session cookie. It has no `Path` attribute, so the browser scopes it to the directory of the login
+/// URL, including any reverse proxy prefix.
 pub(super) struct Cookie {
     name: String,
 }
 
 impl Cookie {
-    /// Nodes on one host need different names. Their ports do not suffice, because those in containers are equal.
+    /// Derives the name from the run ID, because nodes on one host need distinct names, and in containers they may all
+    /// use the same port.
     pub(super) fn of_process(run_id: &str) -> Cookie {
         Cookie { name: format!("balas-{}", &Hash::of(run_id.as_bytes()).text()[..8]) }
     }
 
-    /// Returns what a request offers as its secret. A browser can have several cookies of one name.
+    /// Returns the candidate secrets in a request. A browser can send several cookies with the same name.
     pub(super) fn secrets(&self, request: &Request) -> impl Iterator<Item = Secret> {
         const COOKIES_MAX: usize = 4;
         let key = request.header(KEY_HEADER).unwrap_or_default();
-        // The cookies of other servers can contain any bytes.
+        // Parse as bytes, because other servers' cookies may not be valid UTF-8.
         let pairs = request
             .headers
             .get_all(COOKIE)

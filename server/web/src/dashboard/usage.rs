@@ -1,4 +1,4 @@
-//! Measures which keys fill the memory, in a thread of its own. The page asks for the progress and the result.
+//! Measures memory usage by key on a background thread. The dashboard polls for progress and the result.
 
 use client::Auth;
 use os::{clock, memory};
@@ -29,22 +29,22 @@ pub(super) enum State {
     },
 }
 
-/// The last measurement of one login. It stops when this is dropped.
+/// A login's most recent measurement. Dropping this cancels it.
 #[derive(Default)]
 pub(super) struct Measurement {
     pub state: Arc<Mutex<State>>,
-    /// Each thread has a clone.
+    /// Counts the running threads, each of which holds a clone.
     threads: Arc<()>,
 }
 
 impl Measurement {
-    /// Does nothing while a measurement runs.
+    /// Starts a measurement, unless one is already running.
     pub(super) fn start(&mut self, overview: Arc<Overview>, auth: Auth, is_full: bool) {
         let mut state = self.state.lock();
         if matches!(*state, State::Running { .. }) {
             return;
         }
-        // A thread that was stopped can still wait for a slow node.
+        // A canceled thread may still be waiting for a slow node.
         if Arc::strong_count(&self.threads) > 2 {
             *state = State::Failed { reason: "earlier measurements are still waiting for a node".into() };
             return;
@@ -52,7 +52,7 @@ impl Measurement {
         let (shared, thread) = (Arc::downgrade(&self.state), self.threads.clone());
         let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
             let _thread = thread;
-            // As for a search, no key is evicted for the memory of this work.
+            // Count this as search memory, so that it does not cause evictions.
             let outcome = memory::as_search(|| measure(&overview, &auth, is_full, &shared));
             let _ = publish(&shared, outcome);
         });
@@ -78,7 +78,7 @@ fn measure(overview: &Overview, auth: &Auth, is_full: bool, shared: &Weak<Mutex<
     }
 }
 
-/// Fails if nobody waits for the measurement.
+/// Updates the shared state. Fails if the measurement has been canceled.
 fn publish(shared: &Weak<Mutex<State>>, state: State) -> Result<(), survey::Error> {
     let shared = shared.upgrade().ok_or(survey::Error::Interrupted)?;
     *shared.lock() = state;

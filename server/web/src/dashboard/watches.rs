@@ -1,7 +1,8 @@
-//! The connections of the users to the nodes. All pages of one login share them, so more pages cost the nodes nothing.
+//! Polls the nodes on behalf of dashboard users. All browser tabs with the same login share one poller, so extra tabs
+//! add no load.
 //!
-//! Waiting for nodes blocks a thread of the runtime's pool. A watch uses at most three: one for its survey, and one for
-//! each purpose of single commands. All surveys share further threads, whose number they limit.
+//! Waiting for a node occupies a thread in the runtime's blocking pool. A poller uses at most three: one for its
+//! survey, and one for each kind of single command. Surveys also share a bounded set of additional threads.
 
 use super::error::Error;
 use super::sessions::Login;
@@ -20,16 +21,16 @@ use tokio::task::spawn_blocking;
 use transport::rustls::ClientConfig;
 
 const WATCHES_MAX: usize = 8;
-/// A user without a password can log in with any. It must not take all places.
+/// A `nopass` user can log in with any password, so without this limit one user could occupy all pollers.
 const WATCHES_PER_USER_MAX: usize = 3;
-/// A watch gives way to another one of its user only after this time without a request. So a page keeps its watch, and
-/// nobody can try many passwords on the other nodes.
+/// The minimum idle time before a poller can be replaced by another one for the same user. This lets an open tab keep
+/// its poller, and limits password guessing against other nodes.
 const KEPT_MS: i64 = 5000;
 /// After this time without a request, the connections are closed.
 const IDLE_MS_MAX: i64 = 20_000;
-/// An overview is shared for this time. A page asks each second.
+/// How long an overview is cached. The dashboard polls once a second.
 const FRESH_MS: i64 = 800;
-/// How long a poll waits for the nodes. A later answer is part of the next one.
+/// How long a poll waits for the nodes. Late replies are included in the next poll.
 const PATIENCE: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -40,14 +41,14 @@ pub(super) struct Viewpoint {
     rules: Arc<Rules>,
     may_see_p99: bool,
     may_see_setup: bool,
-    /// The port for clients of this node. Any of the addresses in `bind` will do.
+    /// This node's client address. Any address in `bind` works.
     seed: Address,
     bind: Vec<String>,
     tls: Option<Arc<ClientConfig>>,
 }
 
 impl Viewpoint {
-    /// `ip` is the address at which the HTTP port was reached. The port for clients is bound to the same addresses.
+    /// `ip` is the local address of the HTTP connection. The client port is bound to the same addresses.
     pub(super) fn new(
         settings: &Settings,
         tls: &NodeTls,
@@ -55,7 +56,8 @@ impl Viewpoint {
         user: &User,
         login: Option<Login>,
     ) -> Result<Viewpoint, Error> {
-        // The other nodes announce the ports that they use among themselves.
+        // Use the same transport as inter-node connections, because that determines which ports the other nodes
+        // announce.
         let uses_tls = settings.tls.port != 0 && (settings.port == 0 || settings.tls.connects_to_others());
         let port = if uses_tls { settings.tls.port } else { settings.port };
         if port == 0 {
@@ -74,7 +76,7 @@ impl Viewpoint {
         })
     }
 
-    /// Adds the parts that each poll collects if the user may ask for them.
+    /// Adds the data that every poll collects, as far as the user's permissions allow.
     fn complete(&self, details: survey::Request) -> survey::Request {
         survey::Request { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
     }
@@ -90,7 +92,7 @@ impl Viewpoint {
     }
 
     fn auth(&self) -> Auth {
-        // Without AUTH, a connection could get the user that the certificate of this node names.
+        // Without AUTH, the connection could be authenticated as the user named in this node's certificate.
         let needs_auth = self.password.is_some() || self.tls.is_some();
         Auth {
             user: needs_auth.then(|| self.user.to_vec()),
@@ -105,12 +107,12 @@ impl Viewpoint {
     }
 }
 
-/// The watches, each with the time of its last use. The one that was unused for the longest time comes first.
+/// The pollers and their last use times, least recently used first.
 #[derive(Default)]
 pub(super) struct Watches(Vec<(Arc<Watch>, i64)>);
 
 impl Watches {
-    /// Returns the watch for a viewpoint, which is created if necessary.
+    /// Returns the poller for these credentials and settings, creating it if necessary.
     pub(super) fn of(&mut self, viewpoint: Viewpoint, now_ms: i64) -> Result<Arc<Watch>, Error> {
         let at = self.0.iter().position(|(watch, _)| watch.viewpoint.has_login_of(&viewpoint));
         let old =
@@ -132,15 +134,16 @@ impl Watches {
     }
 }
 
+/// One login's connections to the nodes, and its cached poll results.
 pub(super) struct Watch {
     viewpoint: Viewpoint,
     polls: Arc<Mutex<Polls>>,
-    /// For each [`Purpose`], locked while its command runs.
+    /// One lock per [`Purpose`], held while a command of that kind runs.
     turns: [Arc<Mutex<()>>; 2],
     pub measurement: parking_lot::Mutex<Measurement>,
 }
 
-/// Why a single command is sent. A failover does not wait for the history of a slow node.
+/// The kind of a single command. Each kind has its own lock, so a failover never waits for a slow history request.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     History,
@@ -178,7 +181,7 @@ impl Watch {
         &self.viewpoint.seed
     }
 
-    /// Asks the nodes, unless that was done a moment ago.
+    /// Polls the nodes, or returns a recent cached result.
     pub(super) async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
         let details = self.viewpoint.complete(details);
         let mut polls = self.polls.clone().lock_owned().await;
@@ -189,10 +192,10 @@ impl Watch {
         }
     }
 
-    /// Lets all servers track their hot keys, or only the one with this ID.
+    /// Starts hot key tracking on all servers, or only on `node`.
     pub(super) async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
         let details = self.viewpoint.complete(survey::Request { hot_keys: true, node, ..Default::default() });
-        // The survey must know the nodes.
+        // Poll first, so that the survey has discovered the nodes.
         self.overview(survey::Request::default()).await?;
         let mut polls = self.polls.clone().lock_owned().await;
         let start = move || {
@@ -202,7 +205,7 @@ impl Watch {
         Ok(spawn_blocking(start).await?)
     }
 
-    /// Begins to measure a sample of the keys, or all.
+    /// Starts measuring memory usage, for all keys if `is_full`, and otherwise for a sample.
     pub(super) async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
         let overview = self.overview(survey::Request::default()).await?;
         self.measurement.lock().start(overview, self.viewpoint.auth(), is_full);
